@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use odeon_kernel::sim::{Bug, is_planted};
 use odeon_log::{LogConfig, SyncMode};
 use odeon_metadata::{ConfigResource, Configs, MetadataImage};
 use odeon_model::NodeId;
@@ -12,6 +13,7 @@ use odeon_model::config::{
     BrokerLayers, ConfigMap, DescribedConfig, Durability, GroupConfig, TimestampType,
     TopicCompression, TopicConfig,
 };
+use odeon_model::mirror::{self, MirrorState};
 use odeon_records::{Codec, Compression, Limits, TargetCompression, ValidationRules};
 
 mod in_force;
@@ -52,7 +54,31 @@ pub fn topic_config(
         dynamic_default: &dynamic_default,
         statics,
     };
-    TopicConfig::resolve(&topic_overrides(image, layers, topic), layers)
+    let own = topic_overrides(image, layers, topic);
+    let mut config = TopicConfig::resolve(&own, layers);
+    if MirrorState::of(&own).is_some_and(MirrorState::is_read_only) {
+        restrict_cleanup(&mut config, &own);
+    }
+    config
+}
+
+/// Decides what removes the records of a mirror's copy. Its settings may be older than the source's, so it has no
+/// retention, and is compacted only as far as the source. The mirror raises its log start.
+fn restrict_cleanup(config: &mut TopicConfig, own: &ConfigMap) {
+    let overrides = own.get(mirror::OVERRIDES).map_or("", String::as_str);
+    let [policy, bytes, ms] =
+        mirror::CLEANUP_SETTINGS.map(|key| overrides.split(',').any(|one| one == key));
+    for (is_overridden, limit) in [
+        (bytes, &mut config.retention_bytes),
+        (ms, &mut config.retention_ms),
+    ] {
+        if !is_overridden && !is_planted(Bug::ExpiringCopy) {
+            *limit = -1;
+        }
+    }
+    if !policy && !is_planted(Bug::EagerCopyCompaction) {
+        config.compaction_limits = Some(mirror::compacted_of(own).unwrap_or_default().into());
+    }
 }
 
 /// The settings of a topic that take precedence over the broker's defaults.
@@ -128,6 +154,7 @@ pub fn log_config(topic: &TopicConfig, producer_id_expiration_ms: i64) -> LogCon
         retention_bytes: topic.retention_bytes,
         delete: topic.cleanup_policy.delete,
         compact,
+        compaction_limits: topic.compaction_limits.clone(),
         min_cleanable_dirty_ratio: topic.min_cleanable_dirty_ratio,
         min_compaction_lag_ms: topic.min_compaction_lag_ms,
         max_compaction_lag_ms: topic.max_compaction_lag_ms,

@@ -37,6 +37,8 @@ pub struct LogConfig {
     pub delete: bool,
     /// Whether `cleanup.policy` includes `compact`.
     pub compact: bool,
+    /// The offset in each of the topic's partitions at which compaction stops. An unlisted one is not compacted.
+    pub compaction_limits: Option<std::sync::Arc<[i64]>>,
     /// `min.cleanable.dirty.ratio`: a log is compacted once its uncompacted fraction exceeds this.
     pub min_cleanable_dirty_ratio: f64,
     /// `min.compaction.lag.ms`: records younger than this are not compacted.
@@ -69,6 +71,7 @@ impl Default for LogConfig {
             retention_bytes: -1,
             delete: true,
             compact: false,
+            compaction_limits: None,
             min_cleanable_dirty_ratio: 0.5,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
@@ -82,6 +85,15 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
+    pub(crate) fn compaction_limit(&self, partition: i32) -> i64 {
+        self.compaction_limits.as_ref().map_or(i64::MAX, |limits| {
+            let limit = usize::try_from(partition)
+                .ok()
+                .and_then(|at| limits.get(at));
+            limit.copied().unwrap_or(0)
+        })
+    }
+
     pub(crate) fn max_index_entries(&self) -> u64 {
         u64::from(self.segment_index_bytes / 8).max(1)
     }

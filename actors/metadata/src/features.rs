@@ -63,8 +63,8 @@ pub const FEATURES: [Feature; 8] = [
     Feature {
         name: mirror::FEATURE,
         min: 0,
-        max: 1,
-        initial: 1,
+        max: 2,
+        initial: 2,
     },
     Feature {
         name: TIERING_VERSION_FEATURE,

@@ -193,6 +193,12 @@ impl MetadataImage {
         state.is_some_and(MirrorState::is_read_only)
     }
 
+    /// Whether a topic must not be created automatically, because a mirror is about to create a copy with its name.
+    pub fn is_reserved_for_copy(&self, topic: &str) -> bool {
+        let reserved = ConfigResource::topic(mirror::RESERVED);
+        self.config_value(&reserved, topic).is_some()
+    }
+
     /// The configuration that was set for a topic; empty if nothing was.
     pub fn topic_config(&self, topic: &str) -> Configs {
         self.configs

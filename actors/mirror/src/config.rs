@@ -1,6 +1,8 @@
 //! What a mirror copies, and how. The properties of the two clients are the caller's.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::str::FromStr;
 
 use odeon_model::config::{ConfigMap, find_topic, validate};
 use odeon_model::mirror::{self, MirrorSelection};
@@ -24,6 +26,12 @@ pub struct MirrorConfig {
     pub topic_configs: ConfigMap,
     /// The most bytes that are fetched and not yet appended (`buffer.memory`). Default: 32 MiB.
     pub buffer_bytes: usize,
+    /// The most bytes that the copier fetches in a second, on average (`max.bytes.per.second`). Default: no limit.
+    pub bytes_per_second: Option<usize>,
+    /// How long the source may take to read records that exist (`fetch.max.wait.ms`). Default: 5,000.
+    pub fetch_wait_ms: usize,
+    /// The replication factor of new copies (`replication.factor`). Default: the source's, or all nodes if fewer.
+    pub replication_factor: Option<i16>,
     /// Whether existing topics and empty groups of the target are continued (`--take-over`).
     pub take_over: bool,
 }
@@ -36,6 +44,9 @@ impl Default for MirrorConfig {
             position_topics: ["connect-offsets".to_owned()].into(),
             topic_configs: ConfigMap::new(),
             buffer_bytes: 32 * 1024 * 1024,
+            bytes_per_second: None,
+            fetch_wait_ms: 5_000,
+            replication_factor: None,
             take_over: false,
         }
     }
@@ -67,6 +78,11 @@ impl MirrorConfig {
                 self.buffer_bytes =
                     bytes.ok_or(format!("must be at least {MIN_BUFFER_BYTES} (bytes)"))?;
             }
+            "max.bytes.per.second" => {
+                self.bytes_per_second = Some(number(value, 1024, usize::MAX)?)
+            }
+            "fetch.max.wait.ms" => self.fetch_wait_ms = number(value, 100, 300_000)?,
+            "replication.factor" => self.replication_factor = Some(number(value, 1, i16::MAX)?),
             _ if key.starts_with("source.") || key.starts_with("target.") => {}
             _ => {
                 let name = key.strip_prefix("topic.config.");
@@ -78,6 +94,13 @@ impl MirrorConfig {
             }
         }
         Ok(())
+    }
+
+    /// Whether the copies have a retention of their own, so that their log starts do not follow the source's.
+    pub fn overrides_retention(&self) -> bool {
+        self.topic_configs
+            .keys()
+            .any(|key| key.starts_with("retention."))
     }
 
     /// Whether a topic is copied. Topics that belong to one cluster never are.
@@ -139,6 +162,11 @@ impl Patterns {
     }
 }
 
+fn number<T: FromStr + PartialOrd + Display>(text: &str, min: T, max: T) -> Result<T, String> {
+    let number = text.parse::<T>().ok().filter(|n| *n >= min && *n <= max);
+    number.ok_or_else(|| format!("must be a whole number from {min} to {max}"))
+}
+
 fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|one| !one.is_empty())
 }
@@ -177,6 +205,9 @@ mod tests {
             "topic=orders",
             "topics=a)(b",
             "buffer.memory=10",
+            "max.bytes.per.second=0",
+            "fetch.max.wait.ms=1s",
+            "replication.factor=0",
             "topic.config.retention.ms=soon",
             "topic.config.odeon.mirror.state=promoted",
         ] {

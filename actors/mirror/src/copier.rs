@@ -44,7 +44,9 @@ pub(crate) struct Assignment {
     pub(crate) is_held: bool,
     /// Whether either cluster compacts it.
     pub(crate) is_rewritten: bool,
-    /// The source's `delete.retention.ms`, if the source compacts it.
+    /// Whether the copy keeps the records that the source deletes.
+    pub(crate) keeps_records: bool,
+    /// The source's `delete.retention.ms`, if it is compacted.
     pub(crate) delete_retention_ms: Option<i64>,
     /// The stored [`mirror::COMPLETE_MS`].
     pub(crate) complete_ms: i64,
@@ -123,7 +125,9 @@ impl Copier {
         mirror: &Mirror,
         topics: &[MirroredTopic],
     ) -> Result<(Self, RootSupervisor), MirrorError> {
-        let copier = Self::new(mirror, &Progress::new(mirror));
+        let mut copier = Self::new(mirror, &Progress::new(mirror));
+        // Applications wait for these records.
+        Arc::make_mut(&mut copier.mirror.config).bytes_per_second = None;
         copier.assign(Box::pin(topics::held_assignments(mirror, topics)).await?);
         let supervisor = run::supervise(mirror, vec![copier.spec()]).await?;
         Ok((copier, supervisor))
@@ -139,6 +143,10 @@ impl Copier {
     /// Replaces the topics, within a tick.
     pub(crate) fn assign(&self, assignments: Assignments) {
         *locks::lock(&self.assignments) = Some(Arc::new(assignments));
+    }
+
+    pub(crate) fn assignments(&self) -> Option<Arc<Assignments>> {
+        locks::lock(&self.assignments).clone()
     }
 
     /// Waits until each copy is verified and committed up to its offset, without a timeout.
@@ -196,7 +204,7 @@ impl Actor for CopierActor {
             .map_err(|error| error.to_string())?;
         Ok(State {
             myself,
-            flow: Flow::new(handle.mirror.config.buffer_bytes),
+            flow: Flow::new(&handle.mirror.config),
             assigned: None,
             waiters: Vec::new(),
             connections: Connections::new(&handle.mirror.source.client),
@@ -241,8 +249,7 @@ impl Actor for CopierActor {
 
 impl State {
     fn take_assignments(&mut self) {
-        let current = locks::lock(&self.handle.assignments).clone();
-        if let Some(current) = current
+        if let Some(current) = self.handle.assignments()
             && !self
                 .assigned
                 .as_ref()

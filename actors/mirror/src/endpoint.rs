@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use odeon_client::raw::{self, Connections, RawConnection};
-use odeon_client::{Admin, Client, ClientError, Cluster, Isolation, OffsetSpec, Topic};
+use odeon_client::{Admin, Client, ClientError, Cluster, Isolation, NewTopic, OffsetSpec, Topic};
 use odeon_kernel::SharedClock;
 use odeon_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicId, TopicPartition};
 use odeon_protocol::Request;
@@ -31,6 +31,8 @@ pub(crate) struct Endpoint {
     pub(crate) id: String,
     /// For requests that do not wait long.
     connections: Connections,
+    /// A quota or a slow store blocks these, and must not delay the others.
+    fetch_connections: Connections,
 }
 
 /// Where a partition's requests go.
@@ -80,6 +82,15 @@ pub(crate) struct Fetch {
     pub(crate) max_wait_ms: i32,
 }
 
+/// The response to a [`Fetch`].
+#[derive(Debug)]
+pub(crate) struct Fetched {
+    /// A result for each requested partition, unless the response is throttled.
+    pub(crate) partitions: PerPartition<PartitionData>,
+    /// How long a quota delays the next request.
+    pub(crate) throttle: Duration,
+}
+
 impl Endpoint {
     pub(crate) fn new(client: Client) -> Result<Self, MirrorError> {
         let id = client.cluster().id.clone();
@@ -87,6 +98,7 @@ impl Endpoint {
         Ok(Self {
             id: id.ok_or_else(missing)?,
             connections: Connections::new(&client),
+            fetch_connections: Connections::new(&client),
             client,
         })
     }
@@ -215,22 +227,61 @@ impl Endpoint {
         join_all(calls).await.into_iter().flatten().collect()
     }
 
-    /// Sends a fetch for records that exist.
+    /// Creates the topics that do not exist. With `may_lower`, a topic gets fewer replicas if the nodes are too few.
+    pub(crate) async fn create_topics(
+        &self,
+        mut topics: Vec<NewTopic>,
+        may_lower: bool,
+    ) -> Result<BTreeMap<String, Result<(), ClientError>>, ClientError> {
+        let mut results = BTreeMap::new();
+        while !topics.is_empty() {
+            let mut unplaced = BTreeSet::new();
+            for (name, result) in self.admin().create_topics(&topics, false).await? {
+                let code = result.as_ref().err().and_then(ClientError::code);
+                if may_lower && code == Some(ErrorCode::InvalidReplicationFactor) {
+                    unplaced.insert(name.clone());
+                }
+                let exists = code == Some(ErrorCode::TopicAlreadyExists);
+                results.insert(name, if exists { Ok(()) } else { result.map(drop) });
+            }
+            // Only the controller can tell, because metadata omits the nodes that are down.
+            let live = i16::try_from(self.client.cluster().brokers.len()).unwrap_or(i16::MAX);
+            topics.retain_mut(|topic| {
+                topic.replication_factor = topic.replication_factor.map(|factor| factor - 1);
+                unplaced.contains(&topic.name) && topic.replication_factor >= Some(live.max(1))
+            });
+        }
+        Ok(results)
+    }
+
+    /// Sends a fetch for records that exist, and repeats it while a quota leaves the response empty.
     pub(crate) async fn fetch(
         &self,
         broker: NodeId,
         fetch: &Fetch,
     ) -> Result<PerPartition<PartitionData>, ClientError> {
-        self.fetch_on(&self.connections.to(broker).await?, fetch)
-            .await
+        let deadline = self.clock().monotonic() + self.client.config().api_timeout;
+        while self.clock().monotonic() < deadline {
+            let connection = self.fetch_connections.to(broker).await?;
+            let fetched = self.fetch_on(&connection, fetch).await?;
+            if !fetched.partitions.is_empty() {
+                return Ok(fetched.partitions);
+            }
+            self.clock().sleep(fetched.throttle).await;
+        }
+        Err(rejection(
+            "fetch".to_owned(),
+            ErrorCode::ThrottlingQuotaExceeded,
+            None,
+        ))
     }
 
-    /// Sends a fetch. A partition that the response lacks has no result.
+    /// Sends a fetch once.
     pub(crate) async fn fetch_on(
         &self,
         connection: &RawConnection,
         fetch: &Fetch,
-    ) -> Result<PerPartition<PartitionData>, ClientError> {
+    ) -> Result<Fetched, ClientError> {
         let mut names = BTreeMap::new();
         let mut request = FetchRequest {
             max_wait_ms: fetch.max_wait_ms,
@@ -273,7 +324,14 @@ impl Endpoint {
                 results.insert(partition, result.map(|()| data));
             }
         }
-        Ok(results)
+        let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+        if throttle.is_zero() {
+            results = complete(fetch.partitions.iter().map(|(one, ..)| one), Ok(results));
+        }
+        Ok(Fetched {
+            partitions: results,
+            throttle,
+        })
     }
 
     pub(crate) fn timeout_ms(&self) -> i32 {

@@ -5,6 +5,7 @@
 //! mirror (supervisor)
 //! ├─ copier     fetches batches from the source and appends them to the target
 //! ├─ topics     creates the copies, keeps their settings, and assigns them to the copier
+//! ├─ compaction finds how far the source is compacted, which is how far the copies may be
 //! ├─ positions  copies the positions of groups and connectors, in rounds
 //! └─ reporter   writes the report to the target
 //! ```
@@ -24,6 +25,7 @@ pub mod failover;
 mod positions;
 mod progress;
 pub mod promote;
+mod remedy;
 mod run;
 pub mod status;
 mod target;
@@ -37,10 +39,6 @@ use endpoint::Endpoint;
 
 /// The topic of a schema registry.
 const SCHEMAS: &str = "_schemas";
-
-/// The remedy for a stopped topic.
-const STOPPED_REMEDY: &str = "delete the copy to get a fresh one, keep it with `odeon mirror failover --topic`, or \
-                              remove the cause and then the copy's setting odeon.mirror.error";
 
 /// An offset for each partition.
 type Offsets = BTreeMap<TopicPartition, Offset>;

@@ -26,6 +26,7 @@ const RATE_PERIOD: Duration = Duration::from_secs(5);
 pub(crate) enum Area {
     Reporter,
     Topics,
+    Compaction,
     Copier,
     Positions,
 }
@@ -276,6 +277,9 @@ pub(crate) fn request_problem(
         }
         Some(InconsistentClusterId) => {
             "make the address lead to the original cluster again, or restart the copier if that was recovered"
+        }
+        Some(ErrorCode::InvalidReplicationFactor) => {
+            "start or add nodes at the target, or lower the mirror's replication.factor"
         }
         Some(_) if !error.is_retriable() => {
             "remove the cause, or exclude the topic; the copier keeps retrying"

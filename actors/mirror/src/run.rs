@@ -10,7 +10,6 @@ use odeon_kernel::supervisor::{
     Restart, RootSupervisor, Shutdown, SupervisorOptions, spawn_counted,
 };
 use odeon_kernel::{ChildSpec, Supervisor};
-use odeon_model::ErrorCode;
 use odeon_model::mirror::{MirrorReport, REPORT_TOPIC};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -23,6 +22,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 const REPORTS_PER_MERGE: u64 = 12;
 /// The first report waits for the first comparison of the topics.
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
+/// `status` and health must be able to read the reports while a node is down.
+const REPORT_REPLICAS: i16 = 3;
 /// Small segments keep the topic short for its readers.
 const REPORT_SETTINGS: [(&str, &str); 3] = [
     ("cleanup.policy", "compact"),
@@ -72,6 +73,9 @@ impl Mirror {
             copier.spec(),
             child("topics", |mirror, copier, progress| {
                 topics::run(mirror, copier, progress).boxed()
+            }),
+            child("compaction", |mirror, copier, progress| {
+                topics::compaction::run(mirror, copier, progress).boxed()
             }),
             child("positions", |mirror, copier, progress| {
                 positions::run(mirror, copier, progress).boxed()
@@ -171,20 +175,16 @@ async fn write_report(
         None => {
             // It fails if the address leads to another cluster.
             target.metadata([REPORT_TOPIC]).await?;
-            let topic = [NewTopic {
+            let topic = vec![NewTopic {
+                replication_factor: Some(REPORT_REPLICAS),
                 partitions: Some(1),
                 configs: REPORT_SETTINGS
                     .map(|(key, value)| (key.to_owned(), value.to_owned()))
                     .into(),
                 ..NewTopic::named(REPORT_TOPIC)
             }];
-            for (_, created) in target.admin().create_topics(&topic, false).await? {
-                match created {
-                    Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {
-                        return Err(error);
-                    }
-                    _ => {}
-                }
+            for (_, created) in target.create_topics(topic, true).await? {
+                created?;
             }
             target.client.producer(ProducerConfig::default())?
         }

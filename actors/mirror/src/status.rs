@@ -140,12 +140,10 @@ impl Status {
                 .map(|one| &one.name),
         );
         for topic in &unattended {
-            let remedy = crate::STOPPED_REMEDY;
-            let cause = topic
-                .error
-                .as_ref()
-                .map(|error| format!("topic '{}' is stopped: {error}", topic.name));
-            problems.extend(cause.map(|cause| problem(Some(&topic.name), cause, remedy)));
+            if let Some((cause, remedy)) = topic.error.as_deref().map(mirror::split_error) {
+                let cause = format!("topic '{}' is stopped: {cause}", topic.name);
+                problems.push(problem(Some(&topic.name), cause, remedy));
+            }
         }
         let topics = self
             .topics

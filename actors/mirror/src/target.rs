@@ -38,7 +38,7 @@ pub struct Target {
 pub struct MirroredTopic {
     /// The topic's name in both clusters.
     pub name: String,
-    /// The copy's number of partitions.
+    /// The copy's number of partitions, or 0 if it was promoted and then deleted.
     pub partition_count: i32,
     /// Who may write to it.
     pub state: MirrorState,
@@ -116,8 +116,37 @@ impl Target {
                 _ => {}
             }
         }
+        let deleted = self.deleted_topics().await?.into_iter();
+        mirrored.extend(deleted.map(|(name, source)| MirroredTopic {
+            name,
+            partition_count: 0,
+            state: MirrorState::Promoted,
+            source,
+            error: None,
+        }));
         mirrored.sort_by(|a, b| a.name.cmp(&b.name));
+        mirrored.dedup_by(|a, b| a.name == b.name);
         Ok(mirrored)
+    }
+
+    /// The sources of the topics that were promoted and then deleted.
+    pub(crate) async fn deleted_topics(
+        &self,
+    ) -> Result<BTreeMap<String, MirrorSource>, ClientError> {
+        // These are the responses of release 0.1.2, which keeps no such list.
+        let unknown = [
+            ErrorCode::InvalidTopicException,
+            ErrorCode::TopicAuthorizationFailed,
+        ]
+        .map(Some);
+        let entries = match self.endpoint.admin().topic_configs(mirror::DELETED).await {
+            Err(error) if unknown.contains(&error.code()) => Vec::new(),
+            entries => entries?,
+        };
+        let entries = entries.into_iter();
+        Ok(entries
+            .filter_map(|one| Some((one.name, MirrorSource::parse(&one.value?)?)))
+            .collect())
     }
 
     /// Sends writes to their leaders with [`retry`], and returns the committed log ends. A write whose response was

@@ -19,6 +19,7 @@ use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem};
 use plan::{Pair, Planner, Side, Step};
 use settings::Desired;
 
+pub(crate) mod compaction;
 mod plan;
 mod settings;
 mod survey;
@@ -49,6 +50,8 @@ struct Comparison<'a> {
     memory: Memory,
     assignments: Assignments,
     creations: Vec<NewTopic>,
+    /// Whether the target accepts [`mirror::OVERRIDES`].
+    is_upgraded: bool,
     problems: Vec<MirrorProblem>,
     ignored_settings: Vec<MirrorProblem>,
     stopped: usize,
@@ -110,9 +113,10 @@ pub(crate) async fn held_assignments(
     }
     let mut assignments = no_assignments();
     assignments.max_request_bytes = survey::max_request_bytes(&mirror.target.endpoint).await;
+    let deleted = mirror.target.deleted_topics().await?;
     for names in names.chunks(survey::TOPICS_PER_SURVEY) {
         for pair in survey::pairs(mirror, names).await? {
-            if pair.name == SCHEMAS {
+            if pair.name == SCHEMAS && !planner.stays_deleted(&pair, &deleted) {
                 assignments.schemas = planner.schemas(&pair);
             }
             let held = planner.held(&pair, given.get(&*pair.name).copied())?;
@@ -155,6 +159,7 @@ impl<'a> Comparison<'a> {
             memory: Memory::default(),
             assignments: no_assignments(),
             creations: Vec::new(),
+            is_upgraded: false,
             problems: Vec::new(),
             ignored_settings: Vec::new(),
             stopped: 0,
@@ -172,8 +177,18 @@ impl<'a> Comparison<'a> {
         names.insert(SCHEMAS);
         names.retain(|name| mirror.config.selects_topic(name));
         self.assignments.max_request_bytes = survey::max_request_bytes(target).await;
+        self.check_level().await?;
+        let deleted = mirror.target.deleted_topics().await?;
         for names in Vec::from_iter(names).chunks(survey::TOPICS_PER_SURVEY) {
+            let mut reserved = Vec::new();
             for pair in survey::pairs(mirror, names).await? {
+                if planner(mirror).stays_deleted(&pair, &deleted) {
+                    continue;
+                }
+                if planner(mirror).is_in_the_way(&pair) {
+                    let value = mirror::NEW_RESERVATION.to_owned();
+                    reserved.push(ConfigChange::Set(pair.name.clone(), value));
+                }
                 if pair.name == SCHEMAS {
                     self.assignments.schemas = planner(mirror).schemas(&pair);
                 }
@@ -183,11 +198,40 @@ impl<'a> Comparison<'a> {
                 }
             }
             self.create().await?;
+            if !reserved.is_empty()
+                && let Err(error) = target
+                    .admin()
+                    .alter_topic_configs(mirror::RESERVED, &reserved)
+                    .await
+            {
+                self.problems
+                    .push(request_problem(None, "reserve the names of copies", &error));
+            }
         }
         if self.assignments.schemas == Schemas::Absent && listed.contains(SCHEMAS) {
             self.assignments.schemas = Schemas::Required;
         }
         self.memory.promoted.get_or_insert_default();
+        Ok(())
+    }
+
+    /// Reports a target whose nodes remove records as release 0.1.2 did, or whose level does not permit overrides.
+    async fn check_level(&mut self) -> Result<(), ClientError> {
+        let mut features = self.mirror.target.endpoint.admin().features().await?;
+        features.retain(|one| one.name == mirror::FEATURE && one.max_level >= 2);
+        self.is_upgraded = features.iter().any(|one| one.level >= 2);
+        let mark = settings::mark_overrides(&Side::default(), &self.mirror.config.topic_configs);
+        let cause = match mark {
+            _ if features.is_empty() => {
+                "a node of the target is so old that it can remove what the source keeps"
+            }
+            Some(_) if !self.is_upgraded => {
+                "the retention or policy in topic.config.* needs odeon.mirror.version=2"
+            }
+            _ => return Ok(()),
+        };
+        let remedy = "upgrade all nodes of the target, and then run `odeon cluster upgrade`";
+        self.problems.push(problem(None, cause, remedy));
         Ok(())
     }
 
@@ -207,6 +251,11 @@ impl<'a> Comparison<'a> {
                 settings.extend(planner(self.mirror).marks(source, self.mirror.clock().now_ms()));
                 self.creations.push(NewTopic {
                     partitions: Some(source.partition_count),
+                    replication_factor: self
+                        .mirror
+                        .config
+                        .replication_factor
+                        .or(source.replication_factor),
                     configs: settings.into_iter().collect(),
                     ..NewTopic::named(name)
                 });
@@ -219,7 +268,9 @@ impl<'a> Comparison<'a> {
                 }
             },
             Step::Copy { source, copy } => self.update(name, source, copy).await,
-            Step::Stop(cause) => self.stop(name, cause).await,
+            Step::Stop { cause, remedy } => {
+                self.stop(name, &mirror::join_error(cause, remedy)).await
+            }
             Step::Stopped(cause) => self.report_stopped(name, cause),
             Step::Sealed => {
                 let remedy = "if no promote or failover is running, run the interrupted one again";
@@ -234,22 +285,12 @@ impl<'a> Comparison<'a> {
 
     async fn create(&mut self) -> Result<(), ClientError> {
         let topics = std::mem::take(&mut self.creations);
-        if topics.is_empty() {
-            return Ok(());
-        }
-        for (name, created) in self
-            .mirror
-            .target
-            .endpoint
-            .admin()
-            .create_topics(&topics, false)
-            .await?
-        {
+        let target = &self.mirror.target.endpoint;
+        let may_lower = self.mirror.config.replication_factor.is_none();
+        for (name, created) in target.create_topics(topics, may_lower).await? {
             match created {
-                Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => {
-                    self.fail(&name, "create the copy", &error);
-                }
-                _ => self.repeat_within(MIN_INTERVAL),
+                Ok(()) => self.repeat_within(MIN_INTERVAL),
+                Err(error) => self.fail(&name, "create the copy", &error),
             }
         }
         Ok(())
@@ -261,7 +302,14 @@ impl<'a> Comparison<'a> {
         let mut changes = marks
             .map(|(key, value)| ConfigChange::Set(key, value))
             .to_vec();
-        let obsolete = [mirror::ERROR, PROMOTED_END, REGISTRY_OWNER].into_iter();
+        let obsolete = [
+            mirror::COMPACTED,
+            mirror::ERROR,
+            mirror::OVERRIDES,
+            PROMOTED_END,
+            REGISTRY_OWNER,
+        ]
+        .into_iter();
         changes.extend(
             obsolete
                 .filter(|key| copy.own.contains_key(*key))
@@ -284,7 +332,13 @@ impl<'a> Comparison<'a> {
         let complete_ms = self.progress.complete_ms(name);
         let now_ms = self.mirror.clock().now_ms();
         let mut changes = desired.changes(copy);
-        changes.retain(|change| !plan::is_deferred(change, &assignment, complete_ms, now_ms));
+        let overrides = &self.mirror.config.topic_configs;
+        changes.retain(|change| {
+            matches!(change, ConfigChange::Set(key, _) if overrides.contains_key(key))
+                || !plan::is_deferred(change, &assignment, complete_ms, now_ms)
+        });
+        let mark = settings::mark_overrides(copy, overrides);
+        changes.extend(mark.filter(|_| self.is_upgraded));
         // These are separate requests, so that a rejected setting does not let the time of completeness age.
         let refresh = plan::refresh(&assignment, complete_ms);
         for changes in [changes, Vec::from_iter(refresh)] {
@@ -327,13 +381,11 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn report_stopped(&mut self, name: &str, cause: &str) {
+    fn report_stopped(&mut self, name: &str, error: &str) {
+        let (cause, remedy) = mirror::split_error(error);
+        let cause = format!("the topic is stopped: {cause}");
         self.stopped += 1;
-        self.problems.push(problem(
-            Some(name),
-            format!("the topic is stopped: {cause}"),
-            crate::STOPPED_REMEDY,
-        ));
+        self.problems.push(problem(Some(name), cause, remedy));
     }
 
     /// Explains why `--take-over` leaves a topic alone that was promoted before this copier started.

@@ -117,6 +117,7 @@ impl DeadLetterWriter {
             .broker_text("errors.deadletterqueue.auto.create.topics.enable")
             .as_deref()
             == Some("true")
+            && !node.image.get().is_reserved_for_copy(name)
         {
             let mut topic = NewTopic::automatic(name, None);
             topic

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::config::ConfigMap;
 use crate::{ErrorCode, Offset, TopicId};
 
-/// The feature whose level 1 permits mirroring into a cluster.
+/// The feature whose level 1 permits mirroring into a cluster. Level 2 adds [`COMPACTED`] and [`OVERRIDES`].
 pub const FEATURE: &str = "odeon.mirror.version";
 
 /// How the names of the settings start. Changing one needs Alter on the cluster, and [`FEATURE`].
@@ -22,8 +22,24 @@ pub const SOURCE: &str = "odeon.mirror.source";
 pub const ORIGIN: &str = "odeon.mirror.origin";
 /// The topic setting that holds the time, in milliseconds since 1970, up to which a compacted copy missed nothing.
 pub const COMPLETE_MS: &str = "odeon.mirror.complete.ms";
-/// The topic setting that holds the reason why the copier stopped the topic.
+/// The topic setting that holds the reason why the copier stopped the topic. See [`join_error`].
 pub const ERROR: &str = "odeon.mirror.error";
+/// The topic setting that holds how far the source is known to be compacted. See [`encode_compacted`].
+pub const COMPACTED: &str = "odeon.mirror.compacted";
+/// The topic setting that lists those of [`CLEANUP_SETTINGS`] that the mirror's `topic.config.*` has set.
+pub const OVERRIDES: &str = "odeon.mirror.overrides";
+/// The settings by which a copy removes records that its source has, but only if [`OVERRIDES`] lists them.
+pub const CLEANUP_SETTINGS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+
+/// The config resource, of the type topic, that maps each deleted promoted topic to its [`MirrorSource`].
+pub const DELETED: &str = "mirror:deleted";
+/// The config resource, of the type topic, with the names that are not created automatically because a copy needs them.
+/// Each value is the time at which that ends, in milliseconds since 1970.
+pub const RESERVED: &str = "mirror:reserved";
+/// The value in [`RESERVED`] that the controller replaces with a time.
+pub const NEW_RESERVATION: &str = "new";
+
+const REMEDY_SEPARATOR: &str = ". Remedy: ";
 
 /// The target's compacted topic, with one partition, in which each mirror keeps its latest [`MirrorReport`].
 pub const REPORT_TOPIC: &str = "__odeon_mirror";
@@ -132,6 +148,32 @@ impl fmt::Display for MirrorSource {
 pub fn origin_of(settings: &ConfigMap, own_id: TopicId) -> TopicId {
     let origin = settings.get(ORIGIN).and_then(|id| id.trim().parse().ok());
     origin.unwrap_or(own_id)
+}
+
+/// Encodes the value of [`ERROR`].
+pub fn join_error(cause: &str, remedy: &str) -> String {
+    format!("{cause}{REMEDY_SEPARATOR}{remedy}")
+}
+
+/// Returns the cause and the remedy in a value of [`ERROR`]. Release 0.1.2 stored no remedy.
+pub fn split_error(error: &str) -> (&str, &str) {
+    let retry = "unset the copy's odeon.mirror.error; the copier then resumes, or stops again and names a remedy";
+    error
+        .rsplit_once(REMEDY_SEPARATOR)
+        .unwrap_or((error, retry))
+}
+
+/// Encodes the value of [`COMPACTED`]: the id of the source's topic, and an offset for each partition.
+pub fn encode_compacted(source: TopicId, offsets: &[Offset]) -> String {
+    let offsets = Vec::from_iter(offsets.iter().map(Offset::to_string));
+    format!("{source}:{}", offsets.join(","))
+}
+
+/// Returns the offsets in a copy's [`COMPACTED`], unless they are malformed or describe another source.
+pub fn compacted_of(settings: &ConfigMap) -> Option<Vec<Offset>> {
+    let (id, offsets) = settings.get(COMPACTED)?.trim().split_once(':')?;
+    MirrorSource::of(settings).filter(|source| source.topic_id.to_string() == id)?;
+    offsets.split(',').map(|one| one.parse().ok()).collect()
 }
 
 /// The conditions and effects of a mirror's Produce to one partition, which must have `acks=all`.

@@ -437,6 +437,7 @@ impl ControllerState {
         active
             .decisions
             .remove_expired_tokens(&mut draft, now, now_ms);
+        draft.expire_reserved_names(now_ms);
         if !draft.records.is_empty() {
             self.stage(myself, draft.records, Box::new(|_| {}));
         }

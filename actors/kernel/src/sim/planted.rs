@@ -76,6 +76,14 @@ pub enum Bug {
     PositionsBeforeRecords,
     /// The leader of a mirror's copy accepts the batches of applications.
     UnfencedCopy,
+    /// A mirror's copy applies its own retention.
+    ExpiringCopy,
+    /// A mirror's copy is compacted further than its source.
+    EagerCopyCompaction,
+    /// The name of a deleted copy is free for auto-creation.
+    UnreservedCopyName,
+    /// Deleting a promoted topic deletes the record of its promotion.
+    ForgottenPromotion,
     /// A mirror appends records without waiting for the schemas that they refer to.
     RecordsBeforeSchemas,
 }

@@ -147,6 +147,10 @@ impl Log {
                 last_ms: times.1,
             });
         }
+        // A pass includes the segment that contains the limit, and stops within it.
+        let limit = config.compaction_limit(self.partition().partition);
+        let mut ends = std::iter::once(first_dirty).chain(closed.iter().map(|one| one.end));
+        let bound = bound.min(ends.find(|end| *end >= limit).unwrap_or(bound));
         Ok(plan::judge(&closed, first_dirty, bound, now_ms, &config))
     }
 }
@@ -200,6 +204,7 @@ impl Cleaning {
         let retention_ms = log.config().delete_retention_ms;
         let mut filter = Filter::new(keys, &producers, clock.now_ms(), retention_ms);
         filter.known_to = dirty.start;
+        filter.limit = log.config().compaction_limit(log.partition().partition);
         let at = sources.partition_point(|source| source.end <= dirty.start);
         Ok(Self {
             waits_for_copies: hold::waits_for_copies(&log, clock.now_ms(), limits.copy_lag_max_ms),

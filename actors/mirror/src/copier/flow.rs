@@ -11,15 +11,16 @@ use std::time::Duration;
 use odeon_client::ClientError;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition, mirror};
-use odeon_protocol::messages::fetch_response::PartitionData;
 
 use super::locate::{Location, Wanted};
 use super::partition::{Cause, Chunk, Partition, Response};
 use super::{Assignments, Now, Schemas};
-use crate::endpoint::{Fetch, PerPartition, complete};
+use crate::endpoint::{Fetch, Fetched, PerPartition};
 use crate::target::{Append, partitions};
-use crate::{Offsets, SCHEMAS};
+use crate::{MirrorConfig, Offsets, SCHEMAS, remedy};
+use pace::{Pace, RateLimit};
 
+mod pace;
 mod requests;
 mod summary;
 #[cfg(test)]
@@ -35,7 +36,7 @@ const SCHEMAS_RETRY: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) enum Event {
     Located(u64, PerPartition<Location>),
-    Fetched(NodeId, Result<PerPartition<PartitionData>, ClientError>),
+    Fetched(NodeId, Result<Fetched, ClientError>),
     Appended(NodeId, PerPartition<Offset>),
     SchemasEnd(Result<Offset, ClientError>),
 }
@@ -60,6 +61,8 @@ struct Fetching {
     attempts: BTreeMap<TopicPartition, u64>,
     max_bytes: usize,
     requested_ms: i64,
+    /// Whether the source is known to have records for it.
+    expects_records: bool,
 }
 
 /// Holds records back until the copy of `_schemas` has reached an end that was read after they were fetched.
@@ -80,6 +83,8 @@ struct Gate {
 #[derive(Debug)]
 pub(super) struct Flow {
     buffer_bytes: usize,
+    fetch_wait_ms: usize,
+    rate: RateLimit,
     schemas: Schemas,
     max_request_bytes: usize,
     partitions: BTreeMap<TopicPartition, Partition>,
@@ -88,8 +93,7 @@ pub(super) struct Flow {
     attempts: u64,
     locating: usize,
     fetching: BTreeMap<NodeId, Fetching>,
-    /// The number of each source broker's last response.
-    last_fetched: BTreeMap<NodeId, u64>,
+    paces: BTreeMap<NodeId, Pace>,
     appending: BTreeMap<NodeId, Vec<(TopicPartition, u64, Chunk)>>,
     last_response: u64,
     /// The responses that chunks may still refer to.
@@ -101,9 +105,14 @@ pub(super) struct Flow {
 }
 
 impl Flow {
-    pub(super) fn new(buffer_bytes: usize) -> Self {
+    pub(super) fn new(config: &MirrorConfig) -> Self {
         Self {
-            buffer_bytes,
+            buffer_bytes: config.buffer_bytes,
+            fetch_wait_ms: config.fetch_wait_ms,
+            rate: RateLimit {
+                bytes_per_second: config.bytes_per_second,
+                paid_at: Duration::ZERO,
+            },
             schemas: Schemas::Required,
             max_request_bytes: 0,
             partitions: BTreeMap::new(),
@@ -111,7 +120,7 @@ impl Flow {
             attempts: 0,
             locating: 0,
             fetching: BTreeMap::new(),
-            last_fetched: BTreeMap::new(),
+            paces: BTreeMap::new(),
             appending: BTreeMap::new(),
             last_response: 0,
             responses: Vec::new(),
@@ -191,20 +200,19 @@ impl Flow {
         }
     }
 
-    fn fetched(
-        &mut self,
-        broker: NodeId,
-        result: Result<PerPartition<PartitionData>, ClientError>,
-        now: Now,
-    ) {
+    fn fetched(&mut self, broker: NodeId, result: Result<Fetched, ClientError>, now: Now) {
         let Some(fetch) = self.fetching.remove(&broker) else {
             return;
         };
         self.last_response += 1;
-        self.last_fetched.insert(broker, self.last_response);
-        let results = match result {
-            Ok(results) => complete(fetch.attempts.keys(), Ok(results)),
+        let pace = self.paces.entry(broker).or_default();
+        pace.last_response = self.last_response;
+        let (mut results, throttle) = match result {
+            Ok(fetched) => (fetched.partitions, fetched.throttle),
             Err(error) => {
+                if fetch.expects_records && matches!(error, ClientError::Timeout { .. }) {
+                    pace.shrink(fetch.max_bytes);
+                }
                 // The broker may come back with other data, so all its partitions are verified again.
                 let led = |one: &&mut Partition| {
                     one.location().is_some_and(|at| at.source.broker == broker)
@@ -219,19 +227,32 @@ impl Flow {
             .values()
             .flatten()
             .filter_map(|data| data.records.as_ref());
+        let bytes: usize = batches.map(|bytes| bytes.len()).sum();
+        self.rate.charge(bytes, now.monotonic);
+        if !throttle.is_zero() {
+            pace.throttled_until = Some(now.monotonic + throttle);
+        }
+        if bytes > 0 {
+            pace.grow(now.monotonic);
+        } else if results.is_empty() || fetch.expects_records && results.values().all(Result::is_ok)
+        {
+            pace.shrink(fetch.max_bytes);
+        }
         let response = Arc::new(Response {
             number: self.last_response,
             requested_ms: fetch.requested_ms,
             received: now,
-            size_bytes: batches.map(|bytes| bytes.len()).sum::<usize>()
-                + results.len() * ENTRY_BYTES,
+            size_bytes: bytes + results.len() * ENTRY_BYTES,
         });
         self.responses.push(Arc::downgrade(&response));
         let max_bytes = self
             .max_request_bytes
             .saturating_sub(2 * PARTITION_OVERHEAD);
-        for ((key, result), attempt) in results.into_iter().zip(fetch.attempts.values()) {
-            self.update(&key, *attempt, result, now, |partition, data| {
+        for (key, attempt) in fetch.attempts {
+            let Some(result) = results.remove(&key) else {
+                continue;
+            };
+            self.update(&key, attempt, result, now, |partition, data| {
                 partition.fetched(data, &response, max_bytes)
             });
         }
@@ -261,6 +282,13 @@ impl Flow {
                         "the target rejects the batches from offset {}: {error}",
                         chunk.offsets.start
                     );
+                    let remedy = match code {
+                        Some(ErrorCode::CorruptMessage | ErrorCode::InvalidRecord) => {
+                            remedy::CORRUPT_BATCH
+                        }
+                        _ => remedy::LARGE_BATCH,
+                    };
+                    let cause = mirror::join_error(&cause, remedy);
                     self.update(&key, attempt, Ok(()), now, |_, ()| Err(cause));
                 }
                 result => self.update(&key, attempt, result, now, |partition, _| {

@@ -8,18 +8,19 @@ use bytes::{Buf, Bytes};
 use odeon_client::ClientError;
 use odeon_kernel::Backoff;
 use odeon_model::Offset;
-use odeon_model::mirror::MirrorAppend;
+use odeon_model::mirror::{MirrorAppend, join_error};
 use odeon_protocol::messages::fetch_response::PartitionData;
 use odeon_records::{RecordsError, split_batches};
 
 use super::locate::Location;
 use super::tail::{Comparison, Tail};
 use super::{Assignment, Now};
+use crate::remedy;
 use crate::target::abort_markers;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 
-/// Why a topic cannot be copied exactly.
+/// Why a topic cannot be copied exactly, with the remedy.
 pub(super) type Cause = String;
 
 #[derive(Debug)]
@@ -75,6 +76,8 @@ pub(super) struct Partition {
     /// The number of the last response with batches of this partition.
     pub(super) served: u64,
     pub(super) failure: Option<Failure>,
+    /// While the copy is behind: its end, and since when it has had that end.
+    pub(super) lags_at: Option<(Offset, Duration)>,
     /// The copy's committed end.
     copied: Offset,
     is_verified: bool,
@@ -99,6 +102,7 @@ impl Partition {
             queued: None,
             served: 0,
             failure: None,
+            lags_at: None,
             copied: 0,
             is_verified: false,
             source_end: 0,
@@ -130,6 +134,19 @@ impl Partition {
     pub(super) fn lag(&self) -> u64 {
         let start = self.location().map_or(0, |location| location.source_start);
         u64::try_from(self.source_end - self.copied.max(start)).unwrap_or(0)
+    }
+
+    /// Updates [`Partition::lags_at`].
+    pub(super) fn watch_lag(&mut self, now: Now) {
+        let unchanged = self.lags_at.filter(|(end, _)| *end == self.copied);
+        let is_behind = self.copied < self.source_end.min(self.limit);
+        self.lags_at = is_behind.then(|| unchanged.unwrap_or((self.copied, now.monotonic)));
+    }
+
+    /// Whether the source is known to have records for the next fetch.
+    pub(super) fn has_unfetched(&self) -> bool {
+        self.fetch_offset()
+            .is_some_and(|offset| offset < self.source_end)
     }
 
     pub(super) fn complete_ms(&self) -> i64 {
@@ -173,9 +190,9 @@ impl Partition {
     pub(super) fn located(&mut self, mut location: Location) -> Result<(), Cause> {
         let (end, source_end) = (location.end, location.source_end);
         if source_end < end {
-            return Err(format!(
-                "the source ends at offset {source_end}, before the copy's end at {end}"
-            ));
+            let cause =
+                format!("the source ends at offset {source_end}, before the copy's end at {end}");
+            return Err(join_error(&cause, remedy::SOURCE_LOST_RECORDS));
         }
         location.tail = location.tail.filter(|_| location.source_start < end);
         let start = if end == 0 { location.source_start } else { 0 };
@@ -249,29 +266,31 @@ impl Partition {
         if offsets.is_empty() {
             return Ok(());
         }
-        if end == 0 || start > end {
+        let starts_anew = end == 0 || (start > end && !self.topic.keeps_records);
+        if starts_anew {
             // No earlier record stays in the copy, so no missed tombstone matters.
             self.complete_ms = self.complete_ms.max(response.requested_ms);
         } else if let Some(period_ms) = self.topic.delete_retention_ms
             && (next > end || run.has_gaps)
             && response.received.ms.saturating_sub(complete_ms) > period_ms
         {
-            return Err(format!(
-                "the source has compacted records after offset {end}, and the copy was last complete more than the \
-                 source's delete.retention.ms ({period_ms}) ago, so it may have missed deletions and must not be \
-                 resumed; raise that setting for the next copy"
-            ));
+            let cause = format!(
+                "the source has removed records after offset {end}, and the copy was last complete more than the \
+                 source's delete.retention.ms ({period_ms}) ago, so it may have missed deletions"
+            );
+            return Err(join_error(&cause, remedy::MISSED_TOMBSTONES));
         }
         let mut batches = run.batches;
         let open = std::mem::take(&mut location.open);
         if next > end && !open.is_empty() {
             if usize::try_from(next - end).is_ok_and(|room| room < open.len()) {
-                return Err(format!(
+                let cause = format!(
                     "the source deleted offsets {end} to {}, which are too few to abort the copy's {} open \
                      transactions",
                     next - 1,
                     open.len()
-                ));
+                );
+                return Err(join_error(&cause, remedy::OPEN_TRANSACTIONS));
             }
             let mut markers = abort_markers(&open, end, response.received.ms)
                 .map_err(|error| error.to_string())?;
@@ -284,7 +303,7 @@ impl Partition {
             tag: MirrorAppend {
                 expected_end: Some(end),
                 advance_to: offsets.end,
-                log_start: if start > end {
+                log_start: if starts_anew {
                     start.min(offsets.end)
                 } else {
                     0
@@ -349,11 +368,9 @@ impl Run {
                 break;
             }
             if header.size_bytes() > max_bytes {
-                return Err(format!(
-                    "the batch at offset {} has {} bytes; raise socket.request.max.bytes at the target",
-                    header.base_offset,
-                    header.size_bytes()
-                ));
+                let (offset, size) = (header.base_offset, header.size_bytes());
+                let cause = format!("the batch at offset {offset} has {size} bytes");
+                return Err(join_error(&cause, remedy::LARGE_BATCH));
             }
             has_gaps |= (size > 0 && header.base_offset > end)
                 || header.record_count <= header.last_offset_delta;
@@ -370,11 +387,16 @@ impl Run {
 }
 
 fn diverged(offset: Offset) -> Cause {
-    format!(
+    let cause = format!(
         "the source has other records than the copy at offset {offset}, as after an unclean election or a restore"
-    )
+    );
+    join_error(&cause, remedy::SOURCE_LOST_RECORDS)
 }
 
 fn unreadable(offset: Offset, error: &RecordsError) -> Cause {
-    format!("the source's batch at or after offset {offset} cannot be copied: {error}")
+    let cause = format!("the source's batch at or after offset {offset} cannot be copied: {error}");
+    match error {
+        RecordsError::UnsupportedMagic(0 | 1) => join_error(&cause, remedy::OLD_FORMAT),
+        _ => join_error(&cause, remedy::CORRUPT_BATCH),
+    }
 }

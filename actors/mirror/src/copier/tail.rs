@@ -136,7 +136,7 @@ async fn read_from(
             tails.insert(partition, tail);
         }
         if tails.len() == before {
-            // The broker throttles, or has not committed the offset. The caller retries.
+            // The broker has not committed the offset. The caller retries.
             tails.extend(complete(
                 fetch.partitions.iter().map(|(one, ..)| one),
                 Ok(PerPartition::new()),

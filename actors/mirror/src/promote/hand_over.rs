@@ -129,7 +129,9 @@ pub(crate) async fn grown_sources(
     copies: &[MirroredTopic],
 ) -> Result<Vec<MirrorProblem>, ClientError> {
     let is_promoted = |copy: &&MirroredTopic| {
-        !copy.state.is_read_only() && mirror.config.selects_topic(&copy.name)
+        !copy.state.is_read_only()
+            && copy.partition_count > 0
+            && mirror.config.selects_topic(&copy.name)
     };
     let promoted = Vec::from_iter(copies.iter().filter(is_promoted));
     if promoted.is_empty() {

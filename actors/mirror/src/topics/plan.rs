@@ -1,5 +1,7 @@
 //! What follows for a topic from its state in both clusters. Pure.
 
+use std::collections::BTreeMap;
+
 use odeon_client::{ClientError, ConfigChange};
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{self, MirrorProblem, MirrorSource, MirrorState, origin_of};
@@ -7,17 +9,18 @@ use odeon_model::{ErrorCode, TopicId};
 
 use crate::copier::{Assignment, Schemas};
 use crate::progress::request_problem;
-use crate::{MirrorConfig, MirrorError, MirroredTopic, SCHEMAS, problem};
+use crate::{MirrorConfig, MirrorError, MirroredTopic, SCHEMAS, problem, remedy};
 
 /// The shortest interval between two changes of [`mirror::COMPLETE_MS`].
 const MIN_REFRESH_MS: i64 = 60_000;
-const DELETE_RETENTION: &str = "delete.retention.ms";
+pub(super) const DELETE_RETENTION: &str = "delete.retention.ms";
 
 /// A topic in one cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Side {
     pub(super) id: TopicId,
     pub(super) partition_count: i32,
+    pub(super) replication_factor: Option<i16>,
     /// The settings of the topic itself.
     pub(super) own: ConfigMap,
     /// Those, and the broker's defaults.
@@ -31,7 +34,7 @@ impl Side {
             .is_some_and(|policy| policy.contains("compact"))
     }
 
-    fn number(&self, key: &str) -> Option<i64> {
+    pub(super) fn number(&self, key: &str) -> Option<i64> {
         self.effective.get(key)?.trim().parse().ok()
     }
 }
@@ -60,7 +63,10 @@ pub(super) enum Step<'a> {
         copy: &'a Side,
     },
     /// Stop the topic, if the next comparison agrees: a broker's metadata may be stale.
-    Stop(&'static str),
+    Stop {
+        cause: &'static str,
+        remedy: &'static str,
+    },
     Stopped(&'a str),
     Sealed,
     Promoted,
@@ -98,7 +104,7 @@ impl Planner<'_> {
             (Ok(Some(source)), _) if source.id.is_zero() => Step::Problem(problem(
                 name,
                 "the source reports no topic id",
-                "upgrade the source to Kafka 2.8 or later",
+                "run the source with Kafka 2.8 or later, and raise its inter.broker.protocol.version to at least 2.8",
             )),
             (Ok(Some(source)), None) => Step::Create { source },
             (Ok(Some(source)), Some(copy)) => match self.obstacle(source, copy) {
@@ -131,13 +137,18 @@ impl Planner<'_> {
                 "describe the source's topic",
                 error,
             )),
-            (.., Ok(None)) => Step::Stop("the source's topic was deleted"),
-            (.., Ok(Some(source))) if source.id != followed => {
-                Step::Stop("the source's topic was deleted and recreated")
-            }
-            (.., Ok(Some(source))) if source.partition_count < copy.partition_count => {
-                Step::Stop("the source's topic has fewer partitions than the copy")
-            }
+            (.., Ok(None)) => Step::Stop {
+                cause: "the source's topic was deleted",
+                remedy: remedy::SOURCE_DELETED,
+            },
+            (.., Ok(Some(source))) if source.id != followed => Step::Stop {
+                cause: "the source's topic was deleted and recreated",
+                remedy: remedy::SOURCE_RECREATED,
+            },
+            (.., Ok(Some(source))) if source.partition_count < copy.partition_count => Step::Stop {
+                cause: "the source's topic has fewer partitions than the copy",
+                remedy: remedy::SOURCE_LOST_RECORDS,
+            },
             (.., Ok(Some(source))) => Step::Copy { source, copy },
         }
     }
@@ -191,15 +202,17 @@ impl Planner<'_> {
     }
 
     pub(super) fn assignment(&self, name: &str, source: &Side, copy: &Side) -> Assignment {
+        let is_rewritten = source.is_compacted() || copy.is_compacted();
         Assignment {
             partition_count: copy.partition_count,
             copy_id: copy.id,
             state: MirrorState::Copying,
             source: self.source_of(source),
             is_held: self.config.position_topics.contains(name) && name != SCHEMAS,
-            is_rewritten: source.is_compacted() || copy.is_compacted(),
+            is_rewritten,
+            keeps_records: self.config.overrides_retention(),
             // Without these values, no missing offset is known to be harmless.
-            delete_retention_ms: source.is_compacted().then(|| {
+            delete_retention_ms: is_rewritten.then(|| {
                 let period_ms = source.number(DELETE_RETENTION).unwrap_or(0);
                 period_ms.min(copy.number(DELETE_RETENTION).unwrap_or(period_ms))
             }),
@@ -247,6 +260,22 @@ impl Planner<'_> {
         matches!(&pair.copy, Ok(Some(copy)) if self.ours(copy).is_some())
     }
 
+    /// Whether the target's topic must be deleted before the source's can be copied, or else be taken over.
+    pub(super) fn is_in_the_way(&self, pair: &Pair) -> bool {
+        matches!((&pair.source, &pair.copy), (Ok(Some(source)), Ok(Some(copy)))
+            if self.ours(copy).is_none_or(|(_, followed)| followed != source.id))
+    }
+
+    /// Whether the source's topic had a copy that was promoted and then deleted.
+    pub(super) fn stays_deleted(
+        &self,
+        pair: &Pair,
+        deleted: &BTreeMap<String, MirrorSource>,
+    ) -> bool {
+        !self.has_copy(pair)
+            && matches!(&pair.source, Ok(Some(source)) if deleted.get(&pair.name) == Some(&self.source_of(source)))
+    }
+
     /// Whether records must wait for `_schemas`, which is selected.
     pub(super) fn schemas(&self, pair: &Pair) -> Schemas {
         let copy = pair.copy.as_ref().ok().and_then(Option::as_ref);
@@ -276,8 +305,8 @@ pub(super) fn refresh(topic: &Assignment, complete_ms: Option<i64>) -> Option<Co
     ))
 }
 
-/// Whether a change waits until a compacted copy has caught up. Raising `delete.retention.ms` at the source brings no
-/// tombstone back, so the copy's value decides until then.
+/// Whether a change waits until a compacted copy has caught up. Raising `delete.retention.ms` at the source, or
+/// ending its compaction, brings no tombstone back, so the copy's value decides until then.
 pub(super) fn is_deferred(
     change: &ConfigChange,
     topic: &Assignment,
@@ -285,7 +314,8 @@ pub(super) fn is_deferred(
     now_ms: i64,
 ) -> bool {
     let age_ms = now_ms.saturating_sub(complete_ms.unwrap_or(topic.complete_ms));
-    matches!(change, ConfigChange::Set(key, _) if key == DELETE_RETENTION)
+    matches!(change, ConfigChange::Set(key, value)
+        if key == DELETE_RETENTION || (key == "cleanup.policy" && !value.contains("compact")))
         && topic
             .delete_retention_ms
             .is_some_and(|period_ms| age_ms > period_ms.max(MIN_REFRESH_MS))

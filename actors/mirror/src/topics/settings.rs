@@ -2,6 +2,7 @@
 
 use odeon_client::ConfigChange;
 use odeon_model::config::{ConfigMap, find_topic, review_setting, validate};
+use odeon_model::mirror::{CLEANUP_SETTINGS, OVERRIDES};
 
 use super::plan::Side;
 
@@ -16,7 +17,7 @@ const LOCAL: [&str; 7] = [
     "unclean.leader.",
 ];
 /// The settings that a copy always has itself, so that no change of the target's defaults deletes its records.
-const PINNED: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const PINNED: [&str; 3] = CLEANUP_SETTINGS;
 /// The other settings whose effective values are copied, where the target's default differs.
 const INHERITED: [&str; 11] = [
     "compression.type",
@@ -94,6 +95,35 @@ impl Desired {
             .filter(|key| !is_local(key) && !self.settings.contains_key(*key));
         changes.extend(extra.cloned().map(ConfigChange::Unset));
         changes
+    }
+}
+
+/// Replaces `message.timestamp.difference.max.ms` with its two successors. Kafka 3.5 and earlier have only that
+/// setting, and 3.6 to 3.9 apply it where a successor is unlimited.
+pub(super) fn translate_timestamps(mut side: Side) -> Side {
+    const DIFFERENCE: &str = "message.timestamp.difference.max.ms";
+    if let Some(difference) = side.effective.remove(DIFFERENCE) {
+        side.own.remove(DIFFERENCE);
+        for key in [
+            "message.timestamp.after.max.ms",
+            "message.timestamp.before.max.ms",
+        ] {
+            if side.number(key).is_none_or(|limit| limit == i64::MAX) {
+                side.effective.insert(key.to_owned(), difference.clone());
+            }
+        }
+    }
+    side
+}
+
+/// The change that tells the target's brokers by which settings a copy removes records itself.
+pub(super) fn mark_overrides(copy: &Side, overrides: &ConfigMap) -> Option<ConfigChange> {
+    let mut keys = CLEANUP_SETTINGS.to_vec();
+    keys.retain(|key| overrides.contains_key(*key));
+    match keys.join(",") {
+        list if list == copy.own.get(OVERRIDES).map_or("", String::as_str) => None,
+        list if list.is_empty() => Some(ConfigChange::Unset(OVERRIDES.to_owned())),
+        list => Some(ConfigChange::Set(OVERRIDES.to_owned(), list)),
     }
 }
 

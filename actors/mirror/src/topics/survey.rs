@@ -9,6 +9,7 @@ use odeon_protocol::messages::DescribeConfigsRequest;
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use super::plan::{Pair, Side};
+use super::settings::translate_timestamps;
 use crate::Mirror;
 use crate::endpoint::Endpoint;
 use crate::target::{own, partition_count};
@@ -49,7 +50,10 @@ async fn sides(
     let sides = names.iter().map(
         |name| match (metadata.topic(name), settings.remove(*name)) {
             (Ok(topic), Some(settings)) => settings.map(|all| {
-                Some(Side {
+                let replicas = topic.partitions.iter().map(|one| one.replicas.len());
+                Some(translate_timestamps(Side {
+                    // A partition that is being reassigned has more.
+                    replication_factor: replicas.min().and_then(|count| count.try_into().ok()),
                     id: topic.id,
                     partition_count: partition_count(topic),
                     own: own(&all),
@@ -57,7 +61,7 @@ async fn sides(
                         .into_iter()
                         .filter_map(|one| Some((one.name, one.value?)))
                         .collect(),
-                })
+                }))
             }),
             (Err(error), _) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => {
                 Err(error)

@@ -1,10 +1,12 @@
 use odeon_client::{ClientError, ConfigChange};
 use odeon_model::config::ConfigMap;
-use odeon_model::{ErrorCode, Uuid, parse_properties};
+use odeon_model::{ErrorCode, Uuid, mirror, parse_properties};
+use odeon_records::BatchBuilder;
 use proptest::prelude::*;
 
+use super::compaction::compacted_to;
 use super::plan::{Pair, Planner, Side, Step, is_deferred, refresh};
-use super::settings::Desired;
+use super::settings::{Desired, mark_overrides, translate_timestamps};
 use crate::MirrorConfig;
 use crate::copier::Schemas;
 use crate::endpoint::rejection;
@@ -20,6 +22,7 @@ fn side(id: u8, own: &str, defaults: &str) -> Side {
     Side {
         id: Uuid([id; 16]),
         partition_count: 2,
+        replication_factor: Some(3),
         own: map(own),
         effective: map(&format!("{defaults} {own}")),
     }
@@ -65,7 +68,7 @@ fn only_a_deleted_recreated_or_shrunken_source_stops_a_copy_and_only_while_it_is
     };
     for source in [None, Some(side(3, "", "")), Some(shrunken)] {
         let with = |state| pair(Ok(source.clone()), Some(copy("a", state, "")));
-        assert!(matches!(planner.step(&with("copying")), Step::Stop(_)));
+        assert!(matches!(planner.step(&with("copying")), Step::Stop { .. }));
         assert!(matches!(planner.step(&with("sealed")), Step::Sealed));
         assert!(matches!(planner.step(&with("promoted")), Step::Promoted));
     }
@@ -185,6 +188,56 @@ fn a_raised_delete_retention_counts_only_once_the_copy_has_caught_up() {
     );
 }
 
+#[test]
+fn the_timestamp_limit_of_an_older_kafka_applies_where_no_newer_one_is_set() {
+    let expand = |text: &str| {
+        text.replace('<', "message.timestamp.")
+            .replace('>', ".max.ms=")
+            .replace("MAX", &i64::MAX.to_string())
+    };
+    for (own, defaults, expected) in [
+        ("", "<difference>MAX", "<after>MAX"),
+        ("<difference>5", "", "<after>5 <before>5"),
+        (
+            "<difference>5 <after>7",
+            "<before>MAX",
+            "<after>7 <before>5",
+        ),
+    ] {
+        let source = translate_timestamps(side(1, &expand(own), &expand(defaults)));
+        let desired = Desired::new(&source, None, &ConfigMap::new());
+        assert_eq!(desired.settings, map(&expand(expected)));
+        assert!(desired.ignored.is_empty());
+    }
+}
+
+#[test]
+fn the_stored_settings_of_a_copy_keep_their_form() {
+    let stored = "AQEBAQEBAQEBAQEBAQEBAQ:7,0";
+    assert_eq!(mirror::encode_compacted(Uuid([1; 16]), &[7, 0]), stored);
+    let read = |value: &str| {
+        mirror::compacted_of(&copy("a", "copying", &format!("odeon.mirror.compacted={value}")).own)
+    };
+    assert_eq!(read(stored), Some(vec![7, 0]));
+    assert_eq!(read(&mirror::encode_compacted(Uuid([3; 16]), &[7])), None);
+
+    let marked = copy(
+        "a",
+        "copying",
+        "odeon.mirror.overrides=cleanup.policy,retention.ms",
+    );
+    let overrides = map("retention.ms=5 segment.ms=9 cleanup.policy=delete");
+    assert_eq!(mark_overrides(&marked, &overrides), None);
+    assert!(matches!(
+        mark_overrides(&marked, &map("")),
+        Some(ConfigChange::Unset(_))
+    ));
+
+    assert_eq!(mirror::join_error("a", "b"), "a. Remedy: b");
+    assert_eq!(mirror::split_error("a. Remedy: b"), ("a", "b"));
+    assert_eq!(mirror::split_error("a").0, "a");
+}
+
 const KEYS: [&str; 5] = [
     "retention.ms",
     "segment.ms",
@@ -211,6 +264,29 @@ fn any_side() -> impl Strategy<Value = (Side, ConfigMap)> {
 }
 
 proptest! {
+    #[test]
+    fn a_sample_finds_a_gap_and_never_passes_the_last_one(kept in any::<[bool; 12]>()) {
+        let (mut batches, mut end) = (Vec::new(), 0);
+        for (base, kept) in (0..).step_by(3).zip(kept.chunks(3)).filter(|(_, kept)| kept.contains(&true)) {
+            let mut batch = BatchBuilder::new().base_offset(base).last_offset_delta(2);
+            for (delta, _) in (0..).zip(kept).filter(|(_, is_kept)| **is_kept) {
+                batch.push_at(delta, 0, None, None, &[]).unwrap();
+            }
+            batches.extend(batch.build().unwrap());
+            end = base as usize + 3;
+        }
+        let after_gap = kept[..end].iter().rposition(|is_kept| !is_kept).map_or(0, |at| at as i64 + 1);
+        let reached = compacted_to(0, batches.into());
+        prop_assert!((after_gap - 2..=after_gap).contains(&reached) && (reached > 0) == (after_gap > 0));
+    }
+
+    #[test]
+    fn any_text_is_read_as_all_its_offsets_or_as_none(text in "[-0-9,:é]{0,30}") {
+        let setting = format!("odeon.mirror.compacted={}:{text}", Uuid([1; 16]));
+        let offsets = mirror::compacted_of(&copy("a", "copying", &setting).own);
+        prop_assert!(offsets.is_none_or(|all| all.len() == text.split(',').count()));
+    }
+
     #[test]
     fn one_change_gives_a_copy_the_settings_of_its_source(
         (source, _) in any_side(),

@@ -256,7 +256,9 @@ async fn absent(
     for name in names {
         if let Err(code) = odeon_actors::controller::check_topic_name(&name) {
             answers.push(refused(Some(name), Uuid::ZERO, code));
-        } else if !(create && node.config.topics.auto_create_topics_enable) {
+        } else if !(create && node.config.topics.auto_create_topics_enable)
+            || node.image.get().is_reserved_for_copy(&name)
+        {
             answers.push(refused(
                 Some(name),
                 Uuid::ZERO,

@@ -166,6 +166,9 @@ fn describe(
         statics: &node.properties,
     };
     match ConfigResourceType::from_code(resource.resource_type) {
+        Some(ConfigResourceType::Topic) if super::mirror_writes::is_name_list(name) => {
+            Ok(super::mirror_writes::describe_names(context, name))
+        }
         Some(ConfigResourceType::Topic) => {
             if !context.allows_topic(Operation::DescribeConfigs, name) {
                 return refuse(ErrorCode::TopicAuthorizationFailed);

@@ -130,6 +130,12 @@ fn resource(
 ) -> Result<ConfigResource, (ErrorCode, String)> {
     let refuse = |code: ErrorCode| Err((code, code.message().to_owned()));
     match ConfigResourceType::from_code(resource_type) {
+        Some(ConfigResourceType::Topic) if mirror_writes::is_name_list(name) => {
+            if !context.allows_cluster(Operation::Alter) {
+                return refuse(ErrorCode::ClusterAuthorizationFailed);
+            }
+            Ok(ConfigResource::topic(name))
+        }
         Some(ConfigResourceType::Topic) => {
             if !context.allows_topic(Operation::AlterConfigs, name) {
                 return refuse(ErrorCode::TopicAuthorizationFailed);

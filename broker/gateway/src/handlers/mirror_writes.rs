@@ -8,7 +8,7 @@ use odeon_actors::controller::ConfigOperation;
 use odeon_actors::partition::{Acks, AppendError, Appended, MirrorWrite, Route};
 use odeon_kernel::{SharedClock, spawn};
 use odeon_metadata::{ConfigResource, TopicImage};
-use odeon_model::config::AlterOp;
+use odeon_model::config::{AlterOp, ConfigSource, DescribedConfig};
 use odeon_model::mirror::{self, MirrorAppend, MirrorState};
 use odeon_model::{ErrorCode, Offset};
 use odeon_protocol::messages::produce_request::PartitionProduceData;
@@ -130,4 +130,30 @@ pub(super) fn may_alter(
             || context.holds(Operation::Alter, Resource::CLUSTER)
     });
     may_set(context, operations.iter().map(|one| &one.name))
+}
+
+/// Whether a topic resource is one of the controller's lists of deleted topics.
+pub(super) fn is_name_list(name: &str) -> bool {
+    [mirror::DELETED, mirror::RESERVED].contains(&name)
+}
+
+/// Describes such a list, without the topics whose settings the client may not describe.
+pub(super) fn describe_names(context: &RequestContext, list: &str) -> Vec<DescribedConfig> {
+    let mut names = context
+        .node()
+        .image
+        .get()
+        .config_map(&ConfigResource::topic(list));
+    names.retain(|name, _| context.holds(Operation::DescribeConfigs, Resource::topic(name)));
+    let entries = names.into_iter().map(|(name, value)| DescribedConfig {
+        name,
+        value: Some(value),
+        read_only: false,
+        source: ConfigSource::DynamicTopicConfig,
+        is_sensitive: false,
+        synonyms: Vec::new(),
+        config_type: None,
+        documentation: None,
+    });
+    entries.collect()
 }

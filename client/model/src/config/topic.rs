@@ -6,7 +6,7 @@ use super::error::{ConfigError, shorten};
 use super::layers::{BrokerLayers, effective};
 use super::registry::{ConfigMap, find_topic};
 use super::value::{Value, validate};
-use crate::{NodeId, PartitionId, Uuid};
+use crate::{NodeId, Offset, PartitionId, Uuid};
 
 /// The topic setting that holds [`Tiering::owner`]. The controller sets it.
 pub const REMOTE_OWNER: &str = "odeon.remote.owner";
@@ -83,6 +83,8 @@ pub struct TopicConfig {
     pub min_insync_replicas: i32,
     /// What happens to old records.
     pub cleanup_policy: CleanupPolicy,
+    /// For a mirror's copy, the offset in each partition at which compaction stops.
+    pub compaction_limits: Option<std::sync::Arc<[Offset]>>,
     /// How batches are stored.
     pub compression: TopicCompression,
     /// Whose clock timestamps come from.
@@ -215,6 +217,7 @@ impl TopicConfig {
                 delete: policies.iter().any(|policy| policy == "delete"),
                 compact: policies.iter().any(|policy| policy == "compact"),
             },
+            compaction_limits: None,
             compression: view.compression(),
             message_timestamp_type: match view.text("message.timestamp.type").as_str() {
                 "LogAppendTime" => TimestampType::LogAppendTime,
@@ -430,11 +433,9 @@ fn validate_tiered(view: &View<'_>) -> Result<(), ConfigError> {
 }
 
 fn at_odds(wrong: bool, key: &str, message: impl FnOnce() -> String) -> Result<(), ConfigError> {
-    if wrong {
-        Err(ConfigError::new(key, message()))
-    } else {
-        Ok(())
-    }
+    (!wrong)
+        .then_some(())
+        .ok_or_else(|| ConfigError::new(key, message()))
 }
 
 impl fmt::Display for CleanupPolicy {

@@ -7,6 +7,7 @@ use odeon_model::ErrorCode;
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{
     ERROR, MirrorProblem, MirrorReport, MirrorSource, MirrorState, REPORT_TOPIC, SOURCE, STATE,
+    split_error,
 };
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::{DescribeConfigsRequest, ListConfigResourcesRequest};
@@ -144,10 +145,11 @@ fn lines(
             copies.sealed.push(topic);
         } else if let Some(error) = settings.get(ERROR) {
             stopped.insert(topic);
+            let (cause, remedy) = split_error(error);
             stop_lines.push(format!(
-                "The mirror has stopped copying the topic {topic}: {}. Remove the cause and unset {ERROR}, delete the \
-                 topic for a fresh copy, or keep what it has with `odeon mirror failover --topic`.",
-                clause(error)
+                "The mirror has stopped copying the topic {topic}: {}. Remedy: {}.",
+                clause(cause),
+                clause(remedy)
             ));
         } else {
             copies.copying.push(topic);
@@ -208,13 +210,15 @@ impl Copies<'_> {
         if recent.is_empty() && !self.copying.is_empty() {
             lines.push(format!(
                 "No copier of the cluster {source} has reported for a minute, so these topics fall behind: {}. Start \
-                 `odeon mirror run`, or end the mirror with `odeon mirror promote` or `failover`.",
+                 `odeon mirror run`, or end the mirror with `odeon mirror promote` or `failover`. Until then, \
+                 retention and compaction free none of their disk space.",
                 list(&self.copying)
             ));
         } else if !old.is_empty() && covered < self.copying.len() as u64 {
             lines.push(format!(
                 "A copier of the cluster {source} has not reported for a minute, and the others copy only {covered} of \
-                 {} topics. Start it with `odeon mirror run`, or promote or delete the topics that it copied.",
+                 {} topics. Start it with `odeon mirror run`, or promote or delete the topics that it copied. \
+                 Until then, retention and compaction free none of their disk space.",
                 self.copying.len()
             ));
         }
@@ -346,7 +350,7 @@ mod tests {
             ..report("a", 0, 0)
         };
         let lines = lines(&topics, &[report], NOW_MS);
-        assert!(lines[0].contains("the topic t: diverged. Remove"));
+        assert!(lines[0].contains("the topic t: diverged. Remedy: unset"));
         let expected = [
             "Group offsets are not being mirrored (topic held): denied. Grant Read.",
             "The mirror has a problem (topic old): denied. Grant Read.",

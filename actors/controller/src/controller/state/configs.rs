@@ -77,6 +77,9 @@ impl Decisions {
         replace_all: bool,
     ) -> Result<ConfigMap, Refusal> {
         let resource = &alteration.resource;
+        if mirroring::names::is_list(resource) && !replace_all {
+            return mirroring::names::altered(image, alteration);
+        }
         check_resource(image, resource)?;
         if alteration.operations.len() > MAX_KEYS {
             let message = format!("A request can change at most {MAX_KEYS} configs");

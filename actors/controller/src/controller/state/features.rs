@@ -72,12 +72,15 @@ fn dependents(image: &MetadataImage, name: &str) -> Option<&'static str> {
 }
 
 /// Returns why not even an unsafe downgrade may lower a feature's level.
-fn current_use(image: &MetadataImage, name: &str) -> Option<&'static str> {
+fn current_use(image: &MetadataImage, name: &str, level: i16) -> Option<&'static str> {
     match name {
         TIERING_VERSION_FEATURE if super::tiering::is_in_use(image) => {
             Some("A topic is tiered, or its objects are still being deleted.")
         }
-        mirror::FEATURE if super::mirroring::is_in_use(image) => Some(
+        mirror::FEATURE if level > 0 && super::mirroring::is_in_use(image, level) => {
+            Some("A topic has odeon.mirror.compacted or odeon.mirror.overrides.")
+        }
+        mirror::FEATURE if super::mirroring::is_in_use(image, level) => Some(
             "A topic or group has odeon.mirror.* settings. Without odeon.mirror.origin, odeon-streams \
                  applications and Connect's signals take a copy for a new topic.",
         ),
@@ -194,7 +197,7 @@ impl Decisions {
             return refuse("A downgrade cannot raise the level.");
         }
         if *level < current
-            && let Some(reason) = current_use(&draft.image, name)
+            && let Some(reason) = current_use(&draft.image, name, *level)
         {
             return refuse(reason);
         }

@@ -9,16 +9,26 @@
 use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{
-    ERROR, FEATURE, MirrorSource, MirrorState, ORIGIN, PREFIX, SOURCE, STATE,
+    COMPACTED, ERROR, FEATURE, MirrorSource, MirrorState, ORIGIN, OVERRIDES, PREFIX, SOURCE, STATE,
 };
 use odeon_model::{ErrorCode, TopicId, is_internal};
 
 use crate::controller::message::Refusal;
 
-/// Returns whether any topic or group has a mirror's settings, which older releases do not know.
-pub(super) fn is_in_use(image: &MetadataImage) -> bool {
+pub(super) mod names;
+
+/// Returns whether any topic or group has a mirror's setting that needs more than this level of the feature.
+pub(super) fn is_in_use(image: &MetadataImage, level: i16) -> bool {
     let mut names = image.configs().flat_map(|(_, configs)| configs.keys());
-    names.any(|name| name.starts_with(PREFIX))
+    names.any(|name| level_of(name) > level)
+}
+
+/// The level of the feature from which all nodes know a setting.
+fn level_of(name: &str) -> i16 {
+    match name {
+        COMPACTED | OVERRIDES => 2,
+        _ => name.starts_with(PREFIX).into(),
+    }
 }
 
 /// Rejects `proposed` settings whose mirror state cannot follow the `existing` one, or lacks a valid source.
@@ -34,9 +44,14 @@ pub(super) fn check(
     if !is_topic && resource.kind != ConfigResourceType::Group {
         return Ok(());
     }
-    if image.feature(FEATURE) < 1 && proposed.keys().any(|name| name.starts_with(PREFIX)) {
+    let level = proposed
+        .keys()
+        .map(|name| level_of(name))
+        .max()
+        .unwrap_or(0);
+    if image.feature(FEATURE) < level {
         return invalid(format!(
-            "Mirroring needs {FEATURE}=1: upgrade all nodes, and then run `odeon cluster upgrade`"
+            "Mirroring needs {FEATURE}={level}: upgrade all nodes, and then run `odeon cluster upgrade`"
         ));
     }
     let (from, to) = (MirrorState::of(existing), MirrorState::of(proposed));

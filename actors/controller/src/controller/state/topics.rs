@@ -116,6 +116,7 @@ impl Decisions {
             }
             None => self.new_topic_id(&draft.image, topic.topic_id),
         };
+        super::mirroring::names::claim(draft, &topic.name, &overrides)?;
         draft.push(TopicRecord {
             name: topic.name.clone(),
             topic_id,
@@ -253,6 +254,7 @@ impl Decisions {
                     && error.is_none()
                 {
                     super::tiering::delete_objects(draft, name);
+                    super::mirroring::names::note_deletion(draft, name);
                     if name == schemas_topic::NAME {
                         let event = format!("deleted topic {topic_id}");
                         draft.push(schemas_topic::forget_ids(event));

@@ -1,4 +1,4 @@
-use odeon_model::mirror::{ERROR, FEATURE, ORIGIN, SOURCE, STATE};
+use odeon_model::mirror::{COMPACTED, ERROR, FEATURE, ORIGIN, OVERRIDES, SOURCE, STATE};
 
 use super::*;
 
@@ -160,4 +160,94 @@ fn an_older_node_and_mirroring_exclude_each_other() {
     ));
     assert!(join_older(&mut cluster));
     assert!(!set_level(&mut cluster, 1, UpdateType::Upgrade));
+}
+
+#[test]
+fn a_copy_removes_records_only_by_its_overrides_which_need_level_2() {
+    let (mut cluster, topic) = (cluster(), ConfigResource::topic("t"));
+    let cleanup = |cluster: &Cluster| {
+        let config = crate::settings::topic_config(&cluster.image, 1, &Default::default(), "t");
+        (
+            config.retention_ms,
+            config.retention_bytes,
+            config.compaction_limits.map(|all| all.to_vec()),
+        )
+    };
+    let copy = [
+        (STATE, "copying"),
+        (SOURCE, FIRST),
+        ("retention.ms", "5"),
+        ("retention.bytes", "6"),
+    ];
+    assert!(change(&mut cluster, &topic, &copy));
+    assert_eq!(cleanup(&cluster), (-1, -1, Some(vec![])));
+    let marks = [
+        (OVERRIDES, "retention.ms"),
+        (COMPACTED, "AAAAAAAAAAAAAAAAAAAAAg:9"),
+    ];
+    assert!(set_level(&mut cluster, 1, UpdateType::SafeDowngrade));
+    assert!(!change(&mut cluster, &topic, &marks));
+    assert!(set_level(&mut cluster, 2, UpdateType::Upgrade));
+    assert!(change(&mut cluster, &topic, &marks));
+    assert!(!set_level(&mut cluster, 1, UpdateType::UnsafeDowngrade));
+    assert!(change(&mut cluster, &topic, &[(STATE, "sealed")]));
+    assert_eq!(cleanup(&cluster), (5, -1, Some(vec![9])));
+    assert!(change(&mut cluster, &topic, &[(STATE, "promoted")]));
+    assert_eq!(cleanup(&cluster), (5, 6, None));
+}
+
+/// Returns a cluster in which `t` was deleted after it had these states.
+fn deleted_after(states: &[&str]) -> Cluster {
+    let (mut cluster, topic) = (cluster(), ConfigResource::topic("t"));
+    for state in states {
+        assert!(change(
+            &mut cluster,
+            &topic,
+            &[(STATE, state), (SOURCE, FIRST)]
+        ));
+    }
+    let topics = vec![crate::controller::TopicRef::Name("t".to_owned())];
+    cluster.decide(|d, draft, _| d.delete_topics(draft, topics));
+    cluster
+}
+
+#[test]
+fn the_name_of_a_deleted_copy_is_reserved_for_an_hour_or_until_it_is_created() {
+    let (mut cluster, list) = (
+        deleted_after(&["copying"]),
+        ConfigResource::topic("mirror:reserved"),
+    );
+    assert_eq!(cluster.image.config_map(&list)["t"], "new");
+    for (now_ms, expected) in [
+        (5, Some("3600005")),
+        (3_600_004, Some("3600005")),
+        (3_600_005, None),
+    ] {
+        cluster.decide(|_, draft, _| draft.expire_reserved_names(now_ms));
+        assert_eq!(
+            cluster.image.config_value(&list, "t").map(|end| &**end),
+            expected
+        );
+    }
+    let mut cluster = deleted_after(&["copying"]);
+    cluster.create_on("t", &[1]);
+    assert!(!cluster.image.is_reserved_for_copy("t"));
+}
+
+#[test]
+fn a_deleted_promoted_topic_is_copied_again_only_on_request() {
+    let mut cluster = deleted_after(&["copying", "sealed", "promoted"]);
+    let list = ConfigResource::topic("mirror:deleted");
+    assert_eq!(cluster.image.config_map(&list)["t"], FIRST);
+    let mut copy = NewTopic::automatic("t", None);
+    for (name, value) in [(STATE, "copying"), (SOURCE, FIRST)] {
+        copy.configs.push((name.to_owned(), Some(value.to_owned())));
+    }
+    assert_eq!(
+        cluster.create(copy.clone()).error,
+        ErrorCode::PolicyViolation
+    );
+    assert!(!change(&mut cluster, &list, &[("t", SECOND)]));
+    assert!(change(&mut cluster, &list, &[("t", "")]));
+    assert_eq!(cluster.create(copy).error, ErrorCode::None);
 }

@@ -46,6 +46,8 @@ pub(super) struct Filter {
     pub(super) keys: Keys,
     /// The key table covers the offsets below this one.
     pub(super) known_to: Offset,
+    /// No record from this offset on replaces an earlier one.
+    pub(super) limit: Offset,
     pub(super) txns: Transactions,
     /// Tombstones and markers from this offset on are kept, because a copy lacks them.
     pub(super) removable_to: Offset,
@@ -76,6 +78,7 @@ impl Filter {
         Self {
             keys,
             known_to: 0,
+            limit: Offset::MAX,
             txns: Transactions::default(),
             removable_to: Offset::MAX,
             held_to: 0,
@@ -86,7 +89,8 @@ impl Filter {
         }
     }
 
-    /// Adds a batch's keys from the offset `from` on to the key table. Returns `false` if the table is full.
+    /// Adds a batch's keys from the offset `from` on to the key table. Returns `false` if the table is full, or
+    /// at the limit.
     ///
     /// # Errors
     /// Fails if the records cannot be decoded.
@@ -103,6 +107,10 @@ impl Filter {
         } else if !self.txns.pass(header) {
             for record in records(batch, Limits::default()) {
                 let RecordView { offset, key, .. } = record?;
+                if offset >= self.limit {
+                    self.known_to = self.known_to.max(offset);
+                    return Ok(false);
+                }
                 if let Some(key) = key.filter(|_| offset >= from)
                     && !self.keys.insert(&key, offset)
                 {

@@ -110,6 +110,9 @@ impl Flow {
     pub(super) fn start_fetches(&mut self, now: Now) {
         self.responses
             .retain(|response| response.strong_count() > 0);
+        if now.monotonic < self.rate.paid_at {
+            return;
+        }
         let (mut brokers, mut lanes) = (BTreeSet::new(), BTreeMap::<NodeId, Lane<'_>>::new());
         for (key, partition) in &self.partitions {
             let Some(broker) = partition.location().map(|location| location.source.broker) else {
@@ -127,20 +130,27 @@ impl Flow {
             }
         }
         // Each broker can have one response being appended while it sends the next.
-        let max_bytes = (self.buffer_bytes / (2 * brokers.len().max(1))).min(MAX_FETCH_BYTES);
+        let budget = self
+            .buffer_bytes
+            .min(self.rate.bytes_per_second.unwrap_or(usize::MAX));
+        let share = (budget / (2 * brokers.len().max(1))).min(MAX_FETCH_BYTES);
         let mut lanes = Vec::from_iter(lanes);
-        lanes.sort_by_key(|(broker, _)| self.last_fetched.get(broker).copied());
+        lanes.sort_by_key(|(broker, _)| self.paces.get(broker).map(|pace| pace.last_response));
         let (mut used, lacks_schemas) = (self.used_bytes(), self.lacks_schemas());
         for (broker, mut lane) in lanes {
+            let pace = self.paces.get(&broker).copied().unwrap_or_default();
+            let max_bytes = share.min(pace.max_bytes.unwrap_or(share));
             if lane.lingers || used + max_bytes > self.buffer_bytes {
                 // The records that fill the buffer wait for the schemas, so those must not wait for room.
                 lane.ready
                     .retain(|(key, _)| lacks_schemas && &*key.topic == SCHEMAS);
             }
-            if lane.ready.is_empty() {
+            if lane.ready.is_empty() || pace.throttled_until > Some(now.monotonic) {
                 continue;
             }
             used += max_bytes;
+            let expects_records = lane.ready.iter().any(|(_, one)| one.has_unfetched());
+            let read_wait_ms = expects_records.then_some(self.fetch_wait_ms);
             let fetching = Fetching {
                 attempts: lane
                     .ready
@@ -149,29 +159,36 @@ impl Flow {
                     .collect(),
                 max_bytes,
                 requested_ms: now.ms,
+                expects_records,
             };
             self.fetching.insert(broker, fetching);
             self.effects.push(Effect::Fetch(
                 broker,
-                lane.into_fetch(max_bytes, lacks_schemas),
+                lane.into_fetch(max_bytes, lacks_schemas, read_wait_ms),
             ));
         }
     }
 }
 
 impl Lane<'_> {
-    fn into_fetch(mut self, max_bytes: usize, lacks_schemas: bool) -> Fetch {
+    /// `read_wait_ms` is given if records exist. A broker then waits only for its remote storage.
+    fn into_fetch(
+        mut self,
+        max_bytes: usize,
+        lacks_schemas: bool,
+        read_wait_ms: Option<usize>,
+    ) -> Fetch {
         // A broker fills its response in this order, so the partition that was served last must come last.
         self.ready
             .sort_by_key(|(key, one)| (!(lacks_schemas && &*key.topic == SCHEMAS), one.served));
         let is_urgent = lacks_schemas || self.ready.iter().any(|(_, one)| one.is_urgent());
-        let min_bytes = if is_urgent {
+        let min_bytes = if is_urgent || read_wait_ms.is_some() {
             1
         } else {
             MIN_FETCH_BYTES.min(max_bytes / 2)
         };
         // Every request lists all partitions, so the more there are, the rarer an idle mirror's requests.
-        let max_wait_ms = (100 + self.ready.len() / 5).min(1000);
+        let max_wait_ms = read_wait_ms.unwrap_or((100 + self.ready.len() / 5).min(1000));
         let partitions = self.ready.iter().filter_map(|(key, one)| {
             Some(((*key).clone(), one.location()?.source, one.fetch_offset()?))
         });

@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use odeon_kernel::sim::{Bug, plant};
 use odeon_model::{Offset, TopicPartition};
 use odeon_records::{BatchBuilder, Limits, records};
@@ -231,4 +233,61 @@ fn a_held_topic_is_copied_only_up_to_the_requested_end() {
             .remove_reached(&mut [(TopicPartition::new("c", 0), 0)].into())
             .is_err()
     );
+}
+
+/// A world whose source has 500 records of about 1 KB.
+fn backlog() -> World {
+    let mut world = World::new(1, &["a"], |_| {});
+    (0..500).for_each(|offset| world.source("a").push(batch(offset..offset + 1, &[0; 930])));
+    world
+}
+
+/// Runs for a minute, and returns the causes of the problems.
+fn causes(world: &mut World) -> String {
+    world.settle();
+    world.flow.summarize(world.now);
+    world.settle();
+    let problems = world.flow.summarize(world.now).problems;
+    problems.into_iter().map(|one| one.cause).collect()
+}
+
+#[test]
+fn a_throttled_fetch_waits_and_is_a_problem_only_without_progress() {
+    let mut world = backlog();
+    world.throttle = Duration::from_secs(10);
+    assert!(causes(&mut world).ends_with("the source throttles the copier"));
+    assert_eq!(world.fetches, 12, "six for each broker");
+    world.throttle = Duration::ZERO;
+    assert_eq!(causes(&mut world), "");
+    assert!(world.copy("a").end > 100);
+}
+
+#[test]
+fn a_slow_store_is_reported_and_gets_smaller_fetches_with_the_configured_wait() {
+    let mut world = backlog();
+    world.serves = |fetch| fetch.max_wait_ms >= 8_000 && fetch.max_bytes <= 100_000;
+    assert!(causes(&mut world).ends_with("the source returns no records"));
+    (world.config.fetch_wait_ms, world.config.buffer_bytes) = (8_000, 32 << 20);
+    world.restart();
+    assert_eq!(causes(&mut world), "");
+    assert_eq!(world.copy("a").end, 500);
+}
+
+#[test]
+fn a_first_copy_keeps_to_the_rate_limit() {
+    let mut world = backlog();
+    world.config.bytes_per_second = Some(2_000);
+    world.restart();
+    assert_eq!(causes(&mut world), "");
+    assert!((115..=123).contains(&world.copy("a").end));
+}
+
+#[test]
+fn a_copy_with_its_own_retention_keeps_its_records_when_the_source_passes_its_end() {
+    let mut world = copied(|topic| topic.keeps_records = true);
+    world.source("a").push(batch(4..9, b"missed"));
+    world.source("a").delete_before(9);
+    world.settle();
+    assert_eq!((world.copy("a").start, world.copy("a").end), (0, 9));
+    assert_eq!(world.skipped.first(), Some(&(4..9)));
 }

@@ -13,13 +13,13 @@ use odeon_model::{ErrorCode, Offset, TopicId, TopicPartition};
 use odeon_protocol::messages::fetch_response::PartitionData;
 use odeon_records::{BatchBuilder, BatchHeader, split_batches};
 
-use crate::SCHEMAS;
 use crate::copier::flow::{Effect, Event, Flow};
 use crate::copier::locate::Location;
 use crate::copier::tail::Tail;
 use crate::copier::{Assignment, Assignments, Now, Schemas};
-use crate::endpoint::{Fetch, Leader, PerPartition, rejection};
+use crate::endpoint::{Fetch, Fetched, Leader, PerPartition, rejection};
 use crate::target::Append;
+use crate::{MirrorConfig, SCHEMAS};
 
 pub(super) const BUFFER_BYTES: usize = 4096;
 pub(super) const REQUEST_BYTES: usize = 8192;
@@ -65,6 +65,12 @@ impl Log {
 
 pub(super) struct World {
     pub(super) flow: Flow,
+    pub(super) config: MirrorConfig,
+    /// Whether the source's storage is quick enough for a fetch.
+    pub(super) serves: fn(&Fetch) -> bool,
+    /// The throttle time of fetches, which then have no partitions.
+    pub(super) throttle: Duration,
+    pub(super) fetches: usize,
     pub(super) rng: Rng,
     pub(super) now: Now,
     pub(super) sources: BTreeMap<TopicPartition, Log>,
@@ -102,6 +108,7 @@ impl World {
                 },
                 is_held: false,
                 is_rewritten: false,
+                keeps_records: false,
                 delete_retention_ms: None,
                 complete_ms: 0,
             };
@@ -114,8 +121,16 @@ impl World {
                 .topics
                 .insert((*name).to_owned(), Arc::new(topic));
         }
+        let config = MirrorConfig {
+            buffer_bytes: BUFFER_BYTES,
+            ..MirrorConfig::default()
+        };
         let mut world = Self {
-            flow: Flow::new(BUFFER_BYTES),
+            flow: Flow::new(&config),
+            config,
+            serves: |_| true,
+            throttle: Duration::ZERO,
+            fetches: 0,
             rng: Rng::from_seed(seed),
             now: Now::default(),
             sources: logs.clone(),
@@ -132,7 +147,7 @@ impl World {
     }
 
     pub(super) fn restart(&mut self) {
-        self.flow = Flow::new(BUFFER_BYTES);
+        self.flow = Flow::new(&self.config);
         self.flow.assign(&self.assignments);
         self.requests.clear();
         self.responses.clear();
@@ -188,7 +203,14 @@ impl World {
                 return Some(Event::Located(attempt, found.collect()));
             }
             Effect::Fetch(broker, fetch) => {
-                return Some(Event::Fetched(broker, self.lossy(Ok(self.fetch(&fetch)))));
+                let (mut partitions, throttle) = (self.fetch(&fetch), self.throttle);
+                partitions.retain(|_, _| throttle.is_zero());
+                self.fetches += 1;
+                let fetched = Fetched {
+                    partitions,
+                    throttle,
+                };
+                return Some(Event::Fetched(broker, self.lossy(Ok(fetched))));
             }
             Effect::Append(broker, appends) => {
                 assert!(appends.iter().map(|one| one.batches.len()).sum::<usize>() < REQUEST_BYTES);
@@ -251,7 +273,7 @@ impl World {
             size += bytes.len();
             let data = PartitionData {
                 high_watermark: log.end,
-                records: Some(bytes.into()),
+                records: (self.serves)(fetch).then(|| bytes.into()),
                 ..PartitionData::default()
             };
             results.insert(key.clone(), Ok(data));
