@@ -62,7 +62,7 @@ pub const GROUPS: LimitKind = kind(
     8,
     "delete unused groups",
 );
-/// The producers of a node's logs. Each takes about 200 bytes, so the default gives them a fifth of the memory.
+/// The producers of a node's logs. The default is a fifth of the memory, most of it shared with [`CONNECTORS`].
 pub const PRODUCERS: LimitKind = kind(
     "odeon.limit.producers",
     "producer ids",
@@ -98,6 +98,8 @@ pub const CONNECTORS: LimitKind = kind(
 const WARNING_PERCENT: u64 = 80;
 /// A broker does not start replicas for which it has less memory than this each, unless its limit allows them.
 const MIN_REPLICA_BYTES: u64 = 32 << 10;
+/// The measured memory of a producer in one log.
+const PRODUCER_BYTES: u64 = 204;
 /// The reserve for deny rules is an eighth of the limit on metadata, and at least this.
 const MIN_DENY_RESERVE_BYTES: u64 = 1 << 20;
 
@@ -123,12 +125,9 @@ impl LimitKind {
             .unwrap_or_else(|| self.own(statics))
     }
 
-    /// The limit that applies on this process, which is `node`. Another node may set it for state that all have.
-    pub fn in_force(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) -> u64 {
-        let is_everywhere = [METADATA.setting, SCHEMAS.setting].contains(&self.setting);
-        let smallest = is_everywhere.then(|| self.smallest(image)).flatten();
-        let own = self.max_here(image, node, statics);
-        smallest.map_or(own, |(max, _)| max.min(own))
+    fn is_default(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) -> bool {
+        let set = statics.get(self.setting).and_then(|text| parse(text));
+        set.or(self.dynamic(image, node)).is_none()
     }
 
     /// The feature with which this process registers its limit.
@@ -289,10 +288,47 @@ impl Limits {
         ]
     }
 
+    /// The limit that applies on this process, which is `node`. Another node may set it for state that all have.
+    pub fn in_force(
+        &self,
+        kind: &LimitKind,
+        image: &MetadataImage,
+        node: NodeId,
+        statics: &ConfigMap,
+    ) -> u64 {
+        let own = kind.max_here(image, node, statics);
+        if [METADATA.setting, SCHEMAS.setting].contains(&kind.setting) {
+            return kind.smallest(image).map_or(own, |(max, _)| max.min(own));
+        }
+        let sharing = [&PRODUCERS, &CONNECTORS];
+        match sharing.iter().position(|one| one.setting == kind.setting) {
+            Some(index)
+                if sharing
+                    .iter()
+                    .all(|one| one.is_default(image, node, statics)) =>
+            {
+                self.share(sharing.map(|one| one.own(statics)))[index]
+            }
+            _ => own,
+        }
+    }
+
+    /// Lowers the defaults for producers and for connectors by what the other kind uses, because the memory cannot
+    /// hold all defaults in full. Producers beyond a quarter of their default take the memory of connectors.
+    fn share(&self, [producers, connectors]: [u64; 2]) -> [u64; 2] {
+        let guaranteed = producers / 4;
+        let available = connectors.saturating_sub(self.connectors.used()) / PRODUCER_BYTES;
+        let borrowed = self.producers.used().saturating_sub(guaranteed);
+        [
+            producers.min(guaranteed + available),
+            connectors.saturating_sub(borrowed * PRODUCER_BYTES),
+        ]
+    }
+
     /// Sets the maxima of this process, which is `node`.
     pub fn configure(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) {
         for (kind, limit) in self.all() {
-            limit.set_max(kind.in_force(image, node, statics));
+            limit.set_max(self.in_force(kind, image, node, statics));
         }
     }
 

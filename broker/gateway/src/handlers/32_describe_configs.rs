@@ -198,7 +198,9 @@ fn describe(
             }
             let mut values = values_in_force(layers.statics);
             for (kind, _) in node.limits.all() {
-                let max = kind.in_force(image, node.node_id, layers.statics);
+                let max = node
+                    .limits
+                    .in_force(kind, image, node.node_id, layers.statics);
                 values.push((kind.setting, max.to_string()));
             }
             let described = balancer_mode::with_default(describe_broker(layers), image);

@@ -6,7 +6,7 @@ use odeon_model::acl::{Acl, AclOperation, AclResourceType};
 use super::*;
 use crate::controller::acls::{AclChange, PackedAcl};
 use crate::controller::credentials::{ScramChange, ScramCredential};
-use crate::limits::{LimitKind, METADATA, REPLICAS};
+use crate::limits::{LimitKind, Limits, METADATA, PRODUCERS, REPLICAS};
 
 /// Starts a broker that registers a limit.
 fn start(cluster: &mut Cluster, id: NodeId, rack: Option<&str>, kind: &LimitKind, max: u64) {
@@ -283,4 +283,23 @@ fn existing_passwords_and_group_settings_can_be_changed_above_the_limit() {
     limit_metadata(cluster, 1);
     assert_eq!(change(cluster, "old", "earliest"), [true; 2]);
     assert_eq!(change(cluster, "new", "earliest"), [false; 2]);
+}
+
+#[test]
+fn producers_and_connectors_share_memory_unless_a_limit_is_set() {
+    let (limits, image) = (Limits::default(), MetadataImage::new("cluster"));
+    let maxima = |statics: &ConfigMap| {
+        limits.configure(&image, 1, statics);
+        [limits.producers.max(), limits.connectors.max()]
+    };
+    let [producers, connectors] = maxima(&ConfigMap::new());
+    assert_eq!(producers, crate::settings::usable_memory_bytes() >> 10);
+    let mut charge = limits.connectors.charge();
+    charge.set(connectors);
+    assert_eq!(maxima(&ConfigMap::new()), [producers / 4, connectors]);
+    charge = limits.producers.charge();
+    charge.set(producers / 4 + 1_000);
+    assert_eq!(maxima(&ConfigMap::new()), [producers, connectors - 204_000]);
+    let set = ConfigMap::from([(PRODUCERS.setting.to_owned(), "7".to_owned())]);
+    assert_eq!(maxima(&set), [7, connectors]);
 }
