@@ -10,6 +10,7 @@ use odeon_kernel::clock::timeout;
 use odeon_protocol::Request;
 use odeon_sasl::jaas;
 
+use super::error::message;
 use super::print::join;
 use super::properties::{Properties, warn_ignored};
 use crate::cli::{Failure, output, text_file};
@@ -112,7 +113,7 @@ pub(super) async fn connect(config: ClientConfig, brokers: usize) -> Result<Clie
                     client.cluster().brokers.len()
                 ),
                 Err(error) if error.is_retriable() => error.to_string(),
-                Err(error) => return Err(Failure::new(error.to_string())),
+                Err(error) => return Err(Failure::new(message(&error))),
             };
             if last.is_none() {
                 output::note(&format!("warning: waiting for the cluster: {reason}"));

@@ -130,7 +130,7 @@ impl Reader {
         let creates_topic = properties.take("allow.auto.create.topics", true)?;
         let mut client = client_config(properties, "console-consumer")?;
         if let Some(limit) = idle_limit(args) {
-            client.api_timeout = limit.max(Duration::from_secs(1));
+            client.api_timeout = limit.max(Duration::from_secs(5));
         }
         let client = connect(client, 1).await?;
         if creates_topic && args.topic.is_some() {
@@ -169,6 +169,29 @@ impl Reader {
         })
     }
 
+    /// Fails if the reason for a timeout is an outage, so that it does not pass for an empty topic.
+    async fn check_reachable(&self, args: &ConsumerArgs) -> Result<(), Failure> {
+        self.consumer.coordinator_error().map_or(Ok(()), Err)?;
+        let (admin, mut partitions) = (self.client.admin(), self.consumer.assignment());
+        let cluster = admin.cluster().await?;
+        if partitions.is_empty()
+            && let Some(topic) = args.topic.as_deref().and_then(|name| cluster.topic(name))
+        {
+            partitions.extend(
+                topic
+                    .partitions
+                    .iter()
+                    .map(|one| TopicPartition::new(topic.name.clone(), one.index)),
+            );
+        }
+        let ends = partitions
+            .into_iter()
+            .map(|one| (one, OffsetSpec::Latest))
+            .collect();
+        admin.list_offsets(&ends, Isolation::default()).await?;
+        Ok(())
+    }
+
     async fn read(&mut self, args: &ConsumerArgs) -> Result<(), Failure> {
         let max = args
             .max_messages
@@ -185,10 +208,7 @@ impl Reader {
             let Some(first) = records.first() else {
                 if idle_limit(args).is_some_and(|limit| clock.monotonic() - idle_since > limit) {
                     output::note("No record arrived within --timeout-ms.");
-                    return self
-                        .consumer
-                        .coordinator_error()
-                        .map_or(Ok(()), |error| Err(error.into()));
+                    return self.check_reachable(args).await;
                 }
                 out.look();
                 continue;

@@ -177,10 +177,16 @@ async fn delete(admin: &Admin, ids: &[String]) -> Result<(), ScriptError> {
     for id in ids {
         match admin.delete_group(id).await {
             Ok(()) => deleted.push(format!("'{id}'")),
-            Err(error) => failed.push(format!(
-                "* Group '{id}' could not be deleted due to: {}",
-                exception(error)?
-            )),
+            Err(mut error) => {
+                // Kafka 4.3 uses a version of the request whose response has no message.
+                if let ClientError::Refused { message: text, .. } = &mut error {
+                    *text = None;
+                }
+                let cause = exception(error)?;
+                failed.push(format!(
+                    "* Group '{id}' could not be deleted due to: {cause}"
+                ));
+            }
         }
     }
     let deleted = join(deleted, ", ");
