@@ -20,6 +20,7 @@ mod profiles;
 mod restore;
 mod scale_out;
 mod schemas;
+mod scripts;
 mod store_health;
 mod transactions;
 

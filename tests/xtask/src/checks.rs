@@ -17,6 +17,7 @@ const CHECKS: &[(&str, &str)] = &[
     ("wire", ""),
     ("records", ""),
     ("acls", "--sets 300"),
+    ("scripts", ""),
     ("avro", "--pairs 500"),
     ("connect-data", "--rounds 50"),
     ("share-sequences", "--seeds 20"),

@@ -36,6 +36,7 @@ mod registry;
 mod release;
 mod released;
 mod remote_reads;
+mod scripts;
 mod sh;
 mod share_sequences;
 mod sim;
@@ -82,6 +83,8 @@ enum Command {
     Registry,
     /// Compare ACL verdicts and filters with Kafka's StandardAuthorizer on generated cases
     Acls(acls::Arguments),
+    /// Compare the output and exit status of the kafka-* scripts with those of Kafka's own
+    Scripts(scripts::Arguments),
     /// Test and measure Connect with real processes, Apache Kafka and a Singer tap
     Connect(connect::Arguments),
     /// Test the connectors against real servers, which it installs
@@ -248,6 +251,7 @@ fn main() -> ExitCode {
         Command::Registry => registry::run(),
         Command::ConnectData(arguments) => connect_data::run(&arguments),
         Command::Acls(arguments) => acls::run(&arguments),
+        Command::Scripts(arguments) => scripts::run(&arguments),
         Command::Connect(arguments) => connect::run(&arguments),
         Command::Connectors(arguments) => connectors::run(&arguments),
         Command::Console(arguments) => console::run(&arguments),

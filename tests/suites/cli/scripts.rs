@@ -1,0 +1,150 @@
+//! The binary under the names of Kafka's scripts. `cargo xtask scripts` compares them with Kafka's own.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+
+use odeon_tests::process::binary;
+
+use super::Shell;
+
+/// Returns the exit code, standard output and standard error.
+fn run(line: &str, input: &str) -> (i32, String, String) {
+    let mut words = line.split_whitespace();
+    let mut command = Command::new(binary());
+    command.arg0(words.next().unwrap()).args(words);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
+    let output = child.wait_with_output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (
+        output.status.code().unwrap(),
+        text(output.stdout),
+        text(output.stderr),
+    )
+}
+
+#[test]
+fn the_scripts_print_what_kafkas_print() {
+    let shell = Shell::new();
+    let script = |line: &str, input: &str, expected: i32| {
+        let (code, output, errors) = run(
+            &format!("{line} --bootstrap-server {}", shell.bootstrap),
+            input,
+        );
+        assert_eq!(code, expected, "{line}: {errors}");
+        output
+    };
+    let create = "/opt/kafka/bin/kafka-topics.sh --create --topic jobs --partitions 1";
+    assert_eq!(script(create, "", 0), "Created topic jobs.\n");
+    assert_eq!(
+        script(create, "", 1),
+        "Error while executing topic command : Topic 'jobs' already exists.\n"
+    );
+    assert_eq!(script("kafka-topics -list --topic j.*", "", 0), "jobs\n");
+    assert!(script("kafka-broker-api-versions", "", 0).contains("\tProduce(0): 0 to "));
+
+    script(
+        "kafka-console-producer --topic jobs --property parse.key=true",
+        "a\t1\nb\t2\nno key\nc\t3\n",
+        1,
+    );
+    let consume = "kafka-console-consumer --topic jobs --group g --from-beginning --max-messages 1";
+    assert_eq!(
+        script(&format!("{consume} --property print.key=true"), "", 0),
+        "a\t1\n"
+    );
+    let described = script("kafka-consumer-groups --describe --group g", "", 0);
+    let row: Vec<_> = described
+        .lines()
+        .last()
+        .unwrap()
+        .split_whitespace()
+        .collect();
+    assert_eq!(row, ["g", "jobs", "0", "1", "2", "1", "-", "-", "-"]);
+
+    let idle = "kafka-console-consumer --topic jobs --timeout-ms 100 --partition";
+    assert_eq!(script(&format!("{idle} 0"), "", 0), "");
+    // A partition that cannot be read does not pass for an empty one.
+    script(&format!("{idle} 1"), "", 1);
+
+    let alter = "kafka-configs --alter --topic jobs --add-config cleanup.policy=[compact,delete]";
+    assert_eq!(
+        script(alter, "", 0),
+        "Completed updating config for topic jobs.\n"
+    );
+    // Kafka's producer exits with 0 when the broker rejects a record.
+    script("kafka-console-producer --topic jobs", "no key\n", 1);
+
+    let ready = |counts: &str| {
+        run(
+            &format!("cub kafka-ready -b {} {counts}", shell.bootstrap),
+            "",
+        )
+        .0
+    };
+    assert_eq!((ready("1 60"), ready("2 1")), (0, 1));
+    let address = shell.bootstrap.replace(':', " ");
+    assert_eq!(run(&format!("nc {address}"), "").0, 0);
+}
+
+#[test]
+fn a_flag_that_is_left_out_is_named_with_its_replacement() {
+    let (code, output, errors) = run("kafka-topics --zookeeper keeper:2181 --list", "");
+    assert_eq!((code, output.as_str()), (1, ""));
+    for part in ["support --zookeeper", "--bootstrap-server", "`odeon topic`"] {
+        assert!(errors.contains(part), "{errors}");
+    }
+}
+
+#[test]
+fn nc_copies_both_ways_and_probes_ports() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let (mut stream, mut text) = (listener.accept().unwrap().0, String::new());
+            stream.read_to_string(&mut text).unwrap();
+            stream.write_all(text.to_uppercase().as_bytes()).unwrap();
+        });
+        assert_eq!(run(&format!("nc 127.0.0.1 {port}"), "ruok").1, "RUOK");
+    });
+    assert_eq!(run(&format!("nc -zvw30 127.0.0.1 {port}"), "").0, 0);
+    assert_eq!(run("nc -z 127.0.0.1 0", "").0, 1);
+}
+
+#[test]
+fn links_never_replace_or_hide_another_program() {
+    let home = tempfile::tempdir().unwrap();
+    let (kafka, own) = (home.path().join("kafka"), home.path().join("own"));
+    std::fs::create_dir(&kafka).unwrap();
+    std::fs::write(kafka.join("kafka-configs.sh"), "").unwrap();
+    let install = |directory: &str, path: &str| {
+        let mut command = Command::new(binary());
+        command.current_dir(home.path()).env("PATH", path);
+        let output = command
+            .args(["install-scripts", directory])
+            .output()
+            .unwrap();
+        (
+            output.status.success(),
+            home.path().join(directory).read_dir().unwrap().count(),
+        )
+    };
+    assert_eq!(install("kafka", ""), (false, 1));
+    assert_eq!(install("own", "own:kafka"), (false, 0));
+    assert_eq!(install("own", "kafka"), (true, 12));
+    assert_eq!(install("own", "own"), (true, 12));
+    let help = Command::new(own.join("kafka-topics"))
+        .arg("--help")
+        .output()
+        .unwrap();
+    assert!(String::from_utf8_lossy(&help.stdout).contains("--if-not-exists"));
+}

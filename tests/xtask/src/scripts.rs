@@ -1,0 +1,28 @@
+//! `cargo xtask scripts`: compares Odeon's `kafka-*` scripts with Kafka's own. The cases are in
+//! `tests/differential/scripts`.
+
+use std::process::Command;
+
+use crate::compat::{self, broker::kafka_jars};
+use crate::sh::{self, Result};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Set ODEON_BINARY to use a binary that is already built.")]
+pub(crate) struct Arguments {
+    /// Run only the cases whose command line contains one of these texts
+    filters: Vec<String>,
+}
+
+pub(crate) fn run(arguments: &Arguments) -> Result<()> {
+    let jars = kafka_jars(&std::path::absolute(sh::target().join("compat"))?)?;
+    // The ports exist only in these namespaces, and no process outlives them.
+    let mut runner = Command::new("unshare");
+    runner.args("--map-root-user --net --pid --mount-proc --kill-child python3 -B".split(' '));
+    runner.arg(sh::root().join("tests/differential/scripts/run.py"));
+    sh::run(
+        runner
+            .arg(compat::odeon("dev")?)
+            .arg(jars)
+            .args(&arguments.filters),
+    )
+}
