@@ -22,6 +22,7 @@ mod connector;
 mod consume;
 mod diagnosis;
 mod dump_log;
+mod embedded;
 mod failure;
 mod format;
 mod group;
@@ -53,6 +54,8 @@ mod units;
 mod user;
 
 use connection::ClusterArgs;
+#[doc(hidden)]
+pub use embedded::run_embedded;
 use failure::Failure;
 
 const EXAMPLES: &str = "\
@@ -267,6 +270,9 @@ fn interruptible_with(
 ) -> impl Future<Output = Result<(), Failure>> {
     let work = Box::pin(work);
     async move {
+        if embedded::is_active() {
+            return work.await;
+        }
         let mut interrupts = signal::Interrupts::new()?;
         tokio::select! {
             biased;

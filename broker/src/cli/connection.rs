@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use odeon_client::{Client, parse_addresses};
 
-use super::{Failure, diagnosis};
+use super::{Failure, diagnosis, embedded};
 
 mod settings;
 
@@ -80,7 +80,10 @@ impl ClusterArgs {
     }
 
     pub(super) async fn connect(&self) -> Result<Client, Failure> {
-        diagnosis::connect(self.client_config()?).await
+        match embedded::client() {
+            Some(config) => Ok(Client::with_config(config).await?),
+            None => diagnosis::connect(self.client_config()?).await,
+        }
     }
 
     pub(super) fn client_config(&self) -> Result<odeon_client::ClientConfig, Failure> {

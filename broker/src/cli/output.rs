@@ -8,8 +8,8 @@ use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use odeon_kernel::system::has_reader;
 use serde_json::Value;
 
-use super::Failure;
 use super::printable::{printable, printable_json, printable_lines};
+use super::{Failure, embedded};
 
 /// Standard output, written in large pieces.
 #[derive(Debug)]
@@ -28,6 +28,9 @@ impl Output {
 
     /// Writes bytes. A reader that has seen enough, such as `head`, is no error.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        if embedded::is_active() {
+            return Ok(());
+        }
         let result = self.out.write_all(bytes);
         self.check(result)
     }
@@ -169,7 +172,9 @@ pub(super) fn count(number: impl Display, noun: &str) -> String {
 
 /// Says something on standard error; nobody has to be there to read it.
 pub(super) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "{}", printable_lines(text));
+    if !embedded::is_active() {
+        let _ = writeln!(io::stderr(), "{}", printable_lines(text));
+    }
 }
 
 /// Prints text with its control characters escaped. Line breaks stay, so pass names through [`printable`].
@@ -205,7 +210,7 @@ pub(super) fn spinner() -> ProgressBar {
 }
 
 fn on_terminal(bar: ProgressBar, template: &str) -> ProgressBar {
-    if !io::stderr().is_terminal() {
+    if !io::stderr().is_terminal() || embedded::is_active() {
         return ProgressBar::hidden();
     }
     bar.set_draw_target(ProgressDrawTarget::stderr_with_hz(5));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::HumanBytes;
 use odeon_client::{Admin, ElectionType, Placement};
-use odeon_kernel::{Clock, SystemClock};
+use odeon_kernel::{Ambient, SharedClock};
 use odeon_model::{NodeId, TopicPartition};
 use serde_json::{Value, json};
 
@@ -83,7 +83,7 @@ pub(super) struct Mover {
     /// How long a move may be unable to proceed.
     timeout: Duration,
     node_timeout: Duration,
-    clock: SystemClock,
+    clock: SharedClock,
 }
 
 impl Mover {
@@ -92,7 +92,7 @@ impl Mover {
             admin,
             timeout: cluster.timeout(),
             node_timeout: cluster.node_timeout(),
-            clock: SystemClock::new(),
+            clock: Ambient::current().clock,
         }
     }
 

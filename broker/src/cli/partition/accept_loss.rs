@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use odeon_client::{Admin, ElectionType};
-use odeon_kernel::{Clock, SystemClock};
+use odeon_kernel::Ambient;
 use odeon_model::TopicPartition;
 use serde_json::{Value, json};
 
@@ -46,7 +46,7 @@ pub(super) async fn run(args: AcceptLossArgs) -> Result<(), Failure> {
         if outcome.is_err() || partitions.is_empty() || !args.execute || number == MAX_ROUNDS {
             break;
         }
-        SystemClock::new().sleep(ROUND_INTERVAL).await;
+        Ambient::current().clock.sleep(ROUND_INTERVAL).await;
     }
     // Reports that were cleared before an error are printed too.
     if outcome.is_ok() || !rows.is_empty() {

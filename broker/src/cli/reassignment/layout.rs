@@ -10,7 +10,7 @@ use odeon_actors::placement::{Disk, Nodes, Placement, Racks, Space, rack_count};
 use odeon_client::{
     Admin, ConfigResource, LogDir, Partition, Reassignment, RegisteredBroker, Topic,
 };
-use odeon_kernel::{Clock, SystemClock};
+use odeon_kernel::Ambient;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 
 use super::{Move, POLL_INTERVAL};
@@ -106,7 +106,7 @@ impl Layout {
                 return Ok(layout);
             }
             previous = Some(placements);
-            SystemClock::new().sleep(POLL_INTERVAL).await;
+            Ambient::current().clock.sleep(POLL_INTERVAL).await;
         }
         Err(Failure::new(
             "the replicas keep changing; another tool seems to be reassigning partitions",
