@@ -59,6 +59,7 @@ pub struct ClusterBuilder {
     /// The nodes up to this one vote; the others are only brokers.
     voters: NodeId,
     properties: BTreeMap<String, String>,
+    node_properties: BTreeMap<NodeId, BTreeMap<String, String>>,
     clock: SharedClock,
     rng: Arc<Rng>,
     simulated: bool,
@@ -93,6 +94,7 @@ impl ClusterBuilder {
             nodes,
             voters: nodes,
             properties: properties.into(),
+            node_properties: BTreeMap::new(),
             clock: Arc::new(SystemClock::new()),
             rng: Arc::new(Rng::from_entropy()),
             simulated: false,
@@ -159,6 +161,14 @@ impl ClusterBuilder {
     #[must_use]
     pub fn set(mut self, key: &str, value: &str) -> Self {
         self.properties.insert(key.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Sets a property of one node.
+    #[must_use]
+    pub fn set_on(mut self, id: NodeId, key: &str, value: &str) -> Self {
+        let properties = self.node_properties.entry(id).or_default();
+        properties.insert(key.to_owned(), value.to_owned());
         self
     }
 
@@ -264,6 +274,11 @@ impl TestCluster {
         }
     }
 
+    /// Whether a node is also a controller.
+    pub fn is_voter(&self, id: NodeId) -> bool {
+        id <= self.inner.builder.voters
+    }
+
     /// Whether a node runs or starts.
     pub fn is_on(&self, id: NodeId) -> bool {
         self.machine(id).is_on()
@@ -294,6 +309,18 @@ impl TestCluster {
         self.machine(id).disk()
     }
 
+    /// Makes a directory report a file system of its own, of which other files take `foreign_percent`.
+    pub fn set_volume(
+        &self,
+        id: NodeId,
+        directory: &'static str,
+        bytes: u64,
+        foreign_percent: u64,
+    ) {
+        self.machine(id)
+            .set_volume(directory, bytes, foreign_percent);
+    }
+
     /// A node's clock, which may be told to jump.
     pub fn node_clock(&self, id: NodeId) -> &NodeClock {
         self.machine(id).clock()
@@ -322,6 +349,18 @@ impl TestCluster {
     /// What a running node knows of the cluster.
     pub fn image(&self, id: NodeId) -> Option<Arc<MetadataImage>> {
         self.with_node(id, |node| node.handle().image.get())
+    }
+
+    /// The newest metadata of any running node.
+    pub fn newest_image(&self) -> Option<Arc<MetadataImage>> {
+        let images = self.ids().filter_map(|id| self.image(id));
+        images.max_by_key(|image| image.position().index)
+    }
+
+    /// A running node's log of a partition.
+    pub fn log(&self, id: NodeId, topic: &str, partition: i32) -> Option<odeon_log::Log> {
+        let name = odeon_model::TopicPartition::new(topic, partition);
+        self.with_node(id, |node| node.handle().logs.get(&name))?
     }
 
     /// Starts a node that is off, on what its disk holds. Whether it came up before it was killed.
@@ -385,10 +424,12 @@ impl TestCluster {
 
     fn config(&self, id: NodeId) -> BrokerConfig {
         let mut properties = self.inner.builder.properties.clone();
+        let own = self.inner.builder.node_properties.get(&id);
+        properties.extend(own.cloned().unwrap_or_default());
         let voters = (1..=self.inner.builder.voters).map(|id| format!("{id}@node{id}:9093"));
         let voters: Vec<String> = voters.collect();
         let client = format!("PLAINTEXT://node{id}:9092");
-        let (roles, listeners) = match id <= self.inner.builder.voters {
+        let (roles, listeners) = match self.is_voter(id) {
             true => (
                 "broker,controller",
                 format!("{client},CONTROLLER://node{id}:9093"),
@@ -441,10 +482,12 @@ impl TestCluster {
         let Some(node) = self.machine(id).release() else {
             return 0;
         };
+        let life = self.machine(id).life();
         let clean = Box::pin(node.stop()).await;
-        self.machine(id).end();
-        self.inner.network.crash(id);
-        self.disk(id).kill_process();
+        // The node may have been killed and started again meanwhile.
+        if let Some(life) = life {
+            self.fail(id, &life);
+        }
         clean
     }
 
@@ -533,8 +576,7 @@ impl TestCluster {
 
     /// The leader of a partition and its epoch, by the newest image.
     pub fn leader_of(&self, topic: &str, partition: i32) -> Option<(NodeId, i32)> {
-        let images = self.running().into_iter().filter_map(|id| self.image(id));
-        let newest = images.max_by_key(|image| image.position().index)?;
+        let newest = self.newest_image()?;
         let found = newest.partition(topic, partition)?;
         Some((found.leader, found.leader_epoch))
     }

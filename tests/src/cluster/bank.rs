@@ -13,7 +13,7 @@ use super::{Protocol, TestCluster, TransactionalProducer, read_committed};
 /// How long a transfer may take before its coordinator aborts it, in ms.
 const TIMEOUT_MS: i32 = 5_000;
 /// Between two looks at accounts that cannot be read.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(200);
 /// How long the accounts may take to settle once nothing goes wrong any more.
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use odeon_kernel::clock::timeout;
-use odeon_model::NodeId;
+use odeon_model::{NodeId, TopicId};
 use odeon_protocol::{Request, decode_response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
@@ -28,7 +28,7 @@ pub struct ClusterClient {
     name: String,
     connections: BTreeMap<NodeId, DuplexStream>,
     correlation_id: i32,
-    epochs: BTreeMap<(String, i32), i32>,
+    epochs: BTreeMap<(TopicId, i32), i32>,
     answer_limit: Duration,
 }
 
@@ -65,8 +65,8 @@ impl ClusterClient {
     }
 
     /// Whether this leader epoch is older than one that was heard of.
-    pub(super) fn is_older(&mut self, topic: &str, partition: i32, epoch: i32) -> bool {
-        let known = self.epochs.entry((topic.to_owned(), partition));
+    pub(super) fn is_older(&mut self, topic: TopicId, partition: i32, epoch: i32) -> bool {
+        let known = self.epochs.entry((topic, partition));
         let known = known.or_insert(epoch);
         *known = epoch.max(*known);
         epoch < *known
@@ -87,9 +87,9 @@ impl ClusterClient {
     ) -> Result<R::Response, Lost> {
         self.correlation_id += 1;
         let frame = frame_of(self.correlation_id, version, request);
-        let (name, sum) = (&self.name, digest(&frame));
+        let name = &self.name;
         let cluster = &self.cluster;
-        cluster.note(|| format!("{name} asks {node} {} {sum:x}", R::NAME));
+        cluster.note(|| format!("{name} asks {node} {} {:x}", R::NAME, digest(&frame)));
         let mut stream = match self.connections.remove(&node) {
             Some(stream) => stream,
             None => self.cluster.connect(node, &self.name).ok_or(Lost)?,

@@ -1,5 +1,6 @@
 //! What a node runs on, and what outlives it: a disk and a clock.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
@@ -17,9 +18,13 @@ use odeon_model::NodeId;
 
 use super::history::History;
 
+/// The size of each directory's file system, and the bytes that other files leave free on it.
+type Volumes = Arc<Mutex<BTreeMap<&'static str, (u64, u64)>>>;
+
 /// A machine: its disk, its clock, and the node's life if it is on.
 pub(super) struct Machine {
     disk: SimDisk,
+    volumes: Volumes,
     clock: NodeClock,
     now: Mutex<Now>,
 }
@@ -35,6 +40,7 @@ struct Now {
 #[derive(Clone)]
 pub(super) struct Life {
     disk: SimDisk,
+    volumes: Volumes,
     over: Arc<AtomicBool>,
     end: Arc<watch::Sender<bool>>,
 }
@@ -48,6 +54,7 @@ impl Machine {
         Self {
             disk: SimDisk::new(Arc::new(clock.clone())),
             clock,
+            volumes: Arc::default(),
             now: Mutex::default(),
         }
     }
@@ -58,6 +65,15 @@ impl Machine {
 
     pub(super) fn disk(&self) -> &SimDisk {
         &self.disk
+    }
+
+    pub(super) fn set_volume(&self, directory: &'static str, bytes: u64, foreign_percent: u64) {
+        locks::lock(&self.volumes)
+            .insert(directory, (bytes, bytes / 100 * (100 - foreign_percent)));
+    }
+
+    pub(super) fn life(&self) -> Option<Life> {
+        self.now().life.clone()
     }
 
     pub(super) fn clock(&self) -> &NodeClock {
@@ -99,6 +115,7 @@ impl Machine {
         }
         let life = Life {
             disk: self.disk.clone(),
+            volumes: self.volumes.clone(),
             over: Arc::default(),
             end: Arc::new(watch::Sender::new(false)),
         };
@@ -220,7 +237,15 @@ impl Disk for LifeDisk {
 
     fn space_bytes(&self, path: &Path) -> io::Result<(u64, u64)> {
         self.0.check()?;
-        self.0.disk.space_bytes(path)
+        let (free, total) = self.0.disk.space_bytes(path)?;
+        let volumes = locks::lock(&self.0.volumes);
+        let volume = volumes
+            .iter()
+            .find(|(directory, _)| path.starts_with(directory));
+        // All files of the node count for each of its directories.
+        Ok(volume.map_or((free, total), |(_, (size, left))| {
+            (left.saturating_sub(total - free), *size)
+        }))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {

@@ -125,7 +125,6 @@ impl ClusterClient {
             ..metadata_request(topic)
         };
         let mut answer = self.call(via, 12, &request).await?;
-        let name = topic.to_owned();
         let topic = answer.topics.remove(0);
         check(topic.error_code)?;
         let mut partitions = topic.partitions.into_iter();
@@ -133,7 +132,7 @@ impl ClusterClient {
             .find(|found| found.partition_index == partition)
             .ok_or(Trouble::Code(ErrorCode::UnknownTopicOrPartition))?;
         check(found.error_code)?;
-        match self.is_older(&name, partition, found.leader_epoch) {
+        match self.is_older(topic.topic_id, partition, found.leader_epoch) {
             true => Err(Trouble::Code(ErrorCode::FencedLeaderEpoch)),
             false => Ok(found.leader_id),
         }

@@ -285,7 +285,9 @@ impl<'a> Tries<'a> {
         let clock = self.cluster.clock();
         loop {
             if self.count > 0 {
-                clock.sleep(PAUSE).await;
+                // Retries during a long outage would take most of a simulation's CPU time.
+                let factor = self.count.saturating_sub(10).clamp(1, 20);
+                clock.sleep(PAUSE * factor as u32).await;
             }
             let (what, trouble) = (self.what, self.trouble);
             assert!(

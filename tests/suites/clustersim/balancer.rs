@@ -1,29 +1,16 @@
-//! The Balancer replaces a lost node and fills it again when it returns, while the storage faults begin. Directed tests
-//! check what random runs cannot: the throttle, and tiered topics.
+//! Directed tests of what random runs cannot check: the Balancer's throttle, and how much of a tiered topic it copies.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use odeon_actors::balancer_moves;
+use odeon_kernel::Rng;
 use odeon_kernel::sim::{self, SimClock};
-use odeon_kernel::{Clock, Rng};
 use odeon_metadata::MetadataImage;
 use odeon_model::NodeId;
 use odeon_tests::{ClusterBuilder, TestCluster};
 
-use super::{World, faults};
-
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Ten intervals of the Balancer.
-const REST: Duration = Duration::from_secs(4);
-
-fn newest_image(cluster: &TestCluster) -> Option<Arc<MetadataImage>> {
-    let images = cluster
-        .running()
-        .into_iter()
-        .filter_map(|id| cluster.image(id));
-    images.max_by_key(|image| image.position().index)
-}
 
 fn assignments(image: &MetadataImage) -> Vec<Vec<NodeId>> {
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
@@ -38,7 +25,7 @@ async fn until(
 ) -> Result<(), String> {
     let clock = cluster.clock();
     let deadline = clock.monotonic() + TIMEOUT;
-    while !newest_image(cluster).is_some_and(|image| holds(&image)) {
+    while !cluster.newest_image().is_some_and(|image| holds(&image)) {
         if clock.monotonic() > deadline {
             let status = |id| cluster.with_node(id, |node| node.handle().balancer.get());
             return Err(format!(
@@ -56,64 +43,6 @@ fn is_moving(image: &MetadataImage) -> bool {
     recorded.any(|key| balancer_moves::in_progress(image, key).is_some())
 }
 
-/// Kills the Balancer's actor or the controller's, or the whole node of the active controller if the quorum survives.
-async fn interrupt(world: &World) {
-    let cluster = &world.cluster;
-    let Some(id) = cluster.controller() else {
-        return;
-    };
-    if cluster.ids().count() == 5 && world.rng.below(2) == 0 {
-        cluster.note(|| format!("node {id}, the active controller, is killed"));
-        cluster.kill(id);
-        faults::come_back(world, id, 1_000);
-    } else if let Some(supervisor) = cluster.with_node(id, |node| node.supervisor().clone()) {
-        let path = *world
-            .pick(&["Roles/Balancer", "Roles/ClusterController"])
-            .unwrap();
-        cluster.note(|| format!("node {id}: {path} is killed"));
-        let _ = supervisor.kill(path, Duration::from_secs(2)).await;
-    }
-}
-
-pub async fn scenario(world: &World) -> Result<(), String> {
-    let cluster = &world.cluster;
-    world.pause(3_000).await;
-    let image = newest_image(cluster).ok_or("no node is running")?;
-    let before = assignments(&image);
-    let lost = *world.pick(&before.concat()).unwrap();
-    cluster.note(|| format!("node {lost} is lost"));
-    world.cut_power(lost, false);
-    let is_gone = |image: &MetadataImage| !assignments(image).concat().contains(&lost);
-    until(cluster, "a repair starts", |image| {
-        is_moving(image) || is_gone(image)
-    })
-    .await?;
-    interrupt(world).await;
-    // Otherwise the node returns during its repair.
-    if world.rng.below(4) > 0 {
-        until(cluster, "the lost node is replaced", is_gone).await?;
-    }
-    faults::heal(world).await?;
-    super::invariants::repaired::check(world).await?;
-
-    faults::storage::inject(world).await?;
-
-    let (mut last, mut changed_at) = (Vec::new(), Duration::ZERO);
-    let is_at_rest = |image: &MetadataImage| {
-        let (now, current) = (world.clock.monotonic(), assignments(image));
-        if current != last || is_moving(image) {
-            changed_at = now;
-        }
-        last = current;
-        now >= changed_at + REST
-    };
-    until(cluster, "nothing moves", is_at_rest).await?;
-    match last.iter().find(|replicas| replicas.len() != 3) {
-        Some(replicas) => Err(format!("a partition ends with the replicas {replicas:?}")),
-        None => Ok(()),
-    }
-}
-
 /// Writes 200 kB to a partition, loses one of its followers, and returns how long the copy takes at 10 kB/s.
 async fn repair_time(builder: ClusterBuilder, configs: &[(&str, &str)]) -> Duration {
     let builder = builder
@@ -127,7 +56,7 @@ async fn repair_time(builder: ClusterBuilder, configs: &[(&str, &str)]) -> Durat
     for value in &values {
         topic.produce(0, value).await;
     }
-    let lost = assignments(&newest_image(&cluster).unwrap()).concat()[1];
+    let lost = assignments(&cluster.newest_image().unwrap()).concat()[1];
     cluster.kill(lost);
     until(&cluster, "the repair starts", is_moving)
         .await

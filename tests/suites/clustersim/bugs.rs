@@ -4,9 +4,8 @@
 
 use odeon_kernel::sim::Bug;
 
-use super::Suite::{Records, Storage};
-use super::tests::{number, run_without_bug};
-use super::{Plant, Suite, run};
+use super::tests::number;
+use super::{Plant, Setup, Suite, features, run};
 
 /// The number of seeds that a search tries. Any change to a node's timing changes which seeds find a bug.
 const SEEDS_TO_FIND: u64 = 200;
@@ -40,16 +39,33 @@ impl From<Bug> for Plant {
 
 /// Searches the seeds from `first` on.
 fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: Symptom) {
-    let planted = planted.into();
-    let first = number("ODEON_SIM_FROM", first);
-    for seed in first..first + number("ODEON_SIM_FIND", SEEDS_TO_FIND) {
-        let Err(failure) = run(seed, false, Some(planted), suite).result else {
+    search(
+        planted.into(),
+        suite,
+        number("ODEON_SIM_FROM", first)..,
+        symptom,
+    );
+}
+
+/// Searches the seeds from `first` on that have the features which the bug needs.
+fn find_in_swarm(planted: impl Into<Plant>, needs: &str, first: u64, symptom: Symptom) {
+    let seeds = (number("ODEON_SIM_FROM", first)..).filter(|seed| {
+        let setup = Setup::new(*seed);
+        let features = features::of(&setup, &setup.actions, &setup.faults);
+        needs.split(' ').all(|name| features[name])
+    });
+    search(planted.into(), Suite::Swarm, seeds, symptom);
+}
+
+fn search(planted: Plant, suite: Suite, seeds: impl Iterator<Item = u64>, symptom: Symptom) {
+    for seed in seeds.take(number("ODEON_SIM_FIND", SEEDS_TO_FIND) as usize) {
+        let Some(failure) = run(seed, false, Some(planted), suite).failure else {
             continue;
         };
         println!("{planted:?}: seed {seed} fails with {failure}");
         if symptom.iter().any(|message| failure.contains(message)) {
-            let result = run_without_bug(suite, seed).result;
-            assert_eq!(result, Ok(()), "seed {seed} also fails without the bug");
+            let failure = run(seed, false, None, suite).failure;
+            assert_eq!(failure, None, "seed {seed} also fails without the bug");
             return;
         }
     }
@@ -59,25 +75,40 @@ fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: Symptom) {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_watermark_that_counts_unsynced_followers_is_found() {
-    find(Bug::UnsyncedFollowers, Records, 1, COMMITTED_RECORD_LOST);
+    find_in_swarm(
+        Bug::UnsyncedFollowers,
+        "redundant Faults AllNodesFail SlowDisk",
+        0,
+        COMMITTED_RECORD_LOST,
+    );
 }
 
 #[test]
 fn truncating_to_the_high_watermark_is_found() {
-    find(Bug::CutToWatermark, Records, 0, COMMITTED_RECORD_LOST);
+    find_in_swarm(
+        Bug::CutToWatermark,
+        "redundant Faults SuccessorFails",
+        0,
+        COMMITTED_RECORD_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_isr_change_from_an_old_epoch_is_found() {
-    find(Bug::UncheckedEpochs, Records, 0, COMMITTED_RECORD_LOST);
+    find_in_swarm(
+        Bug::UncheckedEpochs,
+        "redundant Faults LeaderCutOff",
+        0,
+        COMMITTED_RECORD_LOST,
+    );
 }
 
 #[test]
 fn acknowledging_before_the_sync_is_found() {
-    find(
+    find_in_swarm(
         Bug::EarlyAcknowledgement,
-        Records,
+        "redundant",
         0,
         &["would pass the leader's own log"],
     );
@@ -86,15 +117,20 @@ fn acknowledging_before_the_sync_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_that_serves_before_its_first_entry_is_found() {
-    find(Bug::EagerLeader, Records, 0, METADATA_LOST);
+    find_in_swarm(
+        Bug::EagerLeader,
+        "voters=3-5 Faults ControllerFails",
+        0,
+        METADATA_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn lost_producer_state_is_found() {
-    find(
+    find_in_swarm(
         Bug::ForgottenProducers,
-        Records,
+        "Faults AllNodesFail",
         0,
         &["is there twice", "in sequence got"],
     );
@@ -103,94 +139,134 @@ fn lost_producer_state_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_that_outlives_its_lease_is_found() {
-    find(Bug::UncheckedLease, Records, 13, &["still leads in term"]);
+    find_in_swarm(
+        Bug::UncheckedLease,
+        "voters=3-5 fast-elections Faults LeaderCutOff",
+        0,
+        &["still leads in term"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_coordinator_that_responds_before_the_commit_is_found() {
-    find(Bug::EarlyCommit, Records, 1, &["is committed,"]);
+    find_in_swarm(
+        Bug::EarlyCommit,
+        "groups redundant Faults LeaderCutOff",
+        0,
+        &["is committed,"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_restarted_leader_that_truncates_within_its_epoch_is_found() {
-    find(Bug::RestartAfterCut, Records, 0, &["and ends at"]);
+    find_in_swarm(
+        Bug::RestartAfterCut,
+        "redundant Faults UnsyncedLeader",
+        0,
+        &["and ends at"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_new_process_in_its_predecessors_epochs_is_found() {
-    find(Bug::KeptEpoch, Records, 0, &["is led by"]);
+    find_in_swarm(Bug::KeptEpoch, "Faults AllNodesFail", 0, &["is led by"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_follower_whose_position_is_dropped_is_found() {
-    find(Bug::UnheardReplica, Records, 9, &["lack replicas"]);
+    find_in_swarm(
+        Bug::UnheardReplica,
+        "Reassign slow-links",
+        0,
+        &["lacks replicas"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn compaction_that_drops_tombstones_immediately_is_found() {
-    find(Bug::EagerTombstones, Records, 0, DELETED_KEY_RETURNS);
+    find_in_swarm(Bug::EagerTombstones, "compaction", 0, DELETED_KEY_RETURNS);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_partition_that_two_consumers_work_on_is_found() {
-    find(Bug::EagerHandover, Records, 0, &["owners.len() <= 1"]);
+    find_in_swarm(Bug::EagerHandover, "groups", 0, &["owners.len() <= 1"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_disk_that_does_not_sync_is_found() {
-    find(Plant::IgnoredSyncs, Records, 0, SYNCED_BYTES_LOST);
+    find_in_swarm(
+        Plant::IgnoredSyncs,
+        "journal=off Faults PowerLoss",
+        0,
+        SYNCED_BYTES_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovery_that_trusts_pages_whose_sync_failed_is_found() {
-    find(Bug::TrustedPageCache, Records, 66, SYNCED_BYTES_LOST);
+    find_in_swarm(
+        Bug::TrustedPageCache,
+        "journal=off Faults FailedSync",
+        0,
+        SYNCED_BYTES_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_journal_that_is_not_synced_is_found() {
-    find(Bug::UnsyncedJournal, Records, 0, SYNCED_BYTES_LOST);
+    find_in_swarm(
+        Bug::UnsyncedJournal,
+        "journal=on Faults PowerLoss",
+        0,
+        SYNCED_BYTES_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_journal_file_that_is_reused_too_early_is_found() {
-    find(Bug::EarlyJournalReuse, Records, 0, SYNCED_BYTES_LOST);
+    find_in_swarm(
+        Bug::EarlyJournalReuse,
+        "journal=on Faults PowerLoss",
+        0,
+        SYNCED_BYTES_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_election_without_a_comparison_of_logs_is_found() {
-    find(Bug::UncomparedLogs, Storage, 15, COMMITTED_RECORD_LOST);
+    find_in_swarm(Bug::UncomparedLogs, "Damage", 0, COMMITTED_RECORD_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovery_that_overlooks_lost_files_is_found() {
-    find(Bug::UnreportedLoss, Storage, 1, &["replicas differ"]);
+    find_in_swarm(Bug::UnreportedLoss, "Damage", 0, &["replicas differ"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_rolled_back_voter_that_votes_is_found() {
-    find(Bug::RolledBackVoter, Storage, 14, METADATA_LOST);
+    find_in_swarm(Bug::RolledBackVoter, "Damage", 0, METADATA_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_with_a_hanging_disk_is_found() {
-    find(
+    find_in_swarm(
         Bug::HungDiskLeads,
-        Storage,
-        6,
+        "HungDisk redundant",
+        0,
         &["hangs, and it still leads"],
     );
 }
@@ -198,15 +274,20 @@ fn a_leader_with_a_hanging_disk_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn removing_a_tombstone_that_a_replica_lacks_is_found() {
-    find(Bug::EarlyTombstoneRemoval, Storage, 7, DELETED_KEY_RETURNS);
+    find_in_swarm(
+        Bug::EarlyTombstoneRemoval,
+        "compaction tombstones=short redundant",
+        0,
+        DELETED_KEY_RETURNS,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn removing_a_segment_before_its_upload_is_found() {
-    find(
+    find_in_swarm(
         Bug::EarlyLocalDeletion,
-        Suite::Tiering,
+        "tiering",
         0,
         &["before their upload"],
     );
@@ -248,9 +329,9 @@ fn an_outage_that_stops_total_retention_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn confirming_an_acknowledgement_before_it_is_stored_is_found() {
-    find(
+    find_in_swarm(
         Bug::EarlyShareAcknowledgement,
-        Suite::Queues,
+        "queue Faults",
         0,
         &["after its Accept was confirmed"],
     );

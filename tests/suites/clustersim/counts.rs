@@ -30,6 +30,8 @@ pub struct Counts {
     pub failovers: u64,
     pub isr_changes: u64,
     pub elections: u64,
+    /// Elections that were allowed to lose records.
+    pub unclean_elections: u64,
     pub truncations: u64,
     pub stale_refused: u64,
     pub compactions: u64,
@@ -68,6 +70,7 @@ impl AddAssign for Counts {
         self.failovers += other.failovers;
         self.isr_changes += other.isr_changes;
         self.elections += other.elections;
+        self.unclean_elections += other.unclean_elections;
         self.truncations += other.truncations;
         self.stale_refused += other.stale_refused;
         self.compactions += other.compactions;
@@ -91,15 +94,6 @@ impl Counts {
     /// Whether a kind of event that the suite should cause never occurred.
     pub fn lacks_something(&self, suite: Suite) -> bool {
         let own_events = match suite {
-            Suite::Tiering => {
-                return [
-                    self.failovers,
-                    self.restarts,
-                    self.damaged_disks,
-                    self.moves,
-                ]
-                .contains(&0);
-            }
             Suite::Copies => {
                 return [
                     self.failovers,
@@ -115,13 +109,17 @@ impl Counts {
             Suite::Mirror => {
                 return [self.restarts, self.worker_faults, self.gave_up, self.copies].contains(&0);
             }
-            Suite::Storage => self.damaged_disks.min(self.hung_disks).min(self.moves),
-            Suite::Balancer => self
-                .damaged_disks
-                .min(self.hung_disks)
-                .min(self.balancer_cancellations),
-            Suite::Queues => self.worker_faults.min(self.dead_letters),
-            _ => self.failed_syncs.min(self.full_disks),
+            Suite::Swarm => [
+                self.damaged_disks,
+                self.hung_disks,
+                self.moves,
+                self.balancer_moves,
+                self.balancer_cancellations,
+                self.worker_faults,
+                self.dead_letters,
+                self.full_disks,
+                self.unclean_elections,
+            ],
         };
         [
             self.failovers,
@@ -131,9 +129,9 @@ impl Counts {
             self.restarts,
             self.stale_refused,
             self.compactions,
-            own_events,
         ]
         .contains(&0)
+            || own_events.contains(&0)
     }
 }
 

@@ -9,11 +9,16 @@ use odeon_records::{BatchBuilder, Limits, records, split_batches};
 pub type Entries = BTreeMap<i64, String>;
 
 /// A batch of an idempotent producer: its id, its epoch and the first sequence.
-pub fn batch((id, epoch, sequence): (i64, i16, i32), entries: &[String]) -> Bytes {
+pub fn batch(
+    (id, epoch, sequence): (i64, i16, i32),
+    entries: &[String],
+    value_bytes: usize,
+) -> Bytes {
     let mut builder = BatchBuilder::new().producer(id, epoch, sequence);
     for entry in entries {
         let (key, value) = entry.split_once('=').unwrap();
-        let value = Some(value.as_bytes()).filter(|value| !value.is_empty());
+        let padded = value.to_owned() + &" ".repeat(value_bytes.saturating_sub(value.len()));
+        let value = (!value.is_empty()).then_some(padded.as_bytes());
         builder
             .push(1_000, Some(key.as_bytes()), value, &[])
             .unwrap();
@@ -25,7 +30,7 @@ pub fn batch((id, epoch, sequence): (i64, i16, i32), entries: &[String]) -> Byte
 pub fn read(set: &Bytes) -> Entries {
     let text = |bytes: Option<Bytes>| {
         let bytes = bytes.unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8_lossy(bytes.trim_ascii_end()).into_owned()
     };
     let batches = split_batches(set.clone()).map(|batch| batch.unwrap().1);
     let records = batches.flat_map(|batch| records(&batch, Limits::default()));

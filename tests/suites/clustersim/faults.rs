@@ -1,5 +1,4 @@
-//! Injects random faults: nodes crash, links break, disks fail or slow down, clocks jump, actors are killed, and
-//! partitions are reassigned.
+//! Injects random faults: nodes crash, links break, disks fail or slow down, clocks jump and actors are killed.
 
 use std::io;
 use std::time::Duration;
@@ -10,142 +9,167 @@ use odeon_kernel::{Clock, spawn};
 use odeon_mesh::{Cut, LinkFault};
 use odeon_model::NodeId;
 
-use super::{Place, Suite, World};
+use super::World;
+use super::random::Choose;
 
 mod disasters;
 mod disks;
+pub mod lasting;
 mod leaders;
 mod machines;
 pub mod storage;
+mod store;
 
 pub use machines::{come_back, heal, mend};
 
 /// How long a supervisor or a node may take to respond.
 const DEADLINE: Duration = Duration::from_secs(2);
 
-/// The number of kinds of fault.
-const FAULTS: u64 = 36;
-/// The kinds below this number neither fail a sync nor fill a disk.
-const FAULTS_WITHOUT_DISK_ERRORS: u64 = 32;
+/// A fault that ends within seconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    AllNodesFail,
+    SuccessorFails,
+    KilledActor,
+    LeaderCutOff,
+    UnsyncedLeader,
+    ControllerFails,
+    Kill,
+    PowerLoss,
+    Stop,
+    CutLink,
+    SlowLink,
+    SlowDisk,
+    FailedWrite,
+    FailedSync,
+    NoSpace,
+    ClockJump,
+    DirectoryMove,
+    StoreErrors,
+    PausedUpload,
+}
 
-/// Injects faults for a while.
-pub async fn inject(world: &World, for_a_while: Duration) {
-    let until = world.clock.monotonic() + for_a_while;
-    while world.clock.monotonic() < until && world.known().wrong.is_none() {
-        world
-            .pause(if world.setup.suite == Suite::Queues {
-                1_200
-            } else {
-                4_000
-            })
-            .await;
-        one(world, world.rng.below(FAULTS)).await;
+impl Fault {
+    pub const ALL: [Self; 19] = [
+        Self::AllNodesFail,
+        Self::SuccessorFails,
+        Self::KilledActor,
+        Self::LeaderCutOff,
+        Self::UnsyncedLeader,
+        Self::ControllerFails,
+        Self::Kill,
+        Self::PowerLoss,
+        Self::Stop,
+        Self::CutLink,
+        Self::SlowLink,
+        Self::SlowDisk,
+        Self::FailedWrite,
+        Self::FailedSync,
+        Self::NoSpace,
+        Self::ClockJump,
+        Self::DirectoryMove,
+        Self::StoreErrors,
+        Self::PausedUpload,
+    ];
+}
+
+/// Injects the run's faults for a while.
+pub async fn inject(world: &World, duration: Duration) {
+    let until = world.clock.monotonic() + duration;
+    while world.clock.monotonic() < until {
+        world.pause(2_000).await;
+        Box::pin(one(world, world.rng.one_of(&world.setup.faults))).await;
     }
 }
 
-/// Chooses the target of a fault. Usually returns `None` if its loss would leave no majority.
+/// Chooses a running node. It is often one that leads, or that has just acknowledged something.
 async fn victim(world: &World) -> Option<NodeId> {
-    let running = world.cluster.running();
-    let all = world.cluster.ids().count();
-    let few = running.len() <= all / 2 + 1;
-    if few && world.rng.below(6) != 0 {
-        return None;
-    }
-    let special = match world.rng.below(5) {
+    let special = match world.rng.below(6) {
         0 => world.cluster.controller(),
-        1 => {
-            let places = world.all_places();
-            let place = world.pick(&places)?;
-            let leader = world.cluster.leader_of(&place.0, place.1);
-            leader.map(|(id, _)| id)
+        1 | 2 => {
+            let image = world.image();
+            let partitions = image.topics().flat_map(|topic| topic.partitions.values());
+            let moving = partitions.filter(|one| one.is_reassigning());
+            world.rng.any(&Vec::from_iter(moving.map(|one| one.leader)))
         }
-        // Right after an acknowledgement.
-        2 | 3 => world.promised().await.map(|(id, _)| id),
+        3 | 4 => world.promised().await.map(|(id, _)| id),
         _ => None,
     };
     let running = world.cluster.running();
-    let special = special.filter(|id| running.contains(id));
-    special.or_else(|| world.pick(&running).copied())
+    special
+        .filter(|id| running.contains(id))
+        .or_else(|| world.rng.any(&running))
 }
 
-async fn one(world: &World, kind: u64) {
-    match kind {
-        0..=2 => return note_and(world, kind, disasters::all_at_once(world)).await,
-        3..=5 => return note_and(world, kind, disasters::one_after_the_other(world)).await,
-        6..=8 => return note_and(world, kind, actor(world)).await,
-        9 | 10 => return note_and(world, kind, mover(world)).await,
-        26 | 27 => return note_and(world, kind, leaders::cut_off(world)).await,
-        28 | 29 => return note_and(world, kind, leaders::ends_unsynced(world)).await,
-        30 | 31 => return note_and(world, kind, leaders::controller(world)).await,
-        _ => {}
-    }
-    let Some(id) = victim(world).await else {
+async fn one(world: &World, fault: Fault) {
+    let (cluster, rng) = (&world.cluster, &world.rng);
+    let is_possible = match fault {
+        Fault::StoreErrors | Fault::PausedUpload => world.setup.has_store,
+        Fault::DirectoryMove => world.setup.log_dirs.contains(','),
+        Fault::CutLink | Fault::SlowLink | Fault::LeaderCutOff => {
+            world.operator.members().len() > 1
+        }
+        _ => true,
+    };
+    let Some(id) = victim(world).await.filter(|_| is_possible) else {
         return;
     };
     world.known().counts.faults += 1;
-    world.cluster.note(|| format!("fault {kind} on node {id}"));
-    match kind {
-        11..=17 => goes_down(world, id, kind),
-        18..=23 => is_not_heard(world, id, kind),
-        24 if world.rng.below(2) == 0 => {
-            let slow = Duration::from_millis(20 + world.rng.below(600));
-            world.cluster.slow_disk(id, Some(slow));
-            heal_later(world, 4_000);
-        }
-        24 => world.cluster.disk(id).fail(DiskFault {
-            path_contains: "orders-".to_owned(),
-            times: 1 + world.rng.below(3),
-            error: io::ErrorKind::StorageFull,
-            ..DiskFault::next(DiskOp::Write)
-        }),
-        32 | 33 => disks::failed_sync(world, id).await,
-        34 | 35 => disks::full(world, id).await,
-        _ => {
-            let by_ms = world.rng.below(7_200_000) as i64 - 3_600_000;
-            world.cluster.node_clock(id).shift_wall_ms(by_ms);
-        }
-    }
-}
-
-async fn note_and(world: &World, kind: u64, fault: impl Future<Output = ()>) {
-    world.known().counts.faults += 1;
-    world.cluster.note(|| format!("fault {kind}"));
-    fault.await;
-}
-
-/// Crashes or stops a node, and restarts it later.
-fn goes_down(world: &World, id: NodeId, kind: u64) {
-    let cluster = &world.cluster;
-    match kind {
-        11 | 12 => {
+    world.known().faults.push(fault);
+    world
+        .operator
+        .record(&format!("fault {fault:?} near node {id}"));
+    // After the short time, the node returns before its session expires.
+    let downtime_ms = rng.one_of(&[30, 4_000, 4_000]);
+    match fault {
+        Fault::AllNodesFail => disasters::all_at_once(world).await,
+        Fault::SuccessorFails => disasters::one_after_the_other(world).await,
+        Fault::KilledActor => actor(world, id).await,
+        Fault::LeaderCutOff => leaders::cut_off(world).await,
+        Fault::UnsyncedLeader => leaders::ends_unsynced(world).await,
+        Fault::ControllerFails => leaders::controller(world).await,
+        Fault::Kill => {
             cluster.kill(id);
-            come_back(world, id, 4_000);
+            come_back(world, id, downtime_ms);
         }
-        13 | 14 => {
-            world.cut_power(id, false);
-            come_back(world, id, 4_000);
+        Fault::PowerLoss => {
+            world.cut_power(id, rng.one_in(3));
+            come_back(world, id, downtime_ms);
         }
-        15 => {
-            // The process restarts before its session expires.
-            cluster.kill(id);
-            come_back(world, id, 30);
-        }
-        16 => {
-            world.cut_power(id, true);
-            come_back(world, id, 30);
-        }
-        _ => {
+        Fault::Stop => {
             let world = world.clone();
             spawn(async move {
                 world.cluster.stop(id).await;
-                come_back(&world, id, 2_000);
+                come_back(&world, id, downtime_ms);
             });
         }
+        Fault::CutLink => cut_links(world, id),
+        Fault::SlowLink => slow_links(world, id),
+        Fault::SlowDisk => {
+            cluster.slow_disk(id, Some(Duration::from_millis(20 + rng.below(600))));
+            heal_later(world, 4_000);
+        }
+        Fault::FailedWrite => {
+            cluster.disk(id).fail(DiskFault {
+                path_contains: "orders-".to_owned(),
+                times: 1 + rng.below(3),
+                error: io::ErrorKind::StorageFull,
+                ..DiskFault::next(DiskOp::Write)
+            });
+        }
+        Fault::FailedSync => disks::failed_sync(world, id).await,
+        Fault::NoSpace => disks::full(world, id).await,
+        Fault::ClockJump => cluster
+            .node_clock(id)
+            .shift_wall_ms(rng.below(7_200_000) as i64 - 3_600_000),
+        Fault::DirectoryMove => storage::move_between_directories(world, id).await,
+        Fault::StoreErrors => store::fail(world),
+        Fault::PausedUpload => store::pause(world, id).await,
     }
 }
 
-/// Messages from or to a node are lost or late.
-fn is_not_heard(world: &World, id: NodeId, kind: u64) {
+/// Messages from or to a node are lost.
+fn cut_links(world: &World, id: NodeId) {
     let cluster = &world.cluster;
     let others: Vec<NodeId> = cluster.ids().filter(|other| *other != id).collect();
     let silent = LinkFault {
@@ -156,12 +180,12 @@ fn is_not_heard(world: &World, id: NodeId, kind: u64) {
         0 => Cut::Known,
         _ => Cut::Silent,
     };
-    match kind {
-        18 => {
+    match world.rng.below(5) {
+        0 => {
             cluster.isolate(id);
             heal_later(world, 5_000);
         }
-        19 if world.rng.below(2) == 0 => {
+        1 => {
             // Only the data connections stall or break, so heartbeats and Raft continue.
             let fault = LinkFault {
                 cut: Some(cut),
@@ -172,12 +196,12 @@ fn is_not_heard(world: &World, id: NodeId, kind: u64) {
             }
             heal_later(world, 6_000);
         }
-        19 => {
+        2 => {
             let other = *world.pick(&others).expect("there are others");
             cluster.network().cut(id, other, cut);
             heal_later(world, 5_000);
         }
-        20 => {
+        3 => {
             // The node loses its followers, but not the controller.
             let controller = cluster.controller();
             for other in others
@@ -188,30 +212,33 @@ fn is_not_heard(world: &World, id: NodeId, kind: u64) {
             }
             heal_later(world, 6_000);
         }
-        21 => {
+        _ => {
             // One direction only: the node receives, but cannot send.
             for other in others {
                 cluster.set_fault(id, other, silent);
             }
             heal_later(world, 4_000);
         }
-        _ => {
-            let slow = [150, 600][world.rng.below(2) as usize];
-            let fault = LinkFault {
-                delay: Duration::from_millis(world.rng.below(60)),
-                jitter: Duration::from_millis(1 + world.rng.below(slow)),
-                drop_probability: world.rng.below(20) as f64 / 100.0,
-                ..LinkFault::default()
-            };
-            for other in others {
-                cluster.set_fault(id, other, fault);
-                if kind == 22 {
-                    cluster.set_fault(other, id, fault);
-                }
-            }
-            heal_later(world, 6_000);
+    }
+}
+
+/// Messages from a node, and perhaps to it, are late or dropped.
+fn slow_links(world: &World, id: NodeId) {
+    let (cluster, rng) = (&world.cluster, &world.rng);
+    let fault = LinkFault {
+        delay: Duration::from_millis(rng.below(60)),
+        jitter: Duration::from_millis(1 + rng.below(rng.one_of(&[150, 600]))),
+        drop_probability: rng.below(20) as f64 / 100.0,
+        ..LinkFault::default()
+    };
+    let is_mutual = rng.one_in(2);
+    for other in cluster.ids().filter(|other| *other != id) {
+        cluster.set_fault(id, other, fault);
+        if is_mutual {
+            cluster.set_fault(other, id, fault);
         }
     }
+    heal_later(world, 6_000);
 }
 
 fn heal_later(world: &World, within_ms: u64) {
@@ -224,16 +251,7 @@ fn heal_later(world: &World, within_ms: u64) {
 }
 
 /// Kills an actor. Half of the time, it is the actor of a replica.
-async fn actor(world: &World) {
-    let promised = world.promised().await;
-    let running = world.cluster.running();
-    let id = match promised {
-        Some((id, _)) if world.rng.below(2) == 0 => id,
-        _ => match world.pick(&running) {
-            Some(id) => *id,
-            None => return,
-        },
-    };
+async fn actor(world: &World, id: NodeId) {
     let Some(supervisor) = world
         .cluster
         .with_node(id, |node| node.supervisor().clone())
@@ -263,9 +281,7 @@ async fn actor(world: &World) {
     let Some(path) = world.pick(&all) else {
         return;
     };
-    world
-        .cluster
-        .note(|| format!("node {id}: {path} is killed"));
+    world.operator.record(&format!("  {path}"));
     let _ = supervisor.kill(path, DEADLINE).await;
 }
 
@@ -276,60 +292,4 @@ fn paths(node: &SupervisionNode, prefix: &str, found: &mut Vec<String>) {
         paths(child, &format!("{path}/"), found);
         found.push(path);
     }
-}
-
-/// A partition gets other replicas, or its preferred leader.
-async fn mover(world: &World) {
-    let places = world.all_places();
-    let Some(place) = world.pick(&places) else {
-        return;
-    };
-    if world.rng.below(3) == 0 {
-        return prefer(world, place).await;
-    }
-    move_anywhere(world, place, 3).await;
-    if world.rng.below(2) == 0 {
-        world.pause(500).await;
-        prefer(world, place).await;
-    }
-}
-
-/// Reassigns every partition twice, in a healthy cluster.
-pub async fn move_all(world: &World) {
-    let places = world.all_places();
-    for place in places.iter().chain(&places) {
-        // Fewer than three replicas are safe only without faults.
-        let copies = 1 + world.rng.below(3) as usize;
-        move_anywhere(world, place, copies).await;
-        world.pause(200).await;
-    }
-}
-
-async fn prefer(world: &World, place: &Place) {
-    let running = world.cluster.running();
-    let Some(via) = world.pick(&running).copied() else {
-        return;
-    };
-    let mut client = world.cluster.client("mover").answers_within(DEADLINE);
-    let _ = client.elect_preferred(via, &place.0, place.1).await;
-}
-
-fn shuffled_nodes(world: &World) -> Vec<NodeId> {
-    let mut ids: Vec<NodeId> = world.cluster.ids().collect();
-    for n in (1..ids.len()).rev() {
-        ids.swap(n, world.rng.below(n as u64 + 1) as usize);
-    }
-    ids
-}
-
-async fn move_anywhere(world: &World, place: &Place, copies: usize) {
-    let running = world.cluster.running();
-    let Some(via) = world.pick(&running).copied() else {
-        return;
-    };
-    let mut ids = shuffled_nodes(world);
-    ids.truncate(copies);
-    world.cluster.note(|| format!("{place:?} moves to {ids:?}"));
-    let mut client = world.cluster.client("mover").answers_within(DEADLINE);
-    let _ = client.reassign(via, &place.0, place.1, &ids).await;
 }

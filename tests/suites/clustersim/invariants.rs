@@ -5,7 +5,9 @@ pub use odeon_tests::panics;
 use super::World;
 
 pub mod acknowledged;
+pub mod changes;
 pub mod commits;
+pub mod converged;
 pub mod durable;
 pub mod groups;
 pub mod insync;
@@ -16,12 +18,13 @@ pub mod order;
 pub mod quorum;
 pub mod repaired;
 pub mod replicas;
+pub mod tiered;
 
 /// Everything that can be looked at once the cluster has healed.
 pub async fn check(world: &World) -> Result<(), String> {
     let logs = replicas::check(world).await?;
-    if let Some(bank) = &world.bank {
-        return bank.settle().await;
+    if world.setup.has_queue {
+        super::queues::check(world, &logs)?;
     }
     acknowledged::check(world, &logs)?;
     order::check(world, &logs)?;

@@ -1,16 +1,37 @@
 //! What clients were promised and saw, and what nodes showed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
+
+use odeon_metadata::MetadataImage;
+use odeon_model::{NodeId, TopicId};
+use odeon_tests::cluster::ops::Trouble;
 
 use super::Place;
 use super::counts::Counts;
+use super::faults::Fault;
+use super::faults::lasting::Lasting;
+
+/// A topic's id and a leader epoch.
+pub type Term = (TopicId, i32);
 
 /// All that is known of a run.
 #[derive(Debug, Default)]
 pub struct Known {
     /// The first thing that was wrong.
     pub wrong: Option<String>,
+    /// The newest metadata so far.
+    pub image: Option<Arc<MetadataImage>>,
+    /// The first term of each partition's current history. The records of earlier terms may be lost.
+    pub histories: BTreeMap<Place, Term>,
+    /// The topics whose only copy of a record may have been damaged. The operator recreates them.
+    pub written_off: BTreeSet<TopicId>,
+    /// The replicas that were added to a partition, and have never been in sync.
+    pub unfinished: BTreeMap<(TopicId, i32), BTreeSet<NodeId>>,
+    /// When each partition last acknowledged a write, or was created.
+    pub written_at: BTreeMap<Place, Duration>,
+    pub write_errors: BTreeMap<Place, Trouble>,
     /// What was acknowledged or read, by offset: never to change.
     pub records: BTreeMap<Place, BTreeMap<i64, String>>,
     /// Which of them were acknowledged to their producer.
@@ -33,8 +54,12 @@ pub struct Known {
     pub closely_until: Duration,
     /// When each client last got on.
     pub progress: BTreeMap<String, u64>,
-    /// The storage faults so far, for the report of a failure.
-    pub storage_faults: Vec<String>,
+    /// The short faults so far.
+    pub faults: Vec<Fault>,
+    pub lasting: Option<Lasting>,
+    pub has_lost_power: bool,
+    /// The start of the current round, if it has no faults.
+    pub calm_since: Option<Duration>,
     /// The latest error with which a node failed to start.
     pub start_error: Option<String>,
     pub jobs: super::queues::Jobs,
@@ -55,6 +80,19 @@ impl Known {
     pub fn wrong(&mut self, what: String) {
         self.wrong
             .get_or_insert_with(|| odeon_tests::panics::seen().unwrap_or(what));
+    }
+
+    /// Forgets a partition's records, because it is new or was allowed to lose them.
+    pub fn begin_history(&mut self, place: &Place, first: Term) {
+        self.histories.insert(place.clone(), first);
+        self.records.remove(place);
+        self.acknowledged.remove(place);
+    }
+
+    pub fn may_have_lost(&self, place: &Place) -> bool {
+        self.histories
+            .get(place)
+            .is_some_and(|(_, epoch)| *epoch > 0)
     }
 
     /// Somebody was told, or saw, that this record lies here.

@@ -4,30 +4,22 @@ use odeon_actors::coordinators::coordinator_for;
 use odeon_kernel::spawn;
 use odeon_tests::cluster::{Bank, Protocol};
 
-use super::{OFFSETS_PARTITIONS, Suite, TRANSACTIONS_TOPIC, Working, World};
+use super::{OFFSETS_PARTITIONS, TRANSACTIONS_TOPIC, Working, World};
 
 /// The topic whose partitions are accounts.
 pub const TOPIC: &str = "bank";
 /// The number of accounts.
-pub const ACCOUNTS: i32 = 4;
+pub const ACCOUNTS: i32 = 2;
 
 /// The minimum number of requests in a transfer.
 const OPERATIONS: u64 = 8;
 
 /// Opens the bank, and starts the clients.
-pub async fn start(world: &mut World) -> Vec<Working> {
+pub async fn start(world: &World, clients: &mut Vec<Working>) -> Bank {
     let bank = Bank::open(&world.cluster, TOPIC, ACCOUNTS).await;
-    world.bank = Some(bank.clone());
-    let mut clients = vec![spawn(audit(world.clone(), bank.clone()))];
-    let clerks = if world.setup.suite == Suite::Storage {
-        2
-    } else {
-        4
-    };
-    for number in 0..clerks {
-        clients.push(spawn(work(world.clone(), bank.clone(), number)));
-    }
-    clients
+    clients.push(spawn(audit(world.clone(), bank.clone())));
+    clients.extend([0, 1].map(|number| spawn(work(world.clone(), bank.clone(), number))));
+    bank
 }
 
 async fn work(world: World, bank: Bank, number: usize) {
@@ -35,8 +27,9 @@ async fn work(world: World, bank: Bank, number: usize) {
     let id = format!("clerk-{number}");
     let mut clerk = bank.clerk(&id, protocol);
     let home = coordinator_for(&id, OFFSETS_PARTITIONS);
+    world.known().progresses(&id);
     while !world.is_over() {
-        world.pause(150).await;
+        world.pause(2 * world.setup.pause_ms).await;
         match clerk.transfer().await {
             Ok(true) => {
                 if let Some((coordinator, _)) = world.cluster.leader_of(TRANSACTIONS_TOPIC, home) {
@@ -55,7 +48,7 @@ async fn work(world: World, bank: Bank, number: usize) {
 
 async fn audit(world: World, bank: Bank) {
     while !world.is_over() {
-        world.pause(1_000).await;
+        world.pause(3_000).await;
         match bank.audit().await {
             Ok(()) => world.known().progresses("auditor"),
             Err(what) => world.known().wrong(what),

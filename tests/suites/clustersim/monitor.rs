@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::Clock;
+use odeon_kernel::{Clock, TaskGuard};
 use odeon_metadata::MetadataImage;
-use odeon_model::NodeId;
+use odeon_model::{NodeId, TopicId};
 
-use super::invariants::{insync, leaders, metadata, panics, quorum};
-use super::{Suite, World, faults};
+use super::invariants::{insync, leaders, liveness, metadata, panics, quorum, tiered};
+use super::{World, faults};
 
 /// Between two looks.
-const INTERVAL: Duration = Duration::from_millis(20);
+const INTERVAL: Duration = Duration::from_millis(50);
 /// Between two looks when a leader of the quorum is about to begin.
 const CLOSELY: Duration = Duration::from_millis(1);
 
@@ -22,26 +22,23 @@ pub struct Seen {
     pub images: BTreeMap<u64, Arc<MetadataImage>>,
     /// What each node showed last.
     pub shown: BTreeMap<NodeId, Arc<MetadataImage>>,
-    pub partitions: BTreeMap<(String, i32), (i32, NodeId, Vec<NodeId>)>,
+    pub partitions: BTreeMap<(TopicId, i32), (i32, NodeId, Vec<NodeId>)>,
     /// How far any node has applied the metadata log.
     pub applied: u64,
     /// The newest term whose leader said that it was ready, and when it was first seen to.
     pub ready: (u64, Duration),
     pub leaders: BTreeMap<leaders::Led, (leaders::Life, i64)>,
     pub term: u64,
+    /// A task for each incarnation, so that every change of the metadata is checked.
+    watchers: BTreeMap<leaders::Life, TaskGuard<()>>,
     pub lacking: insync::Lacking,
 }
 
 pub async fn run(world: World) {
     let mut seen = Seen::default();
-    while !world.is_over() {
+    for tick in 0..u64::MAX {
         let is_close = world.clock.monotonic() < world.known().closely_until;
-        let interval = match world.setup.suite {
-            // The other suites check the quorum closely, which is expensive.
-            Suite::Queues => INTERVAL * 5,
-            _ if is_close => CLOSELY,
-            _ => INTERVAL,
-        };
+        let interval = if is_close { CLOSELY } else { INTERVAL };
         world.clock.sleep(interval).await;
         if let Some(panic) = panics::seen() {
             world.known().wrong.get_or_insert(panic);
@@ -49,8 +46,15 @@ pub async fn run(world: World) {
         for id in world.cluster.running() {
             look(&world, &mut seen, id);
         }
+        if is_close && tick % 50 != 0 {
+            continue;
+        }
         insync::check(&world, &mut seen);
         restart_the_ended(&world);
+        if tick % 8 == 0 {
+            liveness::check_calm(&world);
+            tiered::check(&world);
+        }
     }
 }
 
@@ -62,12 +66,20 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
         let led: Vec<_> = routes
             .map(|route| {
                 let view = &route.view;
-                let key = (view.topic.to_string(), view.partition, view.leader_epoch);
+                let key = (view.topic_id, view.partition, view.leader_epoch);
                 (key, view.log_end_offset())
             })
             .collect();
         let role = *handle.quorum.role().borrow();
         let life = (id, handle.incarnation_id);
+        seen.watchers.entry(life).or_insert_with(|| {
+            let (world, mut images) = (world.clone(), handle.image.clone());
+            TaskGuard::spawn(async move {
+                while images.changed().await.is_ok() {
+                    world.image();
+                }
+            })
+        });
         (handle.image.get(), role, life, led)
     });
     let Some((image, role, life, led)) = shown else {
@@ -96,7 +108,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
     seen.shown.insert(id, image.clone());
     for topic in image.topics() {
         for (index, partition) in &topic.partitions {
-            let key = (topic.name.to_string(), *index);
+            let key = (topic.id, *index);
             let now = (
                 partition.partition_epoch,
                 partition.leader,
@@ -107,13 +119,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
                 Some(before) if before.0 == now.0 && *before != now => {
                     known.wrong(format!("{key:?} in one epoch: {before:?} and {now:?}"));
                 }
-                Some(before) => {
-                    let moved = before.1 != now.1 && now.1 >= 0;
-                    known.counts.failovers += u64::from(moved);
-                    known.counts.isr_changes += u64::from(before.2 != now.2);
-                    seen.partitions.insert(key, now);
-                }
-                None => {
+                _ => {
                     seen.partitions.insert(key, now);
                 }
             }

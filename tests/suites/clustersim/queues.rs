@@ -4,31 +4,30 @@
 //! confirmed never acquires that job. An earlier fetch may, because its response can be delayed for any time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odeon_client::Outcome;
-use odeon_kernel::{Clock, TaskGuard, spawn};
+use odeon_kernel::{Clock, TaskGuard};
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use odeon_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 
+use super::World;
 use super::invariants::replicas::Logs;
-use super::{HEALING, World, faults, invariants, load, monitor};
 
 mod workers;
 
 /// The topic of the jobs. Its name makes the disk faults apply to it.
-pub const TOPIC: &str = "orders";
+pub const TOPIC: &str = "orders-jobs";
 pub const PARTITIONS: i32 = 2;
 pub const DEAD_LETTERS: &str = "dlq.orders";
 const GROUP: &str = "workers";
 const GROUP_RESOURCE: i8 = 32;
-const WORKERS: usize = 3;
-/// How long faults are injected.
-const FAULTY: Duration = Duration::from_secs(3);
+const WORKERS: usize = 2;
+/// How long the workers may take to finish all jobs.
+const DRAINING: Duration = Duration::from_secs(40);
 
 /// A partition and an offset.
 type Job = (i32, i64);
@@ -42,40 +41,27 @@ pub struct Jobs {
     confirmed: BTreeMap<Job, (Outcome, Duration)>,
 }
 
-pub async fn scenario(world: &World) -> Result<(), String> {
+/// Starts the workers.
+pub async fn start(world: &World) -> Vec<TaskGuard<()>> {
     configure(world).await;
-    let mut tasks = load::start(world);
-    tasks.push(spawn(monitor::run(world.clone())));
+    world.known().progresses(GROUP);
     let start = |number| TaskGuard::spawn(workers::run(world.clone(), number));
-    let workers: Vec<_> = (0..WORKERS).map(start).collect();
-    world.promised().await;
-    faults::inject(world, FAULTY).await;
-    faults::heal(world).await?;
-    world.known().is_healed = true;
-    invariants::liveness::check(world, HEALING).await?;
-    world.stopping.store(true, Ordering::SeqCst);
-    for task in tasks {
-        task.await.map_err(|error| error.to_string())?;
-    }
-    let deadline = world.clock.monotonic() + HEALING;
+    (0..WORKERS).map(start).collect()
+}
+
+/// Waits until the workers have finished all jobs. The producers must have stopped.
+pub async fn drain(world: &World) -> Result<(), String> {
+    let deadline = world.clock.monotonic() + DRAINING;
     while let Err(reason) = is_drained(world).await {
         if world.clock.monotonic() > deadline {
             return Err(format!("the queue does not drain: {reason}"));
         }
         world.pause(500).await;
     }
-    drop(workers);
-    let logs = invariants::replicas::check(world).await?;
-    invariants::acknowledged::check(world, &logs)?;
-    check(world, &logs)
+    Ok(())
 }
 
 async fn configure(world: &World) {
-    let enabled = [("errors.deadletterqueue.group.enable", "true")];
-    world
-        .cluster
-        .create_topic_with(DEAD_LETTERS, 1, 3, &enabled)
-        .await;
     let configs = [
         ("share.auto.offset.reset", "earliest"),
         ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
@@ -97,7 +83,7 @@ async fn configure(world: &World) {
     };
     let mut client = world.cluster.client("operator");
     // Each node has applied the settings when it responds.
-    for id in world.cluster.ids() {
+    for id in world.cluster.running() {
         let response = client.call(id, 1, &request).await.unwrap();
         assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
@@ -136,7 +122,7 @@ async fn is_drained(world: &World) -> Result<(), String> {
     }
 }
 
-fn check(world: &World, logs: &Logs) -> Result<(), String> {
+pub fn check(world: &World, logs: &Logs) -> Result<(), String> {
     let dead_letters: BTreeSet<&String> = logs[&(DEAD_LETTERS.to_owned(), 0)].values().collect();
     let mut known = world.known();
     known.counts.dead_letters += dead_letters.len() as u64;

@@ -1,42 +1,42 @@
-//! What a seed selects before its cluster starts: the load, the faults, the directories and the settings.
+//! What a seed selects before its cluster starts: the nodes, the topics, the load, the actions and the faults.
 
 use std::time::Duration;
 
+use odeon_actors::node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use odeon_kernel::Rng;
+use odeon_model::NodeId;
+use odeon_tests::ClusterBuilder;
+
+use super::faults::Fault;
+use super::operator::{Action, MODES, THROTTLES};
+use super::random::Choose;
+use super::rounds::Round;
+use super::topics::{COMPACTED, Safety, Setting, TIERED, Topic};
+use super::{OFFSETS_PARTITIONS, money, queues};
 
 /// The settings of all runs. They make things happen within seconds that usually take hours.
-const SETTINGS: [(&str, &str); 11] = [
+pub const SETTINGS: &[Setting] = &[
     ("min.insync.replicas", "2"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
-    ("transaction.state.log.min.isr", "2"),
     (
         "transaction.abort.timed.out.transaction.cleanup.interval.ms",
         "1000",
     ),
-    ("log.flush.offset.checkpoint.interval.ms", "2000"),
-    ("log.cleaner.backoff.ms", "500"),
+    ("log.flush.offset.checkpoint.interval.ms", "3000"),
+    ("log.index.interval.bytes", "300"),
+    ("log.cleaner.backoff.ms", "700"),
     ("log.cleaner.min.cleanable.ratio", "0.01"),
+    ("log.retention.ms", "-1"),
+    ("log.retention.check.interval.ms", "1000"),
+    ("log.segment.delete.delay.ms", "500"),
+    ("log.local.retention.bytes", "0"),
+    ("odeon.remote.roll.ms", "1500"),
+    ("remote.log.manager.task.interval.ms", "500"),
+    ("remote.log.manager.task.retry.backoff.ms", "200"),
+    ("remote.log.manager.task.retry.backoff.max.ms", "600"),
     ("group.consumer.min.session.timeout.ms", "6000"),
     ("group.consumer.session.timeout.ms", "6000"),
-    ("metadata.log.max.record.bytes.between.snapshots", "20000"),
-];
-
-/// The additional settings of [`Suite::Storage`].
-const STORAGE_SETTINGS: [(&str, &str); 4] = [
-    ("odeon.log.dir.io.timeout.ms", "3000"),
-    // One pass takes two seconds.
-    ("odeon.log.scrub.bytes.per.second", "33554432"),
-    ("metadata.log.max.record.bytes.between.snapshots", "4000"),
-    // A restarted voter waits five times as long for absent voters, which covers the delay between two starts.
-    ("controller.quorum.election.timeout.ms", "1000"),
-];
-
-/// The additional settings of [`Suite::Queues`].
-const QUEUE_SETTINGS: [(&str, &str); 9] = [
-    // Fewer heartbeats make a run cheaper.
-    ("controller.quorum.election.timeout.ms", "400"),
-    ("broker.heartbeat.interval.ms", "300"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.record.lock.duration.ms", "1500"),
     ("group.share.min.heartbeat.interval.ms", "1000"),
@@ -44,123 +44,228 @@ const QUEUE_SETTINGS: [(&str, &str); 9] = [
     ("group.share.min.session.timeout.ms", "3000"),
     ("group.share.session.timeout.ms", "3000"),
     ("group.share.delivery.count.limit", "3"),
-];
-
-/// The additional settings of [`Suite::Balancer`]. Ordinary restarts begin repairs, and each copy takes seconds.
-const BALANCER_SETTINGS: [(&str, &str); 5] = [
-    ("odeon.balancer.mode", "balance"),
-    ("odeon.balancer.interval.ms", "400"),
+    ("metadata.log.max.record.bytes.between.snapshots", "4000"),
+    ("odeon.balancer.interval.ms", "600"),
+    // Ordinary restarts begin repairs.
     ("odeon.balancer.repair.after.ms", "1500"),
-    ("odeon.balancer.max.moves", "3"),
-    ("odeon.balancer.bytes.per.second", "20000"),
+    // Fewer heartbeats make a run cheaper.
+    ("broker.heartbeat.interval.ms", "375"),
 ];
 
-/// A family of runs.
+/// A topic without producers, whose followers report their position only once.
+const QUIET: &str = "quiet";
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Suite {
-    /// Nodes, links and actors fail while clients produce, consume, commit offsets and form groups.
-    Records,
-    /// The same faults occur while clients transfer money in transactions.
-    Money,
-    /// Disks lose data or hang, under a lighter load of either kind.
-    Storage,
-    /// The runs of [`Self::Storage`] with the Balancer on, after the loss and the return of a node.
-    Balancer,
-    /// The faults of [`Self::Records`] occur in a shorter time, while the workers of a share group fail too.
-    Queues,
-    /// The remote store of a tiered topic fails, and leaders pause.
-    Tiering,
-    /// Clusters with a tiered topic are rolled back, cloned, recovered and restored, all on one store.
-    Copies,
-    /// Copiers mirror one cluster into another, which then takes over.
-    Mirror,
+pub enum Racks {
+    None,
+    /// The last node has no rack.
+    Some,
+    All,
 }
 
 /// The parameters of one run.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Setup {
-    /// [`Suite::Balancer`] is [`Suite::Storage`] with `has_balancer`.
-    pub suite: Suite,
-    pub has_balancer: bool,
-    pub has_transactions: bool,
+    pub nodes: NodeId,
+    pub voters: NodeId,
+    /// A further node, which the operator may add.
+    pub spare: Option<NodeId>,
+    pub racks: Racks,
+    pub log_dirs: &'static str,
+    pub metadata_dir: &'static str,
+    pub has_store: bool,
+    pub balancer_mode: &'static str,
+    pub balancer_rate: &'static str,
+    /// A node that the properties files exclude from the Balancer.
+    pub excluded: Option<NodeId>,
+    /// The limits are lowered to about what the load uses.
+    pub has_limits: bool,
+    pub latency_ms: u64,
+    pub lag_ms: u64,
+    pub election_ms: u64,
     /// Without the journal, acknowledgements depend on the syncs of segments, which are otherwise rare.
     pub has_journal: bool,
     /// Tombstones and transaction markers expire sooner than a node restarts.
     pub has_short_retention: bool,
     /// Elections do not wait for absent replicas, so the run may contain only damage that a node can detect alone.
     pub has_short_wait: bool,
-    pub log_dirs: &'static str,
-    pub metadata_dir: &'static str,
+    pub has_transactions: bool,
+    pub has_groups: bool,
+    pub has_queue: bool,
+    /// The longest pause of a producer.
+    pub pause_ms: u64,
+    /// The size of a record's value.
+    pub value_bytes: usize,
     pub idle_topics: usize,
+    pub topics: Vec<Topic>,
+    pub rounds: Vec<Round>,
+    pub actions: Vec<Action>,
+    pub faults: Vec<Fault>,
 }
 
 impl Setup {
-    pub fn new(suite: Suite, seed: u64) -> Self {
-        let has_balancer = suite == Suite::Balancer;
-        let suite = if has_balancer { Suite::Storage } else { suite };
-        let (rng, is_storage) = (Rng::from_seed(!seed), suite == Suite::Storage);
-        let one_in = |count| is_storage && rng.below(count) == 0;
-        Self {
-            suite,
-            has_balancer,
-            has_transactions: suite == Suite::Money || one_in(4),
-            has_journal: seed % 4 != 2,
-            has_short_retention: one_in(2),
-            has_short_wait: one_in(10),
-            log_dirs: if one_in(3) { "/data,/more" } else { "/data" },
-            metadata_dir: if one_in(4) { "/metadata" } else { "/data" },
-            idle_topics: if is_storage && !has_balancer && seed.is_multiple_of(25) {
-                101
-            } else {
-                0
-            },
+    pub fn new(seed: u64) -> Self {
+        let rng = Rng::from_seed(!seed);
+        let nodes: NodeId = rng.one_of(&[1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 4, 5, 6, 7]);
+        let voters = rng.one_of(&[1, 3, 3, 3, 5]).min(nodes - 1 + nodes % 2);
+        let mut setup = Self {
+            nodes,
+            voters,
+            spare: (nodes < 7 && rng.one_in(3)).then_some(nodes + 1),
+            racks: rng.one_of(&[Racks::None, Racks::Some, Racks::All]),
+            log_dirs: rng.one_of(&["/data", "/data,/more"]),
+            metadata_dir: if rng.one_in(4) { "/metadata" } else { "/data" },
+            has_store: rng.one_in(3),
+            balancer_mode: rng.one_of(&MODES),
+            balancer_rate: rng.one_of(&THROTTLES),
+            excluded: rng.one_in(4).then(|| 1 + rng.below(nodes as u64) as NodeId),
+            has_limits: rng.one_in(5),
+            latency_ms: rng.one_of(&[0, 1, 5, 20, 60]),
+            lag_ms: rng.one_of(&[1_000, 1_500, 3_000]),
+            election_ms: rng.one_of(&[300, 1_000, 1_000]),
+            has_journal: !rng.one_in(4),
+            has_short_retention: rng.one_in(2),
+            has_short_wait: rng.one_in(8),
+            has_transactions: rng.one_in(4),
+            has_groups: rng.one_in(3),
+            has_queue: rng.one_in(6),
+            pause_ms: rng.one_of(&[300, 800, 800]),
+            value_bytes: rng.one_of(&[20, 250]),
+            idle_topics: if nodes == 3 && rng.one_in(40) { 101 } else { 0 },
+            topics: Vec::new(),
+            rounds: Vec::new(),
+            actions: rng.subset(&Action::ALL),
+            faults: rng.subset(&Fault::ALL),
+        };
+        setup.actions.extend(setup.spare.map(|_| Action::AddNode));
+        setup
+            .actions
+            .extend(vec![Action::Reassign; rng.below(4) as usize]);
+        let mut rounds = [
+            &Round::ALL[..],
+            &[Round::Faults; 5],
+            &[Round::Calm, Round::Damage, Round::Damage],
+        ]
+        .concat();
+        rounds.retain(|round| round.is_possible(&setup));
+        setup.rounds = vec![rng.one_of(&rounds), rng.one_of(&rounds)];
+        if setup.rounds.contains(&Round::Damage) {
+            // A restarted voter waits five times as long for absent voters, which covers the delay between two starts.
+            setup.election_ms = 1_000;
+        }
+        setup.topics = setup.random_topics(&rng);
+        setup
+    }
+
+    /// The names that begin with `orders` select the files for some disk faults.
+    fn random_topics(&self, rng: &Rng) -> Vec<Topic> {
+        let (strict, first) =
+            match self.rounds.contains(&Round::Damage) || self.nodes >= 3 && rng.one_in(4) {
+                true => (Safety::Redundant, Safety::Redundant),
+                false => (Safety::Lossless, Safety::Lossy),
+            };
+        let topic = |name, partitions, safety, is_plain| {
+            Topic::random(
+                name,
+                partitions,
+                safety,
+                is_plain,
+                self.nodes as usize,
+                self.has_store,
+                rng,
+            )
+        };
+        let mut topics = vec![
+            topic("orders", 2, first, true),
+            topic("orders-eu", 1, rng.one_of(&[first, Safety::Lossy]), true),
+            topic(QUIET, 1, strict, false),
+        ];
+        if self.has_groups || self.has_queue {
+            topics.push(topic(OFFSETS_TOPIC, OFFSETS_PARTITIONS, strict, false));
+        }
+        if self.has_transactions {
+            let mut bank = topic(money::TOPIC, money::ACCOUNTS, strict, false);
+            if !bank.configs.contains(&TIERED) && rng.one_in(2) {
+                bank.configs.push(COMPACTED);
+            }
+            topics.extend([
+                bank,
+                topic(TRANSACTIONS_TOPIC, OFFSETS_PARTITIONS, strict, false),
+            ]);
+        }
+        if self.has_queue {
+            let mut letters = topic(queues::DEAD_LETTERS, 1, strict, false);
+            letters
+                .configs
+                .retain(|(key, _)| *key != "internal.segment.bytes");
+            letters
+                .configs
+                .push(("errors.deadletterqueue.group.enable", "true"));
+            topics.extend([
+                letters,
+                topic(queues::TOPIC, queues::PARTITIONS, strict, false),
+            ]);
+        }
+        topics
+    }
+
+    pub fn rack(&self, id: NodeId) -> Option<&'static str> {
+        match self.racks {
+            Racks::None => None,
+            Racks::Some if id == self.spare.unwrap_or(self.nodes) => None,
+            _ => Some(["a", "b", "c"][id as usize % 3]),
         }
     }
 
-    /// The settings of every node. A later one overrides an earlier one.
-    pub fn node_settings(&self) -> Vec<(&'static str, &'static str)> {
-        let mut settings = SETTINGS.to_vec();
-        settings.push(("log.dirs", self.log_dirs));
-        settings.push(("metadata.log.dir", self.metadata_dir));
-        if !self.has_journal {
-            settings.push(("odeon.log.journal.bytes", "0"));
+    pub fn builder(&self) -> ClusterBuilder {
+        let machines = self.spare.unwrap_or(self.nodes);
+        let mut builder = ClusterBuilder::new(machines)
+            .voters(self.voters)
+            .latency(Duration::from_millis(self.latency_ms))
+            .set("log.dirs", self.log_dirs)
+            .set("metadata.log.dir", self.metadata_dir)
+            .set("odeon.balancer.mode", self.balancer_mode)
+            .set("odeon.balancer.bytes.per.second", self.balancer_rate)
+            .set("replica.lag.time.max.ms", &self.lag_ms.to_string())
+            .set(
+                "controller.quorum.election.timeout.ms",
+                &self.election_ms.to_string(),
+            )
+            .set(
+                "odeon.election.wait.ms",
+                if self.has_short_wait { "500" } else { "30000" },
+            );
+        let optional = [
+            (!self.has_journal, ("odeon.log.journal.bytes", "0")),
+            (
+                self.has_short_retention,
+                ("log.cleaner.delete.retention.ms", "300"),
+            ),
+            (
+                self.rounds.contains(&Round::HungDisk),
+                ("odeon.log.dir.io.timeout.ms", "3000"),
+            ),
+            // One pass takes two seconds.
+            (
+                self.rounds.contains(&Round::Damage),
+                ("odeon.log.scrub.bytes.per.second", "33554432"),
+            ),
+        ];
+        let optional = optional.iter().filter(|one| one.0).map(|one| &one.1);
+        for (key, value) in SETTINGS.iter().chain(optional) {
+            builder = builder.set(key, value);
         }
-        if self.suite == Suite::Queues {
-            settings.extend(QUEUE_SETTINGS);
+        if let Some(id) = self.excluded {
+            builder = builder.set("odeon.balancer.excluded.nodes", &id.to_string());
         }
-        if self.has_balancer {
-            settings.extend(BALANCER_SETTINGS);
+        for (id, rack) in (1..=machines).filter_map(|id| Some((id, self.rack(id)?))) {
+            builder = builder.set_on(id, "broker.rack", rack);
         }
-        if self.has_short_retention {
-            settings.push(("log.cleaner.delete.retention.ms", "300"));
-        }
-        if self.suite == Suite::Storage {
-            settings.extend(STORAGE_SETTINGS);
-            let wait_ms = if self.has_short_wait { "500" } else { "30000" };
-            settings.push(("odeon.election.wait.ms", wait_ms));
-        }
-        settings
+        builder
     }
 
-    /// How long a deposed leader of the quorum may consider itself the leader. This grows with the election timeout.
+    /// How long a deposed leader of the quorum may consider itself the leader.
     pub fn quorum_lease(&self) -> Duration {
-        Duration::from_secs(if self.suite == Suite::Storage { 7 } else { 2 })
-    }
-
-    /// The configuration of a topic that clients write to. Small segments are closed, and compacted, soon.
-    pub fn topic_config(&self, is_compacted: bool) -> &'static [(&'static str, &'static str)] {
-        match (is_compacted, self.suite) {
-            (true, _) => &[
-                ("cleanup.policy", "compact"),
-                ("internal.segment.bytes", "1000"),
-                ("index.interval.bytes", "300"),
-            ],
-            (false, Suite::Storage) => &[
-                ("retention.ms", "-1"),
-                ("internal.segment.bytes", "1500"),
-                ("index.interval.bytes", "300"),
-            ],
-            (false, _) => &[],
-        }
+        Duration::from_millis(1_000 + 6 * self.election_ms)
     }
 }

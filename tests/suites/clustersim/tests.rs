@@ -1,12 +1,12 @@
 //! Runs the seeds of each suite, and checks that they are deterministic and exercise what they should.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::Instant;
 
 use super::counts::Counts;
-use super::{Outcome, Suite, run};
+use super::{Outcome, Suite, features, run};
 
 /// Reads a number from an environment variable.
 pub fn number(name: &str, otherwise: u64) -> u64 {
@@ -19,20 +19,9 @@ fn seeds(suite: Suite) -> std::ops::Range<u64> {
     let from = number("ODEON_SIM_FROM", 0);
     let count = match suite {
         Suite::Copies | Suite::Mirror => 3,
-        Suite::Balancer => 2,
-        _ => 1,
+        Suite::Swarm => 6,
     };
     from..from + number("ODEON_SIM_SEEDS", count)
-}
-
-/// Runs a seed. Several tests need the first seed of [`Suite::Records`], so its outcome is cached.
-pub fn run_without_bug(suite: Suite, seed: u64) -> Outcome {
-    static FIRST: OnceLock<Outcome> = OnceLock::new();
-    let simulate = || run(seed, number("ODEON_SIM_HISTORY", 0) > 0, None, suite);
-    match (suite, seed) {
-        (Suite::Records, 0) => FIRST.get_or_init(simulate).clone(),
-        _ => simulate(),
-    }
 }
 
 /// Writes the history to a file, if one was recorded.
@@ -51,8 +40,7 @@ fn write_history(suite: Suite, seed: u64, history: &[String]) {
 /// Runs seeds on `ODEON_SIM_JOBS` threads, and prints the progress.
 fn run_all(seeds: std::ops::Range<u64>, suite: Suite) -> BTreeMap<u64, Outcome> {
     let (next, done) = (AtomicU64::new(seeds.start), Mutex::new(BTreeMap::new()));
-    let count = seeds.end - seeds.start;
-    #[expect(clippy::disallowed_methods, reason = "the rate that a person sees")]
+    #[expect(clippy::disallowed_methods, reason = "the time that a person sees")]
     let since = Instant::now();
     let worker = || {
         loop {
@@ -60,20 +48,21 @@ fn run_all(seeds: std::ops::Range<u64>, suite: Suite) -> BTreeMap<u64, Outcome> 
             if seed >= seeds.end {
                 return;
             }
-            let outcome = run_without_bug(suite, seed);
+            let started = since.elapsed();
+            let outcome = run(seed, number("ODEON_SIM_HISTORY", 0) > 0, None, suite);
             write_history(suite, seed, &outcome.history);
-            if let Err(what) = &outcome.result {
-                println!("seed {seed}: {what}");
+            let time = format!(
+                "{} simulated s in {:.1?}",
+                outcome.counts.seconds,
+                since.elapsed() - started
+            );
+            match &outcome.failure {
+                Some(failure) => {
+                    println!("seed {seed} fails ({time}): {failure}\n{}", outcome.summary)
+                }
+                None => println!("seed {seed} passes ({time})"),
             }
-            if count <= 10 {
-                println!("seed {seed}: {:?}", outcome.counts);
-            }
-            let mut done = done.lock().unwrap();
-            done.insert(seed, outcome);
-            if done.len() % 20 == 0 {
-                let rate = done.len() as f64 / since.elapsed().as_secs_f64();
-                println!("{} of {count} seeds, {rate:.2} a second", done.len());
-            }
+            done.lock().unwrap().insert(seed, outcome);
         }
     };
     std::thread::scope(|scope| {
@@ -89,16 +78,8 @@ fn check_counts(outcomes: &BTreeMap<u64, Outcome>, suite: Suite) {
     for (seed, outcome) in outcomes {
         let counts = &outcome.counts;
         let is_enough = match suite {
-            Suite::Storage => {
-                counts.operations >= 50 && counts.damaged_disks + counts.hung_disks > 0
-            }
-            Suite::Balancer => counts.operations >= 50 && counts.balancer_moves > 0,
-            Suite::Tiering | Suite::Copies => counts.acknowledged >= 5 && counts.read > 0,
+            Suite::Swarm | Suite::Copies => counts.acknowledged >= 5 && counts.read > 0,
             Suite::Mirror => counts.commits > 0 && counts.read > 0 && counts.faults > 0,
-            Suite::Queues => {
-                counts.commits > 0 && counts.read >= counts.commits && counts.faults > 0
-            }
-            _ => counts.operations >= 500 && counts.faults >= 5 && counts.seconds >= 60,
         };
         assert!(is_enough, "too little happened in seed {seed}: {counts:?}");
     }
@@ -117,38 +98,13 @@ fn sum(all: &[Counts]) -> Counts {
 }
 
 #[test]
-fn suite_records_keeps_all_acknowledged_writes_under_faults() {
-    check_all(Suite::Records);
-}
-
-#[test]
-fn suite_money_keeps_transactions_atomic_under_faults() {
-    check_all(Suite::Money);
-}
-
-#[test]
-fn suite_storage_repairs_damaged_nodes_without_loss() {
-    check_all(Suite::Storage);
-}
-
-#[test]
-fn suite_balancer_restores_replicas_without_loss_and_comes_to_rest() {
-    check_all(Suite::Balancer);
-}
-
-#[test]
-fn suite_tiering_keeps_all_records_and_leaks_no_object() {
-    check_all(Suite::Tiering);
+fn suite_swarm_keeps_data_and_availability_in_any_configuration() {
+    check_all(Suite::Swarm);
 }
 
 #[test]
 fn suite_copies_serves_each_cluster_only_its_own_history() {
     check_all(Suite::Copies);
-}
-
-#[test]
-fn suite_queues_finishes_each_job_once_under_faults() {
-    check_all(Suite::Queues);
 }
 
 #[test]
@@ -160,11 +116,16 @@ fn check_all(suite: Suite) {
     let outcomes = run_all(seeds(suite), suite);
     let all: Vec<Counts> = outcomes.values().map(|outcome| outcome.counts).collect();
     println!("{:?}", sum(&all));
-    let wrong = outcomes.iter().filter(|(_, o)| o.result.is_err());
+    if suite == Suite::Swarm && outcomes.len() >= 20 {
+        let runs = Vec::from_iter(outcomes.values().map(|outcome| &outcome.features));
+        println!("{}", features::report(&runs));
+    }
+    let wrong = outcomes.iter().filter(|(_, o)| o.failure.is_some());
     let wrong: Vec<u64> = wrong.map(|(seed, _)| *seed).collect();
     assert!(
         wrong.is_empty(),
-        "seeds {wrong:?} of {suite:?} fail; replay one with cargo xtask sim --seeds 1 --from {}",
+        "seeds {wrong:?} of {suite:?} fail; replay one with cargo xtask sim --suite {} --seeds 1 --from {}",
+        format!("{suite:?}").to_lowercase(),
         wrong[0]
     );
     check_counts(&outcomes, suite);
@@ -182,8 +143,8 @@ fn the_same_seed_gives_the_same_history_of_a_whole_cluster() {
         };
         history.into_iter().filter(|line| !is_log(line)).collect()
     };
-    let one = done(run(seed, true, None, Suite::Records).history);
-    let other = done(run(seed, true, None, Suite::Records).history);
+    let one = done(run(seed, true, None, Suite::Swarm).history);
+    let other = done(run(seed, true, None, Suite::Swarm).history);
     assert!(one.len() > 1_000, "{}", one.len());
     let lines = one.len().max(other.len());
     if let Some(at) = (0..lines).find(|at| one.get(*at) != other.get(*at)) {

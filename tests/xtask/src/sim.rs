@@ -5,10 +5,7 @@ use std::process::Command;
 use crate::cargo;
 use crate::sh::{self, Result};
 
-const SUITES: [&str; 10] = [
-    "records", "money", "queues", "storage", "balancer", "tiering", "copies", "mirror", "connect",
-    "registry",
-];
+const SUITES: [&str; 5] = ["swarm", "copies", "mirror", "connect", "registry"];
 
 /// What to simulate.
 #[derive(Debug, Clone, clap::Args)]

@@ -76,7 +76,10 @@ pub async fn all_at_once(world: &World) {
 fn leader_and_others(world: &World) -> Option<(NodeId, Vec<NodeId>)> {
     let places = world.all_places();
     let place = world.pick(&places)?;
-    let (leader, _) = world.cluster.leader_of(&place.0, place.1)?;
+    let (leader, _) = world
+        .cluster
+        .leader_of(&place.0, place.1)
+        .filter(|(id, _)| *id > 0)?;
     let others = world.cluster.running().into_iter();
     Some((leader, others.filter(|id| *id != leader).collect()))
 }

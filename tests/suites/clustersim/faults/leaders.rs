@@ -12,7 +12,7 @@ use super::{DEADLINE, heal_later, paths};
 /// How long it is waited for a leader that its followers are ahead of.
 const AHEAD: Duration = Duration::from_secs(1);
 /// How long a new leader of the quorum is looked at closely.
-const CLOSELY: Duration = Duration::from_secs(3);
+const CLOSELY: Duration = Duration::from_secs(2);
 
 /// A leader is cut off from all others for longer than its session, and now and then its actor ends
 /// meanwhile. What it asked for before and in vain reaches its successor's controller.
@@ -105,11 +105,10 @@ pub async fn controller(world: &World) {
         world.cluster.slow_disk(*slow, Some(by));
         heal_later(world, 3_000);
     }
-    let topics: Vec<&str> = world.topics.iter().map(|(name, _)| name.as_str()).collect();
-    let topic = world.pick(&topics).copied().unwrap_or_default();
+    let topic = world.setup.topics[0].name;
     let mut client = world.cluster.client("operator").answers_within(DEADLINE);
     let value = (60_000 + world.rng.below(60_000)).to_string();
-    let set = client.set_topic_config(leader, topic, "file.delete.delay.ms", &value);
+    let set = client.set_topic_config(leader, topic, "max.message.bytes", &value);
     if set.await.is_err() || !world.cluster.is_on(leader) {
         return;
     }

@@ -6,6 +6,7 @@ use odeon_kernel::{Clock, spawn};
 use odeon_model::NodeId;
 
 use super::super::World;
+use super::super::rounds::Round;
 
 /// How long a healed cluster may take to have all its nodes up.
 const BOOTING: Duration = Duration::from_secs(60);
@@ -27,7 +28,13 @@ pub fn come_back_after(world: &World, id: NodeId, at_least_ms: u64, within_ms: u
 
 async fn boot(world: &World, id: NodeId) {
     let cluster = &world.cluster;
-    while !cluster.is_on(id) {
+    let is_lost = || {
+        world
+            .known()
+            .lasting
+            .is_some_and(|fault| (fault.kind, fault.node) == (Round::LostNode, id))
+    };
+    while !cluster.is_on(id) && !is_lost() && world.operator.members().contains(&id) {
         world.known().counts.restarts += 1;
         cluster.note(|| format!("node {id} boots"));
         match cluster.clone().boot(id).await {
@@ -48,10 +55,17 @@ pub async fn heal(world: &World) -> Result<(), String> {
     loop {
         // A delayed fault may still come.
         mend(world);
-        let down: Vec<NodeId> = cluster
-            .ids()
-            .filter(|id| !cluster.running().contains(id))
-            .collect();
+        for id in cluster.running() {
+            // Only a restart brings a failed directory back.
+            if cluster.with_node(id, |node| {
+                node.handle().logs.directories().any(|dir| dir.is_offline())
+            }) == Some(true)
+            {
+                cluster.stop(id).await;
+            }
+        }
+        let mut down = world.operator.members();
+        down.retain(|id| !cluster.running().contains(id));
         if down.is_empty() {
             return Ok(());
         }
@@ -70,12 +84,18 @@ pub async fn heal(world: &World) -> Result<(), String> {
     }
 }
 
-/// Repairs links and disks.
+/// Repairs links, disks and the store, except during a lasting fault.
 pub fn mend(world: &World) {
+    if world.known().lasting.is_some() {
+        return;
+    }
     world.cluster.heal();
     for id in world.cluster.ids() {
         world.cluster.disk(id).clear_faults_only();
         world.cluster.disk(id).lift_limits();
         world.cluster.slow_disk(id, None);
+        if world.setup.has_store {
+            world.cluster.store(id).set_faults(Default::default());
+        }
     }
 }

@@ -1,13 +1,13 @@
 //! Disks that lose data or hang.
 //!
-//! Each round has one victim, and ends only when the cluster has repaired it. Every acknowledged record and every
-//! committed metadata entry therefore has an intact copy at all times.
+//! Each round has one victim, and ends only when the cluster has repaired it. Every committed metadata entry, and
+//! every acknowledged record of a redundant topic, therefore has an intact copy at all times.
 
 use std::path::Path;
 use std::time::Duration;
 
 use odeon_kernel::Clock;
-use odeon_model::{NodeId, TopicPartition};
+use odeon_model::NodeId;
 use odeon_protocol::messages::AlterReplicaLogDirsRequest;
 use odeon_protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
@@ -15,42 +15,37 @@ use odeon_protocol::messages::alter_replica_log_dirs_request::{
 use odeon_tests::damage::{Backup, Damage};
 
 use super::machines::come_back;
-use super::{DEADLINE, FAULTS_WITHOUT_DISK_ERRORS, heal, mend, shuffled_nodes};
-use crate::clustersim::invariants::repaired;
+use super::{DEADLINE, Fault, mend};
+use crate::clustersim::random::Choose;
+use crate::clustersim::topics::Safety;
 use crate::clustersim::{Place, World};
 
-const ROUNDS: usize = 2;
 /// The longest delay between two starts. A rollback is safe only if the voters wait for longer than this.
 const START_DELAY_MAX_MS: u64 = 4_000;
 /// How long a node with a hanging disk may hold up its partitions or the metadata.
 const HANG_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub async fn inject(world: &World) -> Result<(), String> {
-    world.pause(2_000).await;
-    for _ in 0..ROUNDS {
-        let victim = super::victim(world).await.ok_or("no node is running")?;
-        world.known().counts.faults += 1;
-        match world.rng.below(8) {
-            0 => hang(world, victim).await?,
-            _ => lose_data(world, victim).await,
-        }
-        heal(world).await?;
-        repaired::check(world).await?;
-    }
-    Ok(())
+fn shuffled_nodes(world: &World) -> Vec<NodeId> {
+    world.rng.shuffled(world.operator.members())
 }
 
 /// Damages the victim's files, usually while it or the whole cluster is down.
-async fn lose_data(world: &World, victim: NodeId) {
+pub async fn lose_data(world: &World) {
+    let victim = super::victim(world)
+        .await
+        .expect("the cluster has converged");
     let (cluster, rng) = (&world.cluster, &world.rng);
     let backup = back_up(world, victim).await;
     let mut stale = vec![victim];
     match rng.below(4) {
-        0 => super::one(world, rng.below(FAULTS_WITHOUT_DISK_ERRORS)).await,
+        0 => match rng.one_of(&world.setup.faults) {
+            Fault::FailedSync | Fault::NoSpace => {}
+            fault => Box::pin(super::one(world, fault)).await,
+        },
         1 => {
             // A minority falls behind, so that the victim's copy counts for what is acknowledged next.
             let others = shuffled_nodes(world).into_iter().filter(|id| *id != victim);
-            for id in others.take((cluster.ids().count() - 1) / 2) {
+            for id in others.take((world.setup.voters as usize - 1) / 2) {
                 take_down(world, id).await;
                 stale.push(id);
             }
@@ -96,6 +91,7 @@ async fn lose_data(world: &World, victim: NodeId) {
     if rng.below(4) == 0 {
         world.pause(1_000).await;
         cluster.note(|| format!("node {victim} loses power during its repair"));
+        world.known().has_lost_power = true;
         cluster.power_cut(victim);
     }
 }
@@ -134,7 +130,7 @@ async fn start_in_any_order(world: &World) {
 }
 
 fn damage_at_random(world: &World, id: NodeId, backup: &Backup) {
-    let setup = world.setup;
+    let setup = &world.setup;
     let kind = match setup.has_short_wait {
         true => Damage::DeleteDirectory,
         false => Damage::random(&world.rng),
@@ -155,28 +151,33 @@ fn damage(
     let applied = kind.apply(world.cluster.disk(id), backup, &world.rng, is_allowed);
     if let Some(description) = applied.unwrap() {
         world.known().counts.damaged_disks += 1;
-        record(world, format!("node {id}: {description}"));
+        world.operator.record(&format!("node {id}: {description}"));
+        let image = world.image();
+        let exposed = world
+            .setup
+            .topics
+            .iter()
+            .filter(|topic| topic.safety != Safety::Redundant);
+        world
+            .known()
+            .written_off
+            .extend(exposed.filter_map(|topic| Some(image.topic(topic.name)?.id)));
     }
 }
 
-/// Adds a fault to the history, and to the report of a failed run.
-fn record(world: &World, fault: String) {
-    world.cluster.note(|| format!("storage fault on {fault}"));
-    world.known().storage_faults.push(fault);
-}
-
 /// Starts to move a node's replicas to one of its log directories, if it has several.
-async fn move_between_directories(world: &World, id: NodeId) {
+pub async fn move_between_directories(world: &World, id: NodeId) {
     let directories: Vec<&str> = world.setup.log_dirs.split(',').collect();
     if directories.len() == 1 {
         return;
     }
     let topics = world
+        .setup
         .topics
         .iter()
-        .map(|(name, partitions)| AlterReplicaLogDirTopic {
-            name: name.clone(),
-            partitions: (0..*partitions).collect(),
+        .map(|topic| AlterReplicaLogDirTopic {
+            name: topic.name.to_owned(),
+            partitions: (0..topic.partitions).collect(),
             ..Default::default()
         });
     let request = AlterReplicaLogDirsRequest {
@@ -197,21 +198,22 @@ async fn move_between_directories(world: &World, id: NodeId) {
 }
 
 /// One or all directories of a node hang, until other nodes lead their partitions and the metadata can change.
-async fn hang(world: &World, victim: NodeId) -> Result<(), String> {
+pub async fn hang(world: &World) -> Result<(), String> {
+    let victim = super::victim(world).await.ok_or("no node is running")?;
     let cluster = &world.cluster;
     let directory = *world
         .pick(&["/", "/data", world.setup.metadata_dir])
         .unwrap();
-    record(world, format!("node {victim}: {directory} hangs"));
+    world
+        .operator
+        .record(&format!("node {victim}: {directory} hangs"));
     world.known().counts.hung_disks += 1;
     cluster.hang_disk(victim, Some(directory));
     let is_stuck = |place: &Place| {
-        let name = TopicPartition::new(place.0.as_str(), place.1);
-        let log = cluster.with_node(victim, |node| node.handle().logs.get(&name));
-        let leader = cluster.leader_of(&place.0, place.1);
-        log.flatten()
-            .is_some_and(|log| log.folder().starts_with(directory))
-            && leader.is_some_and(|(id, _)| id == victim)
+        let (log, image) = (cluster.log(victim, &place.0, place.1), world.image());
+        let partition = image.partition(&place.0, place.1);
+        log.is_some_and(|log| log.folder().starts_with(directory))
+            && partition.is_some_and(|one| one.leader == victim && one.isr.len() > 1)
     };
     let deadline = world.clock.monotonic() + HANG_TIMEOUT;
     let mut client = cluster.client("operator").answers_within(DEADLINE);
@@ -222,7 +224,7 @@ async fn hang(world: &World, victim: NodeId) -> Result<(), String> {
             (60_000 + world.rng.below(60_000)).to_string(),
         );
         let change =
-            client.set_topic_config(via, &world.topics[0].0, "file.delete.delay.ms", &value);
+            client.set_topic_config(via, world.setup.topics[0].name, "max.message.bytes", &value);
         let problem = match (change.await, world.places().into_iter().find(is_stuck)) {
             (_, Some(place)) => format!("it still leads {place:?}"),
             (Err(error), None) => format!("a metadata change fails with {error:?}"),

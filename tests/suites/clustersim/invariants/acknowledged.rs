@@ -2,12 +2,24 @@
 //! compacted, each key stands for what the newest of them said.
 
 use crate::clustersim::entries::{self, Entries};
-use crate::clustersim::invariants::replicas::Logs;
+use crate::clustersim::invariants::replicas::{Logs, replicas};
+use crate::clustersim::topics::RETENTION;
 use crate::clustersim::{Place, World};
 
+/// The most that a record takes in a log, apart from its value.
+const RECORD_OVERHEAD_BYTES: usize = 80;
+
 pub fn check(world: &World, logs: &Logs) -> Result<(), String> {
+    let mut records = world.known().records.clone();
+    for place in world.all_places() {
+        let start = checked_start(world, &place)?;
+        records
+            .entry(place)
+            .or_default()
+            .retain(|offset, _| *offset >= start);
+    }
     let known = world.known();
-    for (place, records) in &known.records {
+    for (place, records) in &records {
         let log = logs.get(place).ok_or(format!("{place:?} is gone"))?;
         for (offset, value) in records {
             let acknowledged = known
@@ -38,6 +50,34 @@ pub fn check(world: &World, logs: &Logs) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// Returns a partition's log start, if the operator's deletions or the topic's retention explain it.
+fn checked_start(world: &World, place: &Place) -> Result<i64, String> {
+    let logs = replicas(world, place)?;
+    let log = logs
+        .values()
+        .max_by_key(|log| log.view().log_start())
+        .ok_or("no replica runs")?;
+    let (start, end) = (log.view().log_start(), log.view().log_end());
+    let retained_bytes = (end - start) as usize * (world.setup.value_bytes + RECORD_OVERHEAD_BYTES);
+    let has_expired =
+        world.ever(place, RETENTION) && retained_bytes >= RETENTION.1.parse::<usize>().unwrap();
+    if world.known().may_have_lost(place) {
+        return Ok(start);
+    }
+    let intent = world.operator.intent();
+    if start > intent.deleted_before.get(place).copied().unwrap_or(0) && !has_expired {
+        return Err(format!(
+            "{place:?} has only {start}..{end}; the rest was not deleted, and is lost"
+        ));
+    }
+    match intent.confirmed_starts.get(&(log.topic_id(), place.1)) {
+        Some(deleted) if start < *deleted => Err(format!(
+            "{place:?}: the deleted records {start}..{deleted} have returned"
+        )),
+        _ => Ok(start),
+    }
 }
 
 /// What is known adds nothing to what the log says of any key.

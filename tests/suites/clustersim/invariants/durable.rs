@@ -7,32 +7,36 @@ use odeon_kernel::Rng;
 use odeon_kernel::disk::{Disk, OpenMode};
 use odeon_kernel::sim::{SimClock, SimDisk};
 use odeon_log::{LogConfig, LogManager, ManagerConfig};
-use odeon_model::{NodeId, TopicPartition};
+use odeon_model::NodeId;
 
-use super::replicas::read_to;
+use super::replicas::{local_start, read};
 use crate::clustersim::World;
+use crate::clustersim::topics::PAGE_CACHE;
 
 /// Returns the directory and the synced bytes of each replica of a node.
 pub fn flushed(world: &World, id: NodeId) -> Vec<(PathBuf, Vec<u8>)> {
-    let held = world.cluster.with_node(id, |node| {
-        let places = world.all_places().into_iter();
-        let held = places.filter_map(|place| {
-            let name = TopicPartition::new(place.0.as_str(), place.1);
-            let log = node.handle().logs.get(&name)?;
-            let bytes = read_to(&log, log.view().flushed()).ok()?;
-            Some((log.folder(), bytes))
-        });
-        held.collect()
+    let held = world.all_places().into_iter().filter_map(|place| {
+        let log = world.cluster.log(id, &place.0, place.1)?;
+        let end = match world.ever(&place, PAGE_CACHE) {
+            true => log.view().durable_end(),
+            false => log.view().flushed(),
+        };
+        let bytes = read(&log, local_start(&log), end).ok()?;
+        Some((log.folder(), bytes))
     });
-    held.unwrap_or_default()
+    held.collect()
 }
 
 /// Compares the result of [`flushed`] with the disk after a power loss.
 pub fn check(world: &World, id: NodeId, before: &[(PathBuf, Vec<u8>)]) {
+    if before.is_empty() {
+        return;
+    }
     let disk = replayed(world, id);
     for (folder, bytes) in before {
         let there = on_disk(&disk, folder);
-        if !there.starts_with(bytes) {
+        // The files may begin with records that are deleted.
+        if !(0..=there.len()).any(|at| there[at..].starts_with(bytes)) {
             let same = there.iter().zip(bytes).take_while(|(a, b)| a == b).count();
             let what = format!(
                 "node {id} had {} bytes of {} on its disk, and {same} are there",

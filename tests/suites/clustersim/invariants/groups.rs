@@ -41,7 +41,7 @@ pub fn works_on(known: &mut Known, member: &str, places: &BTreeMap<usize, Durati
 /// Waits until the members of each group are in one generation or epoch, and each partition is one's.
 pub async fn check(world: &World) -> Result<(), String> {
     let until = world.clock.monotonic() + PATIENCE;
-    let partitions = world.places().len();
+    let partitions = world.group_places().len();
     loop {
         let members = {
             let known = world.known();

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use odeon_kernel::Clock;
 use odeon_metadata::MetadataImage;
-use odeon_model::{NodeId, TopicPartition};
+use odeon_model::NodeId;
 
 use crate::clustersim::monitor::Seen;
+use crate::clustersim::topics::PAGE_CACHE;
 use crate::clustersim::{Place, World};
 
 /// How long it may look otherwise: nodes are looked at one after the other.
@@ -40,7 +41,7 @@ pub fn check(world: &World, seen: &mut Seen) {
             };
             let key = (place.clone(), *id);
             let (end, since) = before.get(&key).copied().unwrap_or((last + 1, now));
-            if flushed >= end {
+            if flushed >= end.min(last + 1) {
                 continue;
             }
             if now.saturating_sub(since) >= BLINK {
@@ -68,10 +69,12 @@ fn newest(world: &World, term: u64) -> Option<Arc<MetadataImage>> {
 }
 
 fn flushed(world: &World, id: NodeId, place: &Place) -> Option<i64> {
-    let name = TopicPartition::new(place.0.as_str(), place.1);
-    let flushed = world.cluster.with_node(id, |node| {
-        let log = node.handle().logs.get(&name)?;
-        Some(log.view().flushed())
-    });
-    flushed.flatten()
+    let log = world.cluster.log(id, &place.0, place.1)?;
+    let known = world.known();
+    let is_current = known.histories.get(place)?.0 == log.topic_id()
+        && !known.written_off.contains(&log.topic_id());
+    is_current.then(|| match world.ever(place, PAGE_CACHE) {
+        true => log.view().log_end(),
+        false => log.view().flushed(),
+    })
 }

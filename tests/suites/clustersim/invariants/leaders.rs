@@ -7,7 +7,7 @@ use crate::clustersim::known::Known;
 use crate::clustersim::monitor::Seen;
 
 /// A partition that a node leads by its own account: topic, partition and epoch.
-pub type Led = (String, i32, i32);
+pub type Led = (Uuid, i32, i32);
 
 /// A life of a node.
 pub type Life = (NodeId, Uuid);

@@ -1,53 +1,99 @@
-//! Once everything is made good, every client gets on, and all replicas come to be in sync.
+//! Partitions serve without a fault, after the faults, and whenever health says so.
 
 use std::time::Duration;
 
+use odeon_client::ProblemKind;
 use odeon_kernel::Clock;
 
-use crate::clustersim::{World, faults};
+use super::changes;
+use crate::clustersim::topics::TIERED;
+use crate::clustersim::{Place, World, commands};
 
-pub async fn check(world: &World, within: Duration) -> Result<(), String> {
-    let until = world.clock.monotonic() + within;
-    let before = world.known().progress.clone();
-    loop {
-        if let Some(wrong) = world.known().wrong.clone() {
-            return Err(wrong);
-        }
-        faults::mend(world);
-        let stuck: Vec<String> = {
-            let known = world.known();
-            let stuck = known.progress.iter();
-            let stuck = stuck.filter(|(name, count)| before.get(*name) == Some(count));
-            stuck.map(|(name, _)| name.clone()).collect()
-        };
-        let behind = out_of_sync(world);
-        if stuck.is_empty() && behind.is_empty() {
-            return Ok(());
-        }
-        if world.clock.monotonic() > until {
-            return Err(format!(
-                "healed for {within:?}, and {stuck:?} do not get on, {behind:?} lack replicas"
-            ));
-        }
-        world.pause(200).await;
+/// The longest time between two writes without a fault: a producer's pause, a change of leader and the retries.
+const LEADER_CHANGE: Duration = Duration::from_secs(4);
+/// How long health may overlook a partition that does not serve, and a client may take to recover.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Describes a partition that has acknowledged no write since a time.
+fn unwritten(world: &World, since: Duration) -> Option<String> {
+    let (image, places) = (world.image(), world.places());
+    let known = world.known();
+    let place = places
+        .iter()
+        .find(|place| known.written_at[*place] < since)?;
+    let state = changes::describe(image.partition(&place.0, place.1)?);
+    Some(format!(
+        "{place:?} accepts no write ({:?}): {state}",
+        known.write_errors.get(place)
+    ))
+}
+
+/// Without a fault, no action of the operator or the Balancer interrupts a partition for long.
+pub fn check_calm(world: &World) {
+    let since = world.clock.monotonic().saturating_sub(LEADER_CHANGE);
+    let is_calm = world.known().calm_since.is_some_and(|calm| calm <= since);
+    if is_calm && let Some(problem) = unwritten(world, since) {
+        world.known().wrong(format!("without a fault, {problem}"));
     }
 }
 
-/// Partitions whose ISR lacks a replica, or that nobody leads.
-pub fn out_of_sync(world: &World) -> Vec<String> {
-    let images = world.cluster.running().into_iter();
-    let images = images.filter_map(|id| world.cluster.image(id));
-    let Some(image) = images.max_by_key(|image| image.position().index) else {
-        return vec!["all".to_owned()];
-    };
-    let mut behind = Vec::new();
-    for topic in image.topics() {
-        for (index, partition) in &topic.partitions {
-            if partition.leader < 0 || partition.isr.len() < partition.replicas.len() {
-                let (isr, leader) = (&partition.isr, partition.leader);
-                behind.push(format!("{}-{index}: {isr:?} led by {leader}", topic.name));
+/// Waits until every partition serves, or health reports a problem.
+pub async fn check_health(world: &World) -> Result<(), String> {
+    let since = world.clock.monotonic();
+    loop {
+        let is_written = || unwritten(world, since).map_or(Ok(()), Err);
+        let mut result = world.eventually(Duration::from_secs(1), is_written).await;
+        for place in world.places() {
+            if result.is_ok()
+                && world.ever(&place, TIERED)
+                && read_oldest(world, &place).await.is_none()
+            {
+                result = Err(format!("the history of {place:?} is unreadable"));
+                world.clock.sleep(Duration::from_secs(1)).await;
             }
         }
+        let Err(problem) = result else { return Ok(()) };
+        let health = commands::health(&world.cluster).await;
+        let is_healthy = health.is_ok_and(|health| {
+            health
+                .problems
+                .iter()
+                .all(|one| one.kind == ProblemKind::NearLimit)
+        });
+        if !is_healthy && world.known().calm_since.is_none() {
+            return Ok(());
+        }
+        if world.clock.monotonic() > since + TIMEOUT {
+            return Err(format!("health reports nothing, and {problem}"));
+        }
     }
-    behind
+}
+
+async fn read_oldest(world: &World, (topic, index): &Place) -> Option<()> {
+    let (leader, _) = world
+        .cluster
+        .leader_of(topic, *index)
+        .filter(|(id, _)| *id > 0)?;
+    let mut client = world.cluster.client("checker");
+    let start = client.offset(leader, topic, *index, -2).await.ok()?;
+    let (set, end) = client
+        .fetch_set(leader, (topic, *index), start, 500)
+        .await
+        .ok()?;
+    (!set.is_empty() || start == end).then_some(())
+}
+
+/// Waits until every client has made progress.
+pub async fn check(world: &World) -> Result<(), String> {
+    let (before, since) = (world.known().progress.clone(), world.clock.monotonic());
+    let has_progressed = || {
+        let stuck = before
+            .iter()
+            .find(|(name, count)| world.known().progress[*name] == **count);
+        let stuck = stuck.map(|(name, _)| format!("{name} makes no progress"));
+        unwritten(world, since).or(stuck).map_or(Ok(()), |problem| {
+            Err(format!("after the faults, {problem}"))
+        })
+    };
+    world.eventually(TIMEOUT, has_progressed).await
 }

@@ -28,6 +28,7 @@ pub fn check(known: &mut Known, seen: &mut Seen, role: Role, now: Duration, leas
     let others = seen.applied.max(known.decided);
     if role.is_ready && term > newest {
         seen.ready = (term, now);
+        known.closely_until = now;
         if applied < others {
             known.wrong(format!(
                 "node {id} is ready in term {term} at {applied}, others are at {others}"

@@ -1,46 +1,77 @@
-//! After a storage fault, the cluster restores full redundancy without help: every replica is in sync and has the
-//! committed records, and every node is a voter with the committed metadata.
+//! While a node is lost, or a disk has failed or is full, the Balancer moves every replica that another node can take.
 
 use std::time::Duration;
 
 use odeon_kernel::Clock;
+use odeon_model::NodeId;
 
-use super::{liveness, replicas};
+use super::changes;
 use crate::clustersim::World;
+use crate::clustersim::faults::lasting::Lasting;
+use crate::clustersim::rounds::Round;
 
-const TIMEOUT: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub async fn check(world: &World) -> Result<(), String> {
+    // The limits may leave no room for a copy.
+    let Some(fault) = world.known().lasting.filter(|_| !world.setup.has_limits) else {
+        return Ok(());
+    };
     let deadline = world.clock.monotonic() + TIMEOUT;
-    loop {
-        world.clock.sleep(Duration::from_millis(400)).await;
-        match check_now(world) {
-            Err(_) if world.clock.monotonic() < deadline && !world.is_over() => {}
-            result => return result.map_err(|problem| format!("not repaired: {problem}")),
+    while let Some(problem) = remaining(world, fault) {
+        if world.clock.monotonic() > deadline {
+            return Err(format!(
+                "{:?} on node {} is not repaired: {problem}",
+                fault.kind, fault.node
+            ));
         }
+        world.operator.lift_throttles().await;
+        world.clock.sleep(Duration::from_millis(500)).await;
     }
+    Ok(())
 }
 
-fn check_now(world: &World) -> Result<(), String> {
-    let cluster = &world.cluster;
-    if !cluster.ids().eq(cluster.running()) {
-        return Err(format!("only {:?} are running", cluster.running()));
+/// Describes a replica that should still move.
+fn remaining(world: &World, fault: Lasting) -> Option<String> {
+    let (cluster, image, node) = (&world.cluster, world.image(), fault.node);
+    let status = cluster.with_node(cluster.controller()?, |node| node.handle().balancer.get())?;
+    if status.mode == "off" || status.excluded.contains(&node) {
+        return None;
     }
-    let status = |id| cluster.with_node(id, |node| node.handle().quorum.status());
-    let quorum = cluster
-        .controller()
-        .and_then(status)
-        .ok_or("there is no controller")?;
-    let voters = quorum.voters.iter();
-    let current = voters.filter(|voter| voter.log_end_offset >= quorum.high_watermark);
-    if current.count() != cluster.ids().count() {
-        return Err(format!("a voter is missing or behind: {quorum:?}"));
-    }
-    if let Some(partition) = liveness::out_of_sync(world).first() {
-        return Err(format!("replicas are out of sync in {partition}"));
-    }
-    let places = world.all_places();
-    places
-        .iter()
-        .try_for_each(|place| replicas::check_committed(world, place))
+    let mut targets = world.operator.targets();
+    targets.retain(|id| image.is_active(*id) && !status.excluded.contains(id));
+    world.all_places().into_iter().find_map(|place| {
+        let partition = image.partition(&place.0, place.1)?;
+        let directory = partition.directory(node)?;
+        let is_affected = match fault.kind {
+            Round::LostNode => true,
+            Round::FailedDirectory => !image.broker(node)?.is_online(directory),
+            Round::FullDirectory if status.mode == "balance" => {
+                let log = cluster.log(node, &place.0, place.1)?;
+                log.folder().starts_with(fault.directory) && log.reader().size_bytes() > 0
+            }
+            _ => false,
+        };
+        let keeps_racks = |id: NodeId| {
+            let rack = world.setup.rack(id);
+            let is_new = rack.is_some()
+                && partition
+                    .replicas
+                    .iter()
+                    .all(|other| world.setup.rack(*other) != rack);
+            is_new || rack == world.setup.rack(node)
+        };
+        let is_target = |id: &NodeId| {
+            !partition.replicas.contains(id)
+                && (fault.kind != Round::FullDirectory || keeps_racks(*id))
+        };
+        let is_ours =
+            odeon_actors::balancer_moves::in_progress(&image, (image.topic(&place.0)?.id, place.1))
+                .is_some();
+        let can_start = !partition.is_reassigning()
+            && targets.iter().any(is_target)
+            && !world.known().may_have_lost(&place);
+        let should_move = is_affected && partition.has_leader() && (is_ours || can_start);
+        should_move.then(|| format!("{place:?} is {}; {status:?}", changes::describe(partition)))
+    })
 }

@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::Clock;
 use odeon_log::Log;
-use odeon_model::{NodeId, TopicPartition};
+use odeon_model::NodeId;
 use odeon_tests::records::{headers, is_intact};
 
 use crate::clustersim::entries::{self, Entries};
+use crate::clustersim::topics::{RETENTION, TIERED};
 use crate::clustersim::{Place, World, money};
 
 /// How long followers may take to catch up.
@@ -24,16 +25,47 @@ pub type Logs = BTreeMap<Place, Entries>;
 pub async fn check(world: &World) -> Result<Logs, String> {
     let mut logs = Logs::new();
     for place in world.all_places() {
-        let deadline = world.clock.monotonic() + TIMEOUT;
-        let entries = loop {
-            match compare(world, &place, i64::MAX) {
-                Err(_) if world.clock.monotonic() < deadline => world.pause(200).await,
-                result => break result?,
-            }
-        };
+        let (start, mut entries) = world
+            .eventually(TIMEOUT, || compare(world, &place, i64::MAX))
+            .await?;
+        if start > 0 {
+            entries.extend(fetch_before(world, &place, start).await?);
+        }
         logs.insert(place, entries);
     }
     Ok(logs)
+}
+
+/// Reads the records before `end` as a consumer does, because some are only in the store.
+async fn fetch_before(world: &World, place: &Place, end: i64) -> Result<Entries, String> {
+    let (mut client, deadline) = (
+        world.cluster.client("checker"),
+        world.clock.monotonic() + TIMEOUT,
+    );
+    let (mut next, mut all) = (0, Entries::new());
+    loop {
+        let leader = world.cluster.topic(&place.0).leader(place.1).await;
+        next = next.max(
+            client
+                .offset(leader, &place.0, place.1, -2)
+                .await
+                .unwrap_or(0),
+        );
+        if next >= end {
+            return Ok(all);
+        }
+        match client
+            .fetch_set(leader, (&place.0, place.1), next, 200)
+            .await
+        {
+            Ok((set, _)) if !set.is_empty() => {
+                all.extend(entries::read(&set).split_off(&next));
+                next = headers(&set).last().map_or(next, |last| last.next_offset());
+            }
+            _ if world.clock.monotonic() < deadline => world.pause(500).await,
+            result => return Err(format!("{place:?} is unreadable at {next}: {result:?}")),
+        }
+    }
 }
 
 /// Checks that the replicas agree up to the high watermark. Clients may still be writing.
@@ -43,10 +75,20 @@ pub fn check_committed(world: &World, place: &Place) -> Result<(), String> {
     compare(world, place, end.unwrap_or(0)).map(drop)
 }
 
-fn compare(world: &World, place: &Place, end: i64) -> Result<Entries, String> {
-    let mut held = BTreeMap::new();
-    for (id, log) in replicas(world, place)? {
-        let read = read_to(&log, end.min(log.view().log_end()));
+/// Returns the offset from which all replicas have the log on their disks, and the records from there to `end`.
+fn compare(world: &World, place: &Place, end: i64) -> Result<(i64, Entries), String> {
+    let (logs, mut held) = (replicas(world, place)?, BTreeMap::new());
+    let start = logs.values().map(local_start).max().unwrap_or(0);
+    if !world.ever(place, TIERED)
+        && !world.ever(place, RETENTION)
+        && logs.values().any(|log| local_start(log) < start)
+    {
+        return Err(format!(
+            "{place:?}: replicas differ: only some start at {start}"
+        ));
+    }
+    for (id, log) in logs {
+        let read = read(&log, start, end.min(log.view().log_end()));
         let bytes = Bytes::from(
             read.map_err(|error| format!("{place:?} is unreadable on node {id}: {error}"))?,
         );
@@ -59,7 +101,8 @@ fn compare(world: &World, place: &Place, end: i64) -> Result<Entries, String> {
         true => alike(&held, place.0 != money::TOPIC),
         false => identical(&held),
     };
-    agreed.map_err(|problem| format!("{place:?}: {problem}"))
+    let mut entries = agreed.map_err(|problem| format!("{place:?}: {problem}"))?;
+    Ok((start, entries.split_off(&start)))
 }
 
 fn identical(held: &BTreeMap<NodeId, Bytes>) -> Result<Entries, String> {
@@ -98,25 +141,27 @@ fn alike(held: &BTreeMap<NodeId, Bytes>, has_table: bool) -> Result<Entries, Str
     Ok(all)
 }
 
-/// The logs of the running nodes to which the partition is assigned.
-fn replicas(world: &World, place: &Place) -> Result<BTreeMap<NodeId, Log>, String> {
-    let name = TopicPartition::new(place.0.as_str(), place.1);
-    let logs = world.cluster.running().into_iter().filter_map(|id| {
-        let image = world.cluster.image(id)?;
-        let is_replica = image.partition(&place.0, place.1)?.replicas.contains(&id);
-        let log = world
-            .cluster
-            .with_node(id, |node| node.handle().logs.get(&name))?;
-        let log = log.ok_or_else(|| format!("{place:?} has no log on node {id}"));
-        is_replica.then(|| Ok((id, log?)))
-    });
-    logs.collect()
+/// The logs of the nodes to which the partition is assigned.
+pub fn replicas(world: &World, place: &Place) -> Result<BTreeMap<NodeId, Log>, String> {
+    let image = world.image();
+    let partition = image
+        .partition(&place.0, place.1)
+        .ok_or(format!("{place:?} is gone"))?;
+    let log_of = |id: &NodeId| match world.cluster.log(*id, &place.0, place.1) {
+        Some(log) => Ok((*id, log)),
+        None => Err(format!("{place:?} has no log on node {id}")),
+    };
+    partition.replicas.iter().map(log_of).collect()
 }
 
-/// Reads a log from its start to `end`.
-pub fn read_to(log: &Log, end: i64) -> Result<Vec<u8>, String> {
-    let (view, reader) = (log.view(), log.reader());
-    let (mut next, mut all) = (view.log_start(), Vec::new());
+/// The first offset that can be read from a replica's disk.
+pub fn local_start(log: &Log) -> i64 {
+    log.view().log_start().max(log.view().local_start())
+}
+
+/// Reads the batches from `start` to `end`.
+pub fn read(log: &Log, start: i64, end: i64) -> Result<Vec<u8>, String> {
+    let (reader, mut next, mut all) = (log.reader(), start, Vec::new());
     while next < end {
         let read = reader.read(next, READ_BYTES, end, true);
         let read = read.map_err(|error| error.to_string())?;

@@ -36,6 +36,7 @@ struct Member {
 /// Lives as one member of the group after the other.
 pub(super) async fn take_part(world: World, number: usize) {
     let name = format!("ship-{number}");
+    world.known().progresses(&name);
     let mut client = world.cluster.client(&name).answers_within(ANSWER);
     let mut lives = 0;
     while !world.is_over() {
@@ -45,7 +46,7 @@ pub(super) async fn take_part(world: World, number: usize) {
             ..Member::default()
         };
         while !world.is_over() {
-            world.pause(600).await;
+            world.pause(1_200).await;
             let Some(coordinator) = member.beat(&world, &mut client).await else {
                 continue;
             };
@@ -84,6 +85,7 @@ impl Member {
         let answer = client.call(coordinator, 1, &request).await.ok()?;
         // One that is cut off does not know that it has a successor.
         let is_it = epoch.is_some() && world.leads(coordinator, &home) == epoch;
+        super::limits::check_admitted(world, GROUP, answer.error_code);
         match ErrorCode::from_code(answer.error_code) {
             ErrorCode::None => {
                 self.follow(world, &topics, answer, is_it);
@@ -167,7 +169,7 @@ impl Member {
 /// Each partition with its topic's id, as a node knows it.
 fn topics(world: &World, node: NodeId) -> Option<Vec<(TopicId, Place)>> {
     let image = world.cluster.image(node)?;
-    let places = world.places().into_iter();
+    let places = world.group_places().into_iter();
     places
         .map(|place| Some((image.topic(&place.0)?.id, place)))
         .collect()

@@ -30,7 +30,7 @@ pub(super) enum Farewell {
 
 /// Whether a member goes now; none does any more once everything was made good.
 pub(super) fn farewell(world: &World) -> Option<Farewell> {
-    let farewell = match world.rng.below(90) {
+    let farewell = match world.rng.below(30) {
         0 => Some(Farewell::Leaves),
         1 => Some(Farewell::Dies),
         _ => None,
@@ -41,10 +41,11 @@ pub(super) fn farewell(world: &World) -> Option<Farewell> {
 /// Lives as a member of the group.
 pub(super) async fn take_part(world: World, number: usize) {
     let name = format!("member-{number}");
+    world.known().progresses(&name);
     let mut client = world.cluster.client(&name).answers_within(ANSWER * 3);
     let mut id = String::new();
     while !world.is_over() {
-        world.pause(200).await;
+        world.pause(500).await;
         let Some(membership) = join(&world, &mut client, &mut id).await else {
             continue;
         };
@@ -56,7 +57,7 @@ pub(super) async fn take_part(world: World, number: usize) {
             known.progresses(&name);
         }
         while !world.is_over() {
-            world.pause(600).await;
+            world.pause(1_200).await;
             if !stay(&world, &mut client, &id, &membership).await {
                 break;
             }
@@ -80,6 +81,7 @@ async fn join(world: &World, client: &mut ClusterClient, id: &mut String) -> Opt
     let coordinator = client.find_coordinator(via, GROUP).await.ok()?;
     let request = join_request(GROUP, id, 3_000);
     let joined = client.call(coordinator, 9, &request).await.ok()?;
+    super::limits::check_admitted(world, GROUP, joined.error_code);
     match ErrorCode::from_code(joined.error_code) {
         ErrorCode::None => id.clone_from(&joined.member_id),
         ErrorCode::MemberIdRequired => {
@@ -92,7 +94,7 @@ async fn join(world: &World, client: &mut ClusterClient, id: &mut String) -> Opt
         }
         _ => return None,
     }
-    let partitions = world.places().len();
+    let partitions = world.group_places().len();
     let share = |number| share(number, joined.members.len(), partitions);
     let request = sync_request(GROUP, id, &joined, share);
     let synced = client.call(coordinator, 5, &request).await.ok()?;
@@ -157,7 +159,7 @@ pub(super) async fn commit_own(
     (group, member): (&str, (&str, i32)),
     owns: &[usize],
 ) -> bool {
-    let places = world.places();
+    let places = world.group_places();
     let Some(place) = world.pick(owns).and_then(|n| places.get(*n)) else {
         return true;
     };

@@ -22,7 +22,7 @@ pub async fn run(world: World, number: usize) {
         let machine = Machine::new(&name, &world.cluster, modes);
         let _process = TaskGuard::spawn(Box::pin(work(world.clone(), machine)));
         loop {
-            world.pause(5_000).await;
+            world.pause(8_000).await;
             if world.known().is_healed {
                 continue;
             }

@@ -11,7 +11,6 @@ use odeon_tests::ClusterBuilder;
 use odeon_tests::cluster::{Protocol, TransactionalProducer};
 use odeon_tests::records::batch_of;
 
-use super::faults::restart_all;
 use super::{TOPIC, Tiered};
 
 fn simulate<F>(nodes: NodeId, copies: i16, scenario: fn(Tiered) -> F)
@@ -21,9 +20,7 @@ where
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
     let start = Box::pin(Tiered::start(
         ClusterBuilder::new(nodes).simulated(&clock, &rng),
-        rng.clone(),
         copies,
-        &[],
     ));
     sim::run(&clock, &rng, async move {
         Box::pin(scenario(start.await)).await
@@ -161,7 +158,8 @@ fn a_leader_that_lost_its_log_ends_the_tiered_transactions_as_they_ended_before(
             world.cluster.kill(id);
             world.cluster.disk(id).remove_dir_all(&folder).unwrap();
         }
-        restart_all(&world).await;
+        let boots = Vec::from_iter(world.cluster.ids().map(|id| world.cluster.restart(id)));
+        futures_util::future::join_all(boots).await;
         let offset = world.topic.produce(0, "new").await;
         world.until_in_sync().await;
         let leader = world.topic.leader(0).await;

@@ -1,0 +1,446 @@
+//! An operator who changes a cluster at random through the command line. Any command may fail or be interrupted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use odeon_kernel::locks::lock;
+use odeon_kernel::{Rng, spawn};
+use odeon_metadata::{ConfigResource, MetadataImage};
+use odeon_model::{NodeId, TopicId};
+use odeon_tests::TestCluster;
+
+use super::Place;
+use super::commands::Command;
+use super::random::Choose;
+use super::topics::{Setting, Topic, conflicts};
+
+const BALANCER_RATE: &str = "odeon.balancer.bytes.per.second";
+const RATES: [&str; 2] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+];
+/// Rates in bytes per second at which a copy never ends, takes seconds, and is not delayed.
+pub const THROTTLES: [&str; 3] = ["100", "4000", "50000000"];
+pub const MODES: [&str; 3] = ["off", "repair", "balance"];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    ConfigureTopic,
+    ConfigureBalancer,
+    AddPartitions,
+    DeleteRecords,
+    RecreateTopic,
+    Reassign,
+    Throttle,
+    Cancel,
+    Elect,
+    Rebalance,
+    Drain,
+    Undrain,
+    Decommission,
+    AddNode,
+}
+
+impl Action {
+    pub const ALL: [Self; 14] = [
+        Self::ConfigureTopic,
+        Self::ConfigureBalancer,
+        Self::AddPartitions,
+        Self::DeleteRecords,
+        Self::RecreateTopic,
+        Self::Reassign,
+        Self::Throttle,
+        Self::Cancel,
+        Self::Elect,
+        Self::Rebalance,
+        Self::Drain,
+        Self::Undrain,
+        Self::Decommission,
+        Self::AddNode,
+    ];
+}
+
+/// What the operator has asked for. A request counts from before it is sent, because a failed one may take effect.
+#[derive(Debug, Default)]
+pub struct Intent {
+    /// The commands and their results, with the faults between them.
+    pub log: Vec<String>,
+    /// The actions that have succeeded.
+    pub done: Vec<Action>,
+    /// The latest action.
+    pub current: Option<Action>,
+    settings: BTreeSet<(&'static str, Setting)>,
+    /// The numbers of replicas that each topic's partitions may have.
+    pub factors: BTreeSet<(&'static str, usize)>,
+    pub deleted_topics: BTreeSet<&'static str>,
+    pub deleted_before: BTreeMap<Place, i64>,
+    pub confirmed_starts: BTreeMap<(TopicId, i32), i64>,
+    /// The nodes that the Balancer must leave alone.
+    pub excluded: BTreeSet<NodeId>,
+    pub decommissioned: BTreeSet<NodeId>,
+    /// The node that has not been added yet.
+    pub spare: Option<NodeId>,
+    /// The nodes that were stopped after their decommission.
+    pub retired: BTreeSet<NodeId>,
+}
+
+impl Intent {
+    /// Whether a topic may have had a setting at any time.
+    pub fn ever(&self, topic: &str, setting: Setting) -> bool {
+        self.settings
+            .iter()
+            .any(|one| one.0 == topic && one.1 == setting)
+    }
+}
+
+#[derive(Clone)]
+pub struct Operator {
+    cluster: TestCluster,
+    rng: Arc<Rng>,
+    /// The first one is never deleted.
+    topics: Arc<Vec<Topic>>,
+    has_store: bool,
+    intent: Arc<Mutex<Intent>>,
+}
+
+impl Operator {
+    pub fn new(cluster: &TestCluster, rng: &Arc<Rng>, topics: Vec<Topic>, has_store: bool) -> Self {
+        let mut intent = Intent::default();
+        for topic in &topics {
+            intent
+                .settings
+                .extend(topic.configs.iter().map(|one| (topic.name, *one)));
+            intent.factors.insert((topic.name, topic.replicas));
+        }
+        Self {
+            cluster: cluster.clone(),
+            rng: rng.clone(),
+            topics: Arc::new(topics),
+            has_store,
+            intent: Arc::new(Mutex::new(intent)),
+        }
+    }
+
+    pub fn intent(&self) -> MutexGuard<'_, Intent> {
+        lock(&self.intent)
+    }
+
+    /// Adds an event to the history, and to the report of a failed run.
+    pub fn record(&self, event: &str) {
+        self.cluster.note(|| event.to_owned());
+        let now = self.cluster.clock().monotonic().as_secs_f64();
+        self.intent().log.push(format!("{now:7.3} {event}"));
+    }
+
+    /// The nodes that belong to the cluster.
+    pub fn members(&self) -> Vec<NodeId> {
+        let intent = self.intent();
+        let is_member = |id: &NodeId| intent.spare != Some(*id) && !intent.retired.contains(id);
+        self.cluster.ids().filter(is_member).collect()
+    }
+
+    /// Runs a command, given without `odeon`.
+    pub async fn run(&self, line: &str) -> Result<(), String> {
+        self.record(&format!("odeon {line}"));
+        let result = Command::start(&self.cluster, line).await;
+        if let Err(error) = &result {
+            self.record(&format!("  failed: {error}"));
+        }
+        result
+    }
+
+    /// Performs some of these actions, until the future is dropped.
+    pub async fn work(&self, actions: &[Action]) {
+        loop {
+            let pause = Duration::from_millis(self.rng.below(700));
+            self.cluster.clock().sleep(pause).await;
+            self.act(self.rng.one_of(actions)).await;
+        }
+    }
+
+    pub async fn act(&self, action: Action) {
+        self.intent().current = Some(action);
+        if Box::pin(self.attempt(action)).await.is_some() {
+            self.intent().done.push(action);
+        }
+    }
+
+    async fn attempt(&self, action: Action) -> Option<()> {
+        let (rng, image) = (&self.rng, self.cluster.newest_image()?);
+        let plain = Vec::from_iter(self.topics.iter().filter(|topic| topic.is_plain));
+        let is_moving = image
+            .topics()
+            .flat_map(|topic| topic.partitions.values())
+            .any(|one| one.is_reassigning());
+        let topic = match rng.one_in(2) {
+            true => rng.any(&plain)?.clone(),
+            false => rng.one_of(&self.topics),
+        };
+        let node = rng.one_of(&self.members());
+        let line = match action {
+            Action::ConfigureTopic => self.configure(&topic)?,
+            Action::ConfigureBalancer if rng.one_in(2) => format!(
+                "cluster config set odeon.balancer.mode={}",
+                rng.one_of(&MODES)
+            ),
+            Action::ConfigureBalancer => format!(
+                "cluster config set {BALANCER_RATE}={}",
+                rng.one_of(&THROTTLES)
+            ),
+            Action::AddPartitions => {
+                let topic = image
+                    .topic(rng.any(&plain)?.name)
+                    .filter(|topic| topic.partition_count() < 3)?;
+                format!(
+                    "topic alter {} --partitions {}",
+                    topic.name,
+                    topic.partition_count() + 1
+                )
+            }
+            Action::DeleteRecords => return self.delete_records(&image, rng.any(&plain)?).await,
+            Action::RecreateTopic => {
+                let topic = rng
+                    .any(&plain)
+                    .filter(|topic| topic.name != self.topics[0].name)?;
+                self.delete(topic).await.ok()?;
+                creation(topic)
+            }
+            Action::Reassign => self.reassign(&image, &topic)?,
+            Action::Throttle | Action::Cancel if !is_moving => return None,
+            Action::Throttle => format!(
+                "partition reassignments --throttle {}",
+                rng.one_of(&THROTTLES)
+            ),
+            Action::Cancel => "partition cancel".to_owned(),
+            Action::Elect => "partition elect".to_owned(),
+            Action::Rebalance => {
+                self.intent().excluded.clear();
+                format!("cluster rebalance --no-wait {}", self.throttle())
+            }
+            Action::Drain => format!("node drain {node}"),
+            Action::Undrain => {
+                let mut intent = self.intent();
+                intent.excluded.remove(&node);
+                intent.decommissioned.remove(&node);
+                format!("node undrain {node}")
+            }
+            Action::Decommission => return self.decommission(node).await,
+            Action::AddNode => {
+                let node = self.intent().spare.take()?;
+                self.record(&format!("node {node} is added"));
+                return spawn(self.cluster.clone().boot(node)).await.ok()?.ok();
+            }
+        };
+        self.run(&line).await.ok()
+    }
+
+    fn throttle(&self) -> String {
+        match self.rng.one_in(3) {
+            true => String::new(),
+            false => format!("--throttle {}", self.rng.one_of(&THROTTLES[..2])),
+        }
+    }
+
+    fn configure(&self, topic: &Topic) -> Option<String> {
+        let (setting, mut intent) = (
+            self.rng.one_of(&topic.choices(self.has_store)),
+            self.intent(),
+        );
+        if intent
+            .settings
+            .iter()
+            .any(|(name, other)| *name == topic.name && conflicts(*other, setting))
+        {
+            return None;
+        }
+        intent.settings.insert((topic.name, setting));
+        Some(format!(
+            "topic alter {} --set {}={}",
+            topic.name, setting.0, setting.1
+        ))
+    }
+
+    /// The nodes that may get replicas.
+    pub fn targets(&self) -> Vec<NodeId> {
+        let mut nodes = self.members();
+        nodes.retain(|id| !self.intent().decommissioned.contains(id));
+        nodes
+    }
+
+    fn reassign(&self, image: &MetadataImage, topic: &Topic) -> Option<String> {
+        let index = self
+            .rng
+            .below(image.topic(topic.name)?.partition_count() as u64);
+        let nodes = self.rng.shuffled(self.targets());
+        let count = match self.rng.one_in(3) {
+            true => topic.random_replicas(nodes.len(), &self.rng),
+            false => topic.replicas,
+        };
+        let replicas = Vec::from_iter(nodes.get(..count)?.iter().map(NodeId::to_string)).join(",");
+        self.intent().factors.insert((topic.name, count));
+        let (name, throttle) = (topic.name, self.throttle());
+        Some(format!(
+            "partition reassign {name}:{index} --replicas {replicas} --no-wait {throttle}"
+        ))
+    }
+
+    async fn delete_records(&self, image: &MetadataImage, topic: &Topic) -> Option<()> {
+        let (name, found) = (topic.name, image.topic(topic.name)?);
+        let index = self.rng.below(found.partition_count() as u64) as i32;
+        let leader = Some(found.partition(index)?.leader).filter(|id| *id > 0)?;
+        let end = self
+            .cluster
+            .log(leader, name, index)?
+            .view()
+            .high_watermark();
+        let offset = self.rng.below(end as u64 + 1) as i64;
+        {
+            let mut intent = self.intent();
+            let before = intent
+                .deleted_before
+                .entry((name.to_owned(), index))
+                .or_default();
+            *before = offset.max(*before);
+        }
+        self.run(&format!(
+            "topic delete-records {name}:{index} --before {offset} --execute"
+        ))
+        .await
+        .ok()?;
+        self.intent()
+            .confirmed_starts
+            .insert((found.id, index), offset);
+        Some(())
+    }
+
+    pub async fn delete(&self, topic: &Topic) -> Result<(), String> {
+        self.intent().deleted_topics.insert(topic.name);
+        self.run(&format!("topic delete {} --if-exists", topic.name))
+            .await
+    }
+
+    /// Empties one node of the cluster. The next time, stops it unless it is a voter, and unregisters it.
+    async fn decommission(&self, node: NodeId) -> Option<()> {
+        let emptied = self.intent().decommissioned.first().copied();
+        if let Some(node) = emptied {
+            if self.cluster.is_voter(node) || !self.cluster.running().contains(&node) {
+                return None;
+            }
+            self.intent().retired.insert(node);
+            self.record(&format!("node {node} is stopped permanently"));
+            let cluster = self.cluster.clone();
+            spawn(async move { cluster.stop(node).await }).await.ok()?;
+            return self.run(&format!("node decommission {node}")).await.ok();
+        }
+        if self
+            .topics
+            .iter()
+            .any(|topic| topic.replicas >= self.members().len())
+        {
+            return None;
+        }
+        self.intent().excluded.remove(&node);
+        let epoch = || {
+            Some(
+                self.cluster
+                    .newest_image()?
+                    .broker(node)
+                    .filter(|one| !one.fenced)?
+                    .epoch,
+            )
+        };
+        let before = epoch();
+        let throttle = self.rng.one_of(&["", "--throttle 20000"]);
+        self.run(&format!("node decommission {node} {throttle}"))
+            .await
+            .ok()?;
+        // A node that is down is unregistered instead, and returns as a new one.
+        if before.is_some() && before == epoch() {
+            self.intent().decommissioned.insert(node);
+        }
+        Some(())
+    }
+
+    /// Lets the moves in progress finish.
+    pub async fn lift_throttles(&self) {
+        let Some(image) = self.cluster.newest_image() else {
+            return;
+        };
+        for id in self.cluster.running() {
+            if image
+                .config_value(&ConfigResource::broker(id), RATES[0])
+                .is_some()
+            {
+                let _ = self
+                    .run(&format!(
+                        "cluster config unset --node {id} {}",
+                        RATES.join(" ")
+                    ))
+                    .await;
+            }
+        }
+        let rate = image.config_value(&ConfigResource::default_broker(), BALANCER_RATE);
+        let is_moving = !odeon_actors::balancer_moves::recorded(&image).is_empty();
+        if is_moving && rate.is_none_or(|rate| **rate != *THROTTLES[2]) {
+            let _ = self
+                .run(&format!(
+                    "cluster config set {BALANCER_RATE}={}",
+                    THROTTLES[2]
+                ))
+                .await;
+        }
+    }
+
+    /// Lifts the throttles, and tries once to complete what was interrupted.
+    pub async fn finish(&self) {
+        self.intent().current = None;
+        self.lift_throttles().await;
+        let Some(image) = self.cluster.newest_image() else {
+            return;
+        };
+        for topic in self.topics.iter() {
+            if image.topic(topic.name).is_none()
+                && let Err(error) = self.run(&creation(topic)).await
+            {
+                self.make_room(&error).await;
+            }
+        }
+        let retired = self.intent().retired.clone();
+        for node in retired {
+            if image.broker(node).is_some() {
+                let _ = self.run(&format!("node decommission {node}")).await;
+            }
+        }
+    }
+
+    /// Follows the advice of a rejected creation.
+    async fn make_room(&self, error: &str) {
+        if error.contains("odeon.limit") {
+            let _ = self
+                .run("cluster config unset odeon.limit.replicas odeon.limit.metadata.bytes")
+                .await;
+        } else if error.contains("INVALID_REPLICATION_FACTOR") {
+            self.act(Action::Undrain).await;
+        }
+    }
+}
+
+fn creation(topic: &Topic) -> String {
+    let configs = Vec::from_iter(
+        topic
+            .configs
+            .iter()
+            .map(|(key, value)| format!("-c {key}={value}")),
+    );
+    let Topic {
+        name,
+        partitions,
+        replicas,
+        ..
+    } = topic;
+    format!(
+        "topic create {name} -p {partitions} -r {replicas} {}",
+        configs.join(" ")
+    )
+}
