@@ -24,7 +24,7 @@ const BROKER_LOGGER: i8 = 8;
 pub(super) const GROUP: i8 = 32;
 
 /// Keeps responses small when many topics are described.
-pub(super) const TOPICS_PER_REQUEST: usize = 1000;
+const TOPICS_PER_REQUEST: usize = 1000;
 
 /// A configuration property as reported by the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -260,36 +260,42 @@ impl Admin {
         topics: &[&str],
         keys: &[&str],
     ) -> Result<Results<Vec<ConfigDetails>>, ClientError> {
-        self.topics_configs_boxed(topics, keys).await
+        let mut results = self
+            .describe_many(ConfigResource::Topic, topics, keys)
+            .await?;
+        let requested = topics.iter().copied().collect();
+        fail_missing_topics("describe the configs of", requested, &mut results);
+        Ok(results)
     }
 
     #[inline(never)]
-    fn topics_configs_boxed<'a>(
+    pub(super) fn describe_many<'a>(
         &'a self,
-        topics: &'a [&'a str],
+        resource: fn(String) -> ConfigResource,
+        names: &'a [&'a str],
         keys: &'a [&'a str],
     ) -> BoxFuture<'a, Result<Results<Vec<ConfigDetails>>, ClientError>> {
         Box::pin(async move {
             let keys: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
-            let mut results = Vec::with_capacity(topics.len());
-            for chunk in topics.chunks(TOPICS_PER_REQUEST) {
+            let mut results = Vec::with_capacity(names.len());
+            for chunk in names.chunks(TOPICS_PER_REQUEST) {
                 let mut request = DescribeConfigsRequest::default();
-                for topic in chunk {
+                for name in chunk {
+                    let (resource_type, resource_name) =
+                        resource((*name).to_owned()).type_and_name();
                     request.resources.push(DescribeConfigsResource {
-                        resource_type: TOPIC,
-                        resource_name: (*topic).to_owned(),
+                        resource_type,
+                        resource_name,
                         configuration_keys: (!keys.is_empty()).then(|| keys.clone()),
                         ..Default::default()
                     });
                 }
                 for result in self.client.call_any(&request).await?.results {
-                    let topic = result.resource_name.clone();
-                    let subject = ConfigResource::Topic(topic.clone()).subject();
-                    results.push((topic, details(&subject, result)));
+                    let name = result.resource_name.clone();
+                    let subject = resource(name.clone()).subject();
+                    results.push((name, details(&subject, result)));
                 }
             }
-            let requested = topics.iter().copied().collect();
-            fail_missing_topics("describe the configs of", requested, &mut results);
             Ok(results)
         })
     }

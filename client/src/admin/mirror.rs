@@ -9,8 +9,11 @@ use odeon_model::mirror::{
     ERROR, FEATURE, MirrorReport, MirrorSource, ORIGIN, REPORT_TOPIC, SOURCE, STATE, origin_of,
 };
 use odeon_model::{ErrorCode, TopicId};
+use odeon_protocol::messages::ListConfigResourcesRequest;
 
-use super::{Admin, ConfigDetails, Results};
+use super::configs::GROUP;
+use super::{Admin, ConfigDetails, ConfigResource, ConfigSource, Results};
+use crate::error::check;
 use crate::state_reader::StateReader;
 use crate::{ClientError, ConsumedRecord, Topic};
 
@@ -98,6 +101,66 @@ impl Admin {
         Ok(results
             .map(|(topic, entries)| (topic, entries.map(settings)))
             .collect())
+    }
+
+    /// As [`Admin::topics_configs`], for the properties that are set on groups.
+    ///
+    /// # Errors
+    /// The cluster does not respond.
+    #[doc(hidden)]
+    pub async fn group_settings(
+        &self,
+        ids: &[&str],
+        keys: &[&str],
+    ) -> Result<BTreeMap<String, Result<ConfigMap, ClientError>>, ClientError> {
+        let own = |entries: Vec<ConfigDetails>| {
+            let own = entries
+                .into_iter()
+                .filter(|one| one.source == ConfigSource::Group);
+            own.filter_map(|one| Some((one.name, one.value?))).collect()
+        };
+        let results = self.describe_many(ConfigResource::Group, ids, keys).await?;
+        if results.len() < ids.len() {
+            return Err(ClientError::no_result(
+                "describe the configs of groups".to_owned(),
+            ));
+        }
+        Ok(results
+            .into_iter()
+            .map(|(id, entries)| (id, entries.map(own)))
+            .collect())
+    }
+
+    /// As [`Admin::group_settings`], for all groups that have settings and that the client may describe.
+    ///
+    /// # Errors
+    /// The cluster rejects the request or does not respond.
+    #[doc(hidden)]
+    pub async fn configured_groups(
+        &self,
+        keys: &[&str],
+    ) -> Result<BTreeMap<String, ConfigMap>, ClientError> {
+        let request = ListConfigResourcesRequest {
+            resource_types: vec![GROUP],
+            ..Default::default()
+        };
+        let listed = self.client.call_any(&request).await?;
+        let what = || "describe the settings of groups".to_owned();
+        check(what, listed.error_code, None)?;
+        let ids = Vec::from_iter(
+            listed
+                .config_resources
+                .iter()
+                .map(|one| &*one.resource_name),
+        );
+        let mut groups = BTreeMap::new();
+        for (id, settings) in self.group_settings(&ids, keys).await? {
+            match settings {
+                Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {}
+                settings => drop(groups.insert(id, settings?)),
+            }
+        }
+        Ok(groups)
     }
 
     /// Returns the earlier ids of topics that exist.

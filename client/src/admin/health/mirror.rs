@@ -9,13 +9,9 @@ use odeon_model::mirror::{
     ERROR, MirrorProblem, MirrorReport, MirrorSource, MirrorState, REPORT_TOPIC, SOURCE, STATE,
     split_error,
 };
-use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use odeon_protocol::messages::{DescribeConfigsRequest, ListConfigResourcesRequest};
 
 use super::problems::{list, problem};
 use super::{HealthProblem, ProblemKind, is_unauthorized};
-use crate::admin::configs::{GROUP, TOPICS_PER_REQUEST};
-use crate::error::check;
 use crate::{Admin, ClientError, Cluster};
 
 /// How old a report, or a problem in it, may be.
@@ -77,46 +73,12 @@ impl Admin {
         let mut lines = lines(&settings, &reports, now_ms);
         // There can be many groups, and they matter only if a copier is gone.
         if reports.is_empty() || !reports.iter().all(|one| is_recent(one, now_ms)) {
-            match self.group_settings().await {
+            match self.configured_groups(&[STATE, SOURCE]).await {
                 Err(error) if is_unauthorized(&error) => skipped.push(error),
                 groups => lines.extend(waiting_groups(&groups?, &reports, now_ms)),
             }
         }
         Ok(lines)
-    }
-
-    /// Returns the state and source of the groups that have settings.
-    async fn group_settings(&self) -> Result<BTreeMap<String, ConfigMap>, ClientError> {
-        let request = ListConfigResourcesRequest {
-            resource_types: vec![GROUP],
-            ..Default::default()
-        };
-        let listed = self.client.call_any(&request).await?;
-        let what = || "describe the settings of groups".to_owned();
-        check(what, listed.error_code, None)?;
-        let mut groups = BTreeMap::new();
-        for chunk in listed.config_resources.chunks(TOPICS_PER_REQUEST) {
-            let resources = chunk.iter().map(|group| DescribeConfigsResource {
-                resource_type: GROUP,
-                resource_name: group.resource_name.clone(),
-                configuration_keys: Some(vec![STATE.to_owned(), SOURCE.to_owned()]),
-                ..Default::default()
-            });
-            let request = DescribeConfigsRequest {
-                resources: resources.collect(),
-                ..Default::default()
-            };
-            for group in self.client.call_any(&request).await?.results {
-                // Like topics, groups that the client may not see are not checked.
-                if group.error_code != ErrorCode::GroupAuthorizationFailed.code() {
-                    check(what, group.error_code, group.error_message.as_ref())?;
-                }
-                let settings = group.configs.into_iter();
-                let settings = settings.filter_map(|one| Some((one.name, one.value?)));
-                groups.insert(group.resource_name, settings.collect());
-            }
-        }
-        Ok(groups)
     }
 }
 
