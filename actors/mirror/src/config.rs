@@ -34,6 +34,12 @@ pub struct MirrorConfig {
     pub replication_factor: Option<i16>,
     /// Whether existing topics and empty groups of the target are continued (`--take-over`).
     pub take_over: bool,
+    /// Whether ACLs are copied (`sync.acls`).
+    pub sync_acls: bool,
+    /// Whether client quotas are copied (`sync.quotas`).
+    pub sync_quotas: bool,
+    /// The problems that the operator accepts, each as `KIND` or `KIND:NAME` (`accept`, `--accept`).
+    pub accepted: BTreeSet<String>,
 }
 
 impl Default for MirrorConfig {
@@ -48,6 +54,9 @@ impl Default for MirrorConfig {
             fetch_wait_ms: 5_000,
             replication_factor: None,
             take_over: false,
+            sync_acls: false,
+            sync_quotas: false,
+            accepted: BTreeSet::new(),
         }
     }
 }
@@ -72,6 +81,15 @@ impl MirrorConfig {
             "topics.exclude" => self.topics.exclude = Patterns::parse(value)?,
             "groups" => self.groups.include = Some(Patterns::parse(value)?),
             "groups.exclude" => self.groups.exclude = Patterns::parse(value)?,
+            "sync.acls" => self.sync_acls = value.parse().map_err(|_| "must be true or false")?,
+            "sync.quotas" => {
+                self.sync_quotas = value.parse().map_err(|_| "must be true or false")?
+            }
+            "accept" => {
+                self.accepted = list(value)
+                    .map(crate::status::parse_accepted)
+                    .collect::<Result<_, _>>()?
+            }
             "position.topics" => self.position_topics = list(value).map(str::to_owned).collect(),
             "buffer.memory" => {
                 let bytes = value.parse().ok().filter(|n| *n >= MIN_BUFFER_BYTES);
@@ -130,6 +148,15 @@ impl Selection {
     /// Whether the name is included and not excluded.
     pub fn contains(&self, name: &str) -> bool {
         self.include.as_ref().is_none_or(|all| all.matches(name)) && !self.exclude.matches(name)
+    }
+
+    /// The entries of the inclusion that match none of `names`.
+    pub(crate) fn unmatched(&self, names: &[&str]) -> Vec<String> {
+        let entries = self.include.iter().flat_map(|patterns| &patterns.0);
+        let unmatched = entries.filter(|(text, pattern)| {
+            !names.contains(&text.as_str()) && !names.iter().any(|name| pattern.is_match(name))
+        });
+        unmatched.map(|(text, _)| text.clone()).collect()
     }
 
     fn included(&self) -> Vec<String> {

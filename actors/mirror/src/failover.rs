@@ -9,14 +9,13 @@ use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState
 use odeon_model::{Offset, TopicPartition};
 
 use crate::endpoint::group;
-use crate::positions::coordinators::{Coordinators, Positions};
-use crate::positions::groups::Group;
+use crate::positions::coordinators::{Coordinators, Group, Positions};
 use crate::positions::log_start_appends;
 use crate::positions::mismatch::find;
-use crate::positions::requests::{concurrently, retry};
+use crate::positions::requests::retry;
 use crate::promote::Part;
 use crate::promote::hand_over::{finish, left_without_schemas, set_states};
-use crate::status::{covers, mirrored_groups, reports};
+use crate::status::{covers, reports};
 use crate::target::{Append, abort_markers};
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Offsets, SCHEMAS, Target};
 
@@ -53,7 +52,7 @@ impl Failover {
         let copies = target.topics(config).await?;
         let topics = choose_topics(&copies, config, part).map_err(MirrorError::Rejected)?;
         let coordinators = Coordinators::new(&target.endpoint);
-        let mut groups = mirrored_groups(&coordinators, config).await?;
+        let mut groups = target.groups(config).await?;
         if let Some(id) = part
             .groups
             .iter()
@@ -69,7 +68,7 @@ impl Failover {
         });
         let ids = Vec::from_iter(groups.into_iter().map(|group| group.id));
         let mut groups = retry(&target.endpoint, || read_groups(&coordinators, &ids)).await?;
-        groups.retain(|one| part.has_group(&one.id, &one.positions, &topics, &copies));
+        groups.retain(|one| part.has_group(&one.id, one.positions.keys(), &topics, &copies));
         // A group that also reads a topic which remains a copy still gets its positions from the source.
         let remains = |one: &TopicPartition| {
             let copy = find(&copies, &one.topic).filter(|copy| copy.state.is_read_only());
@@ -133,22 +132,13 @@ impl Failover {
 
 async fn read_groups(target: &Coordinators, ids: &[String]) -> Result<Vec<Group>, ClientError> {
     let listed = target.list().await?;
-    let reads = ids.iter().map(|id| {
-        let listed = listed.get(id).copied();
-        async move {
-            let mut group = Group {
-                id: id.clone(),
-                ..Group::default()
-            };
-            if let Some(listed) = listed {
-                group.listed = listed;
-                group.positions = target.positions(id, listed, false).await?;
-            }
-            Ok(group)
-        }
-    });
-    let reads = Vec::from_iter(reads);
-    concurrently(reads).await.into_iter().collect()
+    let wanted = ids
+        .iter()
+        .map(|id| (id.clone(), listed.get(id).copied().unwrap_or_default()))
+        .collect();
+    let groups = target.read(wanted, false).await?;
+    let error = groups.iter().find_map(|group| group.error.clone());
+    error.map_or(Ok(groups), Err)
 }
 
 /// Lowers the positions that are beyond a copy which has lost its tail, where they would skip new records.
@@ -158,8 +148,8 @@ async fn cap_positions(target: &Target, ids: &[String], ends: &Offsets) -> Resul
         let capped = beyond(group.positions, ends);
         if !capped.is_empty() {
             let commit =
-                || coordinators.commit(&group.id, group.listed.kind, &capped, MirrorState::Sealed);
-            retry(&target.endpoint, commit).await?;
+                coordinators.commit(&group.id, group.listed.kind, &capped, MirrorState::Sealed);
+            Box::pin(commit).await?;
         }
     }
     Ok(())

@@ -7,6 +7,7 @@
 //! ├─ topics     creates the copies, keeps their settings, and assigns them to the copier
 //! ├─ compaction finds how far the source is compacted, which is how far the copies may be
 //! ├─ positions  copies the positions of groups and connectors, in rounds
+//! ├─ access     copies ACLs and client quotas, if the configuration says so
 //! └─ reporter   writes the report to the target
 //! ```
 
@@ -18,6 +19,8 @@ use odeon_kernel::SharedClock;
 use odeon_model::mirror::MirrorProblem;
 use odeon_model::{Offset, TopicPartition};
 
+mod access;
+mod comparison;
 mod config;
 mod copier;
 mod endpoint;

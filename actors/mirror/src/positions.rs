@@ -3,7 +3,10 @@
 //! An application writes its output before it stores its position. A round therefore reads the positions, then the
 //! ends of all topics, and writes the positions when every copy is stable up to that end. After a failover,
 //! applications repeat work but skip none. Log starts rise last, so that they pass no position that was valid.
+//!
+//! A topic that needs an operator is left out of that rule, and holds back only the positions known to depend on it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,19 +18,22 @@ use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorState};
 use odeon_model::{Offset, TopicPartition};
 
+use crate::comparison::Findings;
 use crate::copier::Copier;
 use crate::progress::{Area, Progress, request_problem};
 use crate::target::{Append, partition_count, partitions};
 use crate::{Mirror, MirrorError, MirroredTopic, Offsets, problem, promote};
 
 pub(crate) mod coordinators;
+pub(crate) mod group_copy;
 pub(crate) mod groups;
 pub(crate) mod mismatch;
 pub(crate) mod requests;
 
-use groups::{Bounds, Group, GroupCopy, Groups, Owner};
+use coordinators::Group;
+use group_copy::{Bounds, Owner, failure};
+use groups::Groups;
 use mismatch::{Mismatch, find, mismatches};
-use requests::concurrently;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// How long a round waits for a new partition to get its copy, or for a position topic, before it starts again.
@@ -48,6 +54,8 @@ struct Noted {
     source: Arc<Cluster>,
     groups: Vec<Group>,
     bounds: Bounds,
+    /// The topics whose records do not arrive until an operator acts. They are not in `bounds`.
+    stopped: BTreeSet<String>,
 }
 
 struct Rounds {
@@ -115,15 +123,20 @@ impl Rounds {
                 &error,
             )),
         }
-        let mut failures = Vec::new();
-        let noted = self.note(&copies, &mut failures).await?;
+        let noted = self.note(&copies).await?;
+        let mut unmatched = Findings::new(&self.mirror.config);
+        unmatched.check_topic_names(&noted.source, &copies);
+        problems.extend(unmatched.problems);
         let copies = if is_planted(Bug::PositionsBeforeRecords) {
             copies
         } else {
             self.wait_for_records(&noted).await?
         };
         let Noted {
-            groups, mut bounds, ..
+            groups,
+            mut bounds,
+            stopped,
+            ..
         } = noted;
         let state =
             |partition: &TopicPartition| find(&copies, &partition.topic).map(|copy| copy.state);
@@ -131,23 +144,28 @@ impl Rounds {
             .ends
             .retain(|partition, _| state(partition).is_some_and(MirrorState::is_read_only));
 
-        let mut groups = self.groups.compare(groups, &bounds, &mut failures).await?;
-        problems.extend(groups.iter().filter_map(GroupCopy::conflict));
-        groups.retain(|copy| {
-            matches!(
-                copy.owner,
-                Owner::Nobody | Owner::Mirror(MirrorState::Copying)
-            )
-        });
-        let writes = Vec::from_iter(groups.iter().map(|copy| self.write(copy)));
-        let errors = concurrently(writes)
-            .await
-            .into_iter()
-            .filter_map(Result::err);
-        failures.extend(errors.map(|error| groups::failure(&error)));
-        let has_all_groups = failures.is_empty();
-        problems.extend(failures);
-
+        let count = self
+            .copy_groups(groups, &mut bounds, &stopped, problems)
+            .await?;
+        if let Some(topic) = stopped.first()
+            && bounds
+                .ends
+                .keys()
+                .any(|one| self.mirror.holds_positions(one))
+        {
+            let cause = format!(
+                "position.topics are not copied, because a connector may write to topic '{topic}'"
+            );
+            problems.push(problem(
+                None,
+                cause,
+                "solve that topic's problem, or add it to topics.exclude",
+            ));
+            bounds.ends.clear();
+            bounds
+                .starts
+                .retain(|one, _| !self.mirror.holds_positions(one));
+        }
         let mut ends = bounds.ends;
         ends.retain(|one, _| {
             self.mirror.holds_positions(one) && state(one) == Some(MirrorState::Copying)
@@ -161,31 +179,73 @@ impl Rounds {
         copied.map_err(|_| {
             MirrorError::Rejected("a topic of position.topics is not copied yet".to_owned())
         })??;
-        if has_all_groups {
+        if !self.mirror.config.overrides_retention() {
             self.raise_log_starts(&copies, bounds.starts).await?;
         }
-        Ok(groups.len())
+        Ok(count)
     }
 
-    async fn note(
+    /// Returns the number of copied groups. Lowers the log starts that would pass a position which was not updated.
+    async fn copy_groups(
         &self,
-        copies: &[MirroredTopic],
-        failures: &mut Vec<MirrorProblem>,
-    ) -> Result<Noted, Abandoned> {
+        groups: Vec<Group>,
+        bounds: &mut Bounds,
+        stopped: &BTreeSet<String>,
+        problems: &mut Vec<MirrorProblem>,
+    ) -> Result<usize, ClientError> {
+        let Mirror {
+            source,
+            target,
+            config,
+            ..
+        } = &self.mirror;
+        let mirrored = target.groups(config).await?;
+        let mut outdated = self.groups.pair(groups, &mirrored).await?;
+        outdated.retain_mut(|copy| copy.plan(bounds, &source.id, config.take_over));
+        problems.extend(outdated.iter().filter_map(|copy| copy.problem.clone()));
+        outdated.retain(|copy| copy.is_ours() && copy.owner != Owner::Mirror(MirrorState::Sealed));
+        let count = outdated.len();
+        let copies = Vec::from_iter(outdated.extract_if(.., |copy| {
+            !stopped
+                .iter()
+                .any(|topic| is_streams_topic_of(&copy.source.id, topic))
+        }));
+        let results = self.groups.copy(&copies).await;
+        for (copy, result) in copies.into_iter().zip(results) {
+            problems.extend(result.as_ref().err().map(failure));
+            if result.is_err() || copy.problem.is_some() {
+                outdated.push(copy);
+            }
+        }
+        for (partition, position) in outdated.iter().flat_map(|copy| copy.existing.positions()) {
+            bounds
+                .starts
+                .entry(partition.clone())
+                .and_modify(|start| *start = position.offset.min(*start));
+        }
+        Ok(count)
+    }
+
+    async fn note(&self, copies: &[MirroredTopic]) -> Result<Noted, Abandoned> {
         let mirror = &self.mirror;
-        let mut all = self.selected_partitions(&*mirror.source.cluster().await?, copies);
+        let source = mirror.source.cluster().await?;
+        let stopped = self.stopped_topics(&source, copies);
+        let mut all = self.selected_partitions(&source, copies, &stopped);
         let starts = mirror.source_offsets(&all, OffsetSpec::Earliest).await?;
-        let groups = self.groups.read(false, failures).await?;
+        let mirrored = mirror.target.groups(&mirror.config).await?;
+        let groups = self.groups.read(&mirrored, false).await?;
         all.retain(|one| mirror.holds_positions(one));
         let mut ends = mirror.source_offsets(&all, OffsetSpec::Latest).await?;
 
         // The positions may depend on a topic that is newer than the first list.
         let source = mirror.source.cluster().await?;
-        let found = mismatches(&source, copies, |name| mirror.config.selects_topic(name));
+        let found = mismatches(&source, copies, |name| {
+            mirror.config.selects_topic(name) && !stopped.contains(name)
+        });
         if let Some((topic, mismatch)) = found.iter().find(|(_, one)| *one == Mismatch::Invisible) {
             return Err(Abandoned(mismatch.problem(topic)));
         }
-        let mut others = self.selected_partitions(&source, copies);
+        let mut others = self.selected_partitions(&source, copies, &stopped);
         others.retain(|one| !mirror.holds_positions(one));
         ends.extend(mirror.source_offsets(&others, OffsetSpec::Latest).await?);
         let bounds = Bounds { starts, ends };
@@ -193,7 +253,27 @@ impl Rounds {
             source,
             groups,
             bounds,
+            stopped,
         })
+    }
+
+    /// The source's topics whose copies are stopped, or that the copier has long been unable to create or describe.
+    fn stopped_topics(&self, source: &Cluster, copies: &[MirroredTopic]) -> BTreeSet<String> {
+        let report = self.progress.report();
+        let lasting = report
+            .problems
+            .iter()
+            .filter(|one| report.time_ms - one.since_ms > COPY_TIMEOUT.as_millis() as i64);
+        let lasting = BTreeSet::from_iter(lasting.filter_map(|one| one.topic.as_ref()));
+        let mut found = mismatches(source, copies, |name| {
+            self.mirror.config.selects_topic(name)
+        });
+        found.retain(|(topic, mismatch)| match mismatch {
+            Mismatch::Stopped => true,
+            Mismatch::Deleted => false,
+            _ => lasting.contains(topic),
+        });
+        found.into_iter().map(|(topic, _)| topic).collect()
     }
 
     /// The source's partitions that have or need a copy.
@@ -201,11 +281,14 @@ impl Rounds {
         &self,
         source: &Cluster,
         copies: &[MirroredTopic],
+        stopped: &BTreeSet<String>,
     ) -> Vec<TopicPartition> {
         let topics = source.topics().into_iter().filter(|topic| {
             let is_promoted =
                 find(copies, &topic.name).is_some_and(|copy| !copy.state.is_read_only());
-            self.mirror.config.selects_topic(&topic.name) && !is_promoted
+            self.mirror.config.selects_topic(&topic.name)
+                && !is_promoted
+                && !stopped.contains(&*topic.name)
         });
         topics
             .flat_map(|topic| partitions(&topic.name, partition_count(&topic)))
@@ -221,7 +304,9 @@ impl Rounds {
             let waited = clock.monotonic().saturating_sub(started);
             let copies = mirror.copies().await?;
             let is_noted = |name: &str| {
-                mirror.config.selects_topic(name) && noted.source.topic(name).is_some()
+                mirror.config.selects_topic(name)
+                    && noted.source.topic(name).is_some()
+                    && !noted.stopped.contains(name)
             };
             let mut found = mismatches(&noted.source, &copies, is_noted);
             found.retain(|(_, mismatch)| *mismatch != Mismatch::MorePartitions);
@@ -295,13 +380,6 @@ impl Rounds {
         Ok(())
     }
 
-    async fn write(&self, copy: &GroupCopy) -> Result<(), ClientError> {
-        self.groups.claim(copy).await?;
-        self.groups
-            .write(copy, &copy.changed, MirrorState::Copying)
-            .await
-    }
-
     async fn raise_log_starts(
         &self,
         copies: &[MirroredTopic],
@@ -328,6 +406,18 @@ impl Rounds {
         }
         Ok(())
     }
+}
+
+/// Whether Kafka Streams would give this name to an internal topic of the application `group`.
+fn is_streams_topic_of(group: &str, topic: &str) -> bool {
+    let rest = topic
+        .strip_prefix(group)
+        .filter(|rest| rest.starts_with('-'));
+    rest.is_some_and(|rest| {
+        ["-changelog", "-repartition", "-topic"]
+            .iter()
+            .any(|end| rest.ends_with(end))
+    })
 }
 
 /// Returns writes without records, which confirm the `state` of `copies` and raise their log starts.

@@ -29,6 +29,7 @@ pub(crate) enum Area {
     Compaction,
     Copier,
     Positions,
+    Access,
 }
 
 /// The state of the copier's partitions.

@@ -3,26 +3,28 @@
 //! Applications cannot write meanwhile, so the copying overlaps the five seconds in which the source must not change.
 //! End offsets only rise, so equal ones before and after prove that.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use odeon_client::{ClientError, OffsetSpec};
 use odeon_kernel::clock::timeout;
-use odeon_model::mirror::{MirrorProblem, MirrorState};
+use odeon_model::mirror::MirrorState;
 
+use crate::comparison::Comparison;
 use crate::copier::Copier;
-use crate::positions::groups::{Groups, Owner};
+use crate::positions::group_copy::{GroupCopy, Owner, failure};
+use crate::positions::groups::Groups;
 use crate::positions::log_start_appends;
 use crate::positions::requests::concurrently;
+use crate::status::Missing;
 use crate::{Mirror, MirrorError, Offsets};
 
+mod checks;
 pub(crate) mod hand_over;
-mod survey;
 
+use checks::{GROWS, require_equal};
 pub use hand_over::Part;
 pub(crate) use hand_over::grown_sources;
 use hand_over::{finish, set_states};
-use survey::Survey;
 
 /// How long the source must stay unchanged.
 const IDLE: Duration = Duration::from_secs(5);
@@ -42,32 +44,46 @@ pub struct Promotion {
     pub is_blocked: bool,
     /// How long the topics and groups were sealed, if they were promoted.
     pub sealed: Option<Duration>,
+    /// The accepted problems, and differences that prevent nothing.
+    pub notes: Vec<String>,
+    /// The ACLs, quotas and users that the target lacks.
+    pub missing: Missing,
 }
 
 impl Promotion {
-    fn add(&mut self, problem: &MirrorProblem, may_pass: bool) {
-        self.obstacles
-            .push(format!("{}; {}", problem.cause, problem.remedy));
-        self.is_blocked |= !may_pass;
-    }
-
-    fn block(&mut self, obstacle: String) {
-        self.obstacles.push(obstacle);
-        self.is_blocked = true;
-    }
-
-    /// Adds an obstacle for each topic with a partition whose offset differs from that in `expected`.
-    fn compare(&mut self, expected: &Offsets, found: &Offsets, cause: &str) {
-        let differing = found
-            .iter()
-            .filter(|(one, offset)| expected.get(*one) != Some(*offset));
-        for topic in BTreeSet::from_iter(differing.map(|(one, _)| &one.topic)) {
-            self.obstacles.push(format!("topic '{topic}' {cause}"));
+    fn of(found: &Comparison, missing: Missing) -> Self {
+        let problems = found.findings.problems.iter();
+        Self {
+            topics: found.topic_names(),
+            groups: found.group_ids(),
+            obstacles: problems
+                .map(|one| format!("{}; {}", one.cause, one.remedy))
+                .collect(),
+            is_blocked: found.findings.is_blocked,
+            sealed: None,
+            notes: found.findings.all_notes(),
+            missing,
         }
     }
 }
 
-const GROWS: &str = "still grows at the source; stop its producers there";
+impl Comparison {
+    fn is_clear(&self) -> bool {
+        self.findings.problems.is_empty()
+    }
+
+    /// `results` has one entry for each group.
+    fn add_group_failures(&mut self, results: Vec<Result<(), ClientError>>) {
+        for (copy, result) in self.groups.iter().zip(results) {
+            let name = format!("group:{}", copy.source.id);
+            match result {
+                Ok(()) => {}
+                Err(error) if error.is_retriable() => self.findings.add(&name, failure(&error)),
+                Err(error) => self.findings.block(&name, failure(&error)),
+            }
+        }
+    }
+}
 
 struct Promoter<'a> {
     mirror: &'a Mirror,
@@ -93,27 +109,28 @@ pub async fn promote(
         groups,
     };
     let mut first = Box::pin(promoter.survey()).await?;
-    if !first.result.is_blocked {
-        promoter
-            .sleep_until(first.time + if execute { IDLE_BEFORE_SEALING } else { IDLE })
-            .await;
+    if !execute {
+        let (mut last, missing) = Box::pin(promoter.survey_again(&first)).await?;
+        Box::pin(promoter.rehearse(&first, &mut last)).await;
+        return Ok(Promotion::of(&last, missing));
+    }
+    let missing = Box::pin(first.check_omissions(mirror)).await?;
+    if !first.findings.is_blocked {
+        promoter.sleep_until(first.time + IDLE_BEFORE_SEALING).await;
         let ends = mirror
             .source_offsets(&first.partitions(), OffsetSpec::Latest)
             .await?;
-        first.result.compare(&first.bounds.ends, &ends, GROWS);
+        require_equal(&mut first.findings, &first.at_source.ends, &ends, GROWS);
     }
-    if !execute {
-        return Ok(first.result);
-    }
-    if !first.result.obstacles.is_empty() {
+    if !first.is_clear() {
         promoter.unseal_leftovers(&first).await?;
-        return Ok(first.result);
+        return Ok(Promotion::of(&first, missing));
     }
-    let (target, groups) = (&mirror.target, &first.result.groups);
+    let (target, groups) = (&mirror.target, &first.group_ids());
     let started = mirror.clock().monotonic();
-    match Box::pin(promoter.seal_and_copy(&first)).await {
+    match Box::pin(promoter.seal_and_copy(&mut first, missing)).await {
         Ok(mut result) if result.obstacles.is_empty() => {
-            finish(target, &first.topics, groups, &first.bounds.ends).await?;
+            finish(target, &first.topics, groups, &first.at_source.ends).await?;
             result.sealed = Some(mirror.clock().monotonic().saturating_sub(started));
             Ok(result)
         }
@@ -131,7 +148,7 @@ impl Promoter<'_> {
     }
 
     /// Returns what an interrupted command has sealed to `copying`.
-    async fn unseal_leftovers(&self, survey: &Survey) -> Result<(), ClientError> {
+    async fn unseal_leftovers(&self, survey: &Comparison) -> Result<(), ClientError> {
         let topics = Vec::from_iter(
             survey
                 .topics
@@ -147,74 +164,116 @@ impl Promoter<'_> {
         set_states(&self.mirror.target, &topics, &groups, MirrorState::Copying).await
     }
 
-    /// Makes the copies equal to the source of the `first` survey, and checks that it has not changed.
-    async fn seal_and_copy(&self, first: &Survey) -> Result<Promotion, MirrorError> {
-        let target = &self.mirror.target;
-        let claims = Vec::from_iter(first.groups.iter().map(|copy| self.groups.claim(copy)));
-        concurrently(claims)
-            .await
-            .into_iter()
-            .collect::<Result<(), _>>()?;
-        set_states(
-            target,
-            &first.topics,
-            &first.result.groups,
-            MirrorState::Sealed,
-        )
-        .await?;
-        let mut result = first.result.clone();
-        if let Some(obstacle) = Box::pin(self.copy_rest(first)).await? {
-            result.obstacles.push(obstacle);
-            return Ok(result);
-        }
-        // Unchanged positions are written too. That confirms the seal, and replaces what a copier wrote before it.
-        let writes = first.groups.iter().map(|copy| {
-            self.groups
-                .write(copy, &copy.source.positions, MirrorState::Sealed)
-        });
-        let writes = Vec::from_iter(writes);
-        concurrently(writes)
-            .await
-            .into_iter()
-            .collect::<Result<(), _>>()?;
-        let appends = log_start_appends(&first.topics, &first.bounds.starts, MirrorState::Sealed);
-        let ends = target.append(appends).await?;
-
+    /// Waits until the source has had [`IDLE`] to change since the `first` survey, and checks that it has not.
+    async fn survey_again(&self, first: &Comparison) -> Result<(Comparison, Missing), MirrorError> {
         self.sleep_until(first.time + IDLE).await;
         let mut last = Box::pin(self.survey()).await?;
-        last.compare(first);
-        if last.result.obstacles.is_empty() {
-            let cause = "ends at other offsets than its source; run the copier, which verifies it";
-            last.result.compare(&first.bounds.ends, &ends, cause);
-        }
-        Ok(last.result)
+        last.check_idle(first);
+        let missing = Box::pin(last.check_omissions(self.mirror)).await?;
+        Ok((last, missing))
     }
 
-    /// Copies up to the surveyed ends, the position topics last. Returns an obstacle if that takes too long.
-    async fn copy_rest(&self, first: &Survey) -> Result<Option<String>, MirrorError> {
-        let mut topics = first.topics.clone();
-        topics
+    /// Makes the copies equal to the source of the `first` survey, and checks that it has not changed.
+    async fn seal_and_copy(
+        &self,
+        first: &mut Comparison,
+        missing: Missing,
+    ) -> Result<Promotion, MirrorError> {
+        use MirrorState::Sealed;
+        let target = &self.mirror.target;
+        self.groups.claim(&first.groups).await?;
+        set_states(target, &first.topics, &first.group_ids(), Sealed).await?;
+        first
+            .topics
             .iter_mut()
-            .for_each(|topic| topic.state = MirrorState::Sealed);
-        topics.extend_from_slice(&first.others);
+            .for_each(|topic| topic.state = Sealed);
+        let source_ends = first.at_source.ends.clone();
+        Box::pin(self.copy_up_to(first, &source_ends)).await?;
+        if first.is_clear() {
+            self.write_groups(first, true).await;
+        }
+        if !first.is_clear() {
+            return Ok(Promotion::of(first, missing));
+        }
+        let mut starts = first.at_source.starts.clone();
+        for (one, start) in &mut starts {
+            if first.own_retention.contains(&*one.topic) {
+                *start = 0;
+            }
+        }
+        let ends = target
+            .append(log_start_appends(&first.topics, &starts, Sealed))
+            .await?;
+
+        let (mut last, missing) = Box::pin(self.survey_again(first)).await?;
+        if last.is_clear() {
+            let differs = (
+                "ends at other offsets than its source",
+                "run the copier, which verifies it",
+            );
+            require_equal(&mut last.findings, &source_ends, &ends, differs);
+            // This replaces what a copier wrote between the first survey and the seal.
+            self.write_groups(&mut last, false).await;
+        }
+        last.findings.notes = std::mem::take(&mut first.findings.notes);
+        last.findings.accepted.sort();
+        last.findings.accepted.dedup();
+        Ok(Promotion::of(&last, missing))
+    }
+
+    /// Writes the changes of sealed groups. A coordinator that has confirmed the seal, as a write does too, accepts
+    /// nothing more from a copier.
+    async fn write_groups(&self, found: &mut Comparison, confirms_all: bool) {
+        let writes = Vec::from_iter(found.groups.iter().map(|copy| async move {
+            if confirms_all && copy.changed.is_empty() {
+                self.confirm(copy, MirrorState::Sealed).await?;
+            }
+            self.groups.write(copy, MirrorState::Sealed).await
+        }));
+        let results = concurrently(writes).await;
+        found.add_group_failures(results);
+    }
+
+    async fn confirm(&self, copy: &GroupCopy, state: MirrorState) -> Result<(), ClientError> {
+        let group = &copy.source;
+        if group.positions.is_empty() {
+            return Ok(());
+        }
+        Box::pin(
+            self.groups
+                .target
+                .confirm(&group.id, &group.positions, state),
+        )
+        .await
+    }
+
+    /// Verifies the copies and brings them to `ends`, the position topics last. Adds an obstacle if that takes long.
+    async fn copy_up_to(&self, found: &mut Comparison, ends: &Offsets) -> Result<(), MirrorError> {
+        let topics = [&found.topics[..], &found.others[..]].concat();
         let (copier, _supervisor) = Copier::start(self.mirror, &topics).await?;
-        let mut records = first.bounds.ends.clone();
+        let mut records = ends.clone();
         records.retain(|one, _| !self.mirror.holds_positions(one));
         let copy = async {
             copier.copy_up_to(&records).await?;
-            copier.copy_up_to(&first.bounds.ends).await
+            copier.copy_up_to(ends).await
         };
         let limit = self.mirror.target.endpoint.client.config().api_timeout;
         if let Ok(copied) = timeout(&**self.mirror.clock(), limit, copy).await {
-            return copied.map(|()| None);
+            return copied;
         }
-        let cause = copier.problems().into_iter().next().map_or_else(
-            || "run the copier until the lag is small".to_owned(),
-            |problem| format!("{}; {}", problem.cause, problem.remedy),
-        );
-        Ok(Some(format!(
-            "the last records were not copied within {} s: {cause}",
+        let cause = format!(
+            "the last records were not copied and verified within {} s",
             limit.as_secs()
-        )))
+        );
+        match copier.problems().first() {
+            Some(one) => found
+                .findings
+                .require(format!("{cause}: {}", one.cause), &one.remedy),
+            None => found.findings.require(
+                cause,
+                "run the copier until the lag is small, or raise --timeout",
+            ),
+        }
+        Ok(())
     }
 }

@@ -15,7 +15,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::copier::Copier;
 use crate::progress::{Area, Progress, request_problem};
-use crate::{Mirror, MirrorError, positions, topics};
+use crate::{Mirror, MirrorError, access, positions, topics};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the stored report is read, for the offsets that other copiers have skipped.
@@ -55,8 +55,9 @@ impl Mirror {
     /// Starts to copy topics and positions. Failed requests are retried, and show in the report.
     ///
     /// # Errors
-    /// An actor cannot be started.
+    /// An actor cannot be started, or `sync.acls` is set for a target without ACLs.
     pub async fn run(&self) -> Result<RunningMirror, MirrorError> {
+        access::check_target(self).await?;
         let progress = Progress::new(self);
         let copier = Copier::new(self, &progress);
         let child =
@@ -79,6 +80,9 @@ impl Mirror {
             }),
             child("positions", |mirror, copier, progress| {
                 positions::run(mirror, copier, progress).boxed()
+            }),
+            child("access", |mirror, _, progress| {
+                access::run(mirror, progress).boxed()
             }),
             child("reporter", |mirror, _, progress| {
                 report(mirror, progress).boxed()

@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odeon_client::{Acl, ClientError, Isolation, OffsetSpec};
+use odeon_client::ClientError;
 use odeon_model::mirror::{self, MirrorProblem, MirrorReport, MirrorState};
 
-use crate::positions::coordinators::Coordinators;
-use crate::positions::mismatch::mismatches;
-use crate::promote::grown_sources;
+use crate::comparison::Comparison;
+use crate::positions::group_copy::Owner;
+use crate::positions::groups::Groups;
+use crate::promote::Part;
+use crate::topics::outdated_settings;
 use crate::{Mirror, MirrorConfig, MirrorError, MirroredTopic, Target, problem};
 
-mod omissions;
+pub use crate::comparison::omissions::Missing;
+pub use crate::comparison::parse_accepted;
 
 /// The age at which a report counts as absent, and a round of positions as stalled. Health uses the same.
 const MAX_AGE_MS: i64 = 60_000;
@@ -39,11 +42,9 @@ pub struct Status {
     pub problems: Vec<MirrorProblem>,
     /// The offsets that each copy lacks, if the source was read.
     pub lags: Option<BTreeMap<String, u64>>,
-    /// The source's ACLs that the target lacks.
-    pub missing_acls: Vec<Acl>,
-    /// The source's SCRAM users that the target lacks.
-    pub missing_users: Vec<String>,
-    /// What may be missing at the target, without being a problem.
+    /// The ACLs, quotas and users that the target lacks.
+    pub missing: Missing,
+    /// The accepted problems, and differences that are not problems.
     pub notes: Vec<String>,
 }
 
@@ -67,7 +68,7 @@ impl Status {
         let is_wanted = |id: &str| source_id.is_none_or(|wanted| wanted == id);
         let mut status = Self {
             topics: target.topics(config).await?,
-            groups: mirrored_groups(&Coordinators::new(&target.endpoint), config).await?,
+            groups: target.groups(config).await?,
             copiers: reports(target).await?,
             ..Self::default()
         };
@@ -90,14 +91,8 @@ impl Status {
     pub async fn of_mirror(mirror: &Mirror) -> Result<Self, MirrorError> {
         let mut status =
             Self::of_target(&mirror.target, &mirror.config, Some(&mirror.source.id)).await?;
-        if let Err(error) = Box::pin(status.compare_topics(mirror)).await {
+        if let Err(error) = Box::pin(status.compare(mirror)).await {
             status.add_source_failure(&error);
-        }
-        status.notes = mirror.omitted_groups().await?;
-        if let Err(error) = Box::pin(status.compare_security(mirror)).await {
-            status
-                .notes
-                .push(format!("ACLs and users were not compared: {error}"));
         }
         Ok(status)
     }
@@ -215,70 +210,69 @@ impl Status {
         problems
     }
 
-    async fn compare_topics(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
-        let source = mirror.source.cluster().await?;
-        let mut comparable = Vec::from_iter(
-            self.topics
-                .iter()
-                .filter(|topic| topic.state.is_read_only()),
-        );
-        let mut found = Vec::new();
-        for (topic, mismatch) in mismatches(&source, &self.topics, |name| {
-            mirror.config.selects_topic(name)
-        }) {
-            comparable.retain(|copy| copy.name != topic);
-            found.push(mismatch.problem(&topic));
-        }
-        let partitions = Vec::from_iter(comparable.into_iter().flat_map(MirroredTopic::partitions));
-        let target = &mirror.target.endpoint;
-        let copied = target
-            .offsets(&partitions, OffsetSpec::Latest, Isolation::ReadUncommitted)
-            .await?;
-        let starts = mirror
-            .source_offsets(&partitions, OffsetSpec::Earliest)
-            .await?;
-        let mut lags = BTreeMap::<_, u64>::new();
-        for (partition, end) in mirror
-            .source_offsets(&partitions, OffsetSpec::Latest)
-            .await?
-        {
-            let position = copied
-                .get(&partition)
-                .max(starts.get(&partition))
-                .copied()
-                .unwrap_or(0);
+    async fn compare(&mut self, mirror: &Mirror) -> Result<(), MirrorError> {
+        let (groups, all) = (Groups::new(mirror), Part::default());
+        let mut found = Box::pin(Comparison::read(mirror, &groups, &all, false)).await?;
+        let lags = self.lags.insert(BTreeMap::new());
+        for (partition, end) in &found.at_source.ends {
+            let position = found
+                .at_target
+                .ends
+                .get(partition)
+                .max(found.at_source.starts.get(partition));
+            let behind = end.saturating_sub(position.copied().unwrap_or(0)).max(0);
             let lag = lags.entry(partition.topic.to_string()).or_default();
-            *lag = lag.saturating_add(end.saturating_sub(position).max(0).unsigned_abs());
+            *lag = lag.saturating_add(behind.unsigned_abs());
         }
-        self.lags = Some(lags);
-        found.extend(grown_sources(mirror, &self.topics).await?);
-        let known = BTreeSet::from_iter(self.problems.iter().filter_map(|one| one.topic.clone()));
-        found.retain(|one| {
-            one.topic
-                .as_ref()
-                .is_none_or(|topic| !known.contains(topic))
-        });
-        self.problems.extend(found);
+        self.missing = Box::pin(found.check_omissions(mirror)).await?;
+        let findings = &mut found.findings;
+        // The copier follows settings with a delay, and reports those that it cannot change.
+        let outdated = outdated_settings(mirror, &found.topics).await?;
+        findings
+            .notes
+            .extend(outdated.into_iter().map(|one| one.cause));
+        for MirroredTopic { name, .. } in self.topics.iter().filter(|one| one.partition_count == 0)
+        {
+            findings.notes.push(format!(
+                "topic '{name}' was promoted and then deleted; to copy it again, run `odeon topic alter \
+                 mirror:deleted --unset {name}`"
+            ));
+        }
+        // Members that moved now would start without positions. A first copy holds all groups back, and shows as lag.
+        if self
+            .copiers
+            .iter()
+            .all(|report| report.first_copy_count == 0)
+        {
+            for copy in found
+                .groups
+                .iter()
+                .filter(|copy| copy.owner == Owner::Nobody)
+            {
+                let id = &copy.source.id;
+                let cause = format!("group '{id}' has no copy yet");
+                let remedy =
+                    "wait for the copier before you move its members, or add it to groups.exclude";
+                findings.add(&format!("group:{id}"), problem(None, cause, remedy));
+            }
+        }
+        for (topic, mismatch) in &found.mismatches {
+            let is_other = |one: &MirrorProblem| one.topic.as_ref() != Some(topic);
+            if findings.accepts(&format!("topic:{topic}")) {
+                self.problems.retain(is_other);
+            }
+            // The copier's report has the more exact cause.
+            if self.problems.iter().all(is_other) {
+                findings.add_for_topic("topic", mismatch.problem(topic));
+            }
+        }
+        let causes = findings.problems.iter().map(|one| &one.cause);
+        let causes = BTreeSet::from_iter(causes.chain(&findings.accepted));
+        self.problems.retain(|one| !causes.contains(&one.cause));
+        self.notes = findings.all_notes();
+        self.problems.append(&mut findings.problems);
         Ok(())
     }
-}
-
-/// Lists the selected groups that have a mirror's state.
-pub(crate) async fn mirrored_groups(
-    target: &Coordinators,
-    config: &MirrorConfig,
-) -> Result<Vec<MirroredGroup>, ClientError> {
-    let all = target.all_settings().await?.into_iter();
-    let mirrored =
-        all.filter(|(id, _)| config.groups.contains(id))
-            .filter_map(|(id, mut settings)| {
-                Some(MirroredGroup {
-                    id,
-                    state: MirrorState::of(&settings)?,
-                    source: settings.remove(mirror::SOURCE)?,
-                })
-            });
-    Ok(mirrored.collect())
 }
 
 /// Reads the latest report of each mirror, the newest first.

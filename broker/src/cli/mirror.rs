@@ -23,13 +23,14 @@ Examples:
   odeon mirror run mirror.properties --metrics 0.0.0.0:9744";
 
 const STATUS_HELP: &str = "\
-Without --from or a file, it reads only the target.
+Without --from or a file, it reads only the target, and cannot compare the copies with their source.
 
 Exit codes: 0 if the mirror works, 3 if it needs attention, 1 if the target cannot be read.";
 
 const PROMOTE_HELP: &str = "\
 The source's topics must not grow for 5 s and must have no open transaction, and their groups must
-have no members there. After an interruption, run the command again.
+have no members there. A copy that differs from its source, or that cannot be compared with it,
+prevents the promotion unless you accept that problem. After an interruption, run the command again.
 
 Examples:
   odeon mirror promote --from kafka:9092 -b odeon:9092
@@ -93,9 +94,22 @@ pub(super) struct RunArgs {
 pub(super) struct StatusArgs {
     #[command(flatten)]
     mirror: MirrorArgs,
+    #[command(flatten)]
+    accepted: AcceptArgs,
+    /// List every topic, group, problem and note, not only the first ones.
+    #[arg(long)]
+    all: bool,
     /// Print the status as JSON.
     #[arg(long)]
     json: bool,
+}
+
+#[derive(Debug, Args)]
+struct AcceptArgs {
+    /// Accept a problem by the name that is printed with it, or all of a kind: acls, group, hidden, quotas, removed,
+    /// replicas, settings, topic or unmatched. Can be repeated.
+    #[arg(long, value_name = "KIND[:NAME]", value_parser = odeon_mirror::status::parse_accepted)]
+    accept: Vec<String>,
 }
 
 /// A part of a mirror.
@@ -116,6 +130,8 @@ pub(super) struct PromoteArgs {
     mirror: MirrorArgs,
     #[command(flatten)]
     part: PartArgs,
+    #[command(flatten)]
+    accepted: AcceptArgs,
     /// Promote. Without this option, the command only prints what it would do, and what prevents it.
     #[arg(long)]
     execute: bool,

@@ -1,36 +1,39 @@
-//! The requests about one cluster's groups. Unlike those of `Admin`, they share one connection to each coordinator.
+//! The group requests that `Admin` lacks: reads of many groups, and writes that name a mirror's state.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 
 use odeon_client::{ClientError, CommittedOffset};
-use odeon_model::config::ConfigMap;
+use odeon_kernel::locks;
 use odeon_model::mirror::{self, MirrorState};
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 use odeon_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use odeon_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use odeon_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use odeon_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
 use odeon_protocol::messages::{
-    AlterShareGroupOffsetsRequest, DescribeConfigsRequest, DescribeShareGroupOffsetsRequest,
-    FindCoordinatorRequest, ListConfigResourcesRequest, ListGroupsRequest, OffsetCommitRequest,
-    OffsetFetchRequest,
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
+    OffsetCommitRequest, OffsetFetchRequest,
 };
 use odeon_protocol::{RawTaggedField, Request};
 
-use super::requests::{GROUP, RESOURCES_PER_REQUEST, check, no_result};
+use super::requests::{RESOURCES_PER_REQUEST, check, concurrently, no_result, retry};
 use crate::endpoint::{Endpoint, group};
 
-/// The source of a setting that is set on the group itself.
-const SET_ON_GROUP: i8 = 8;
+/// The last version of OffsetFetch and OffsetCommit that names topics.
+const OFFSETS_VERSION: i16 = 9;
+/// A group can have thousands of offsets, so this limits the size of a response.
+const GROUPS_PER_FETCH: usize = 100;
+const READ: &str = "read the offsets of group";
+const WRITE: &str = "write the offsets of group";
 
-/// The last versions that take one group and name topics.
-const FIND_COORDINATOR_VERSION: i16 = 3;
-const OFFSET_FETCH_VERSION: i16 = 7;
-const OFFSET_COMMIT_VERSION: i16 = 9;
+/// A result for each group.
+type PerGroup<T> = BTreeMap<String, Result<T, ClientError>>;
 
 /// A group's committed offsets without their epochs, or a share group's start offsets, which may be -1 for none.
 pub(crate) type Positions = BTreeMap<TopicPartition, CommittedOffset>;
@@ -48,21 +51,33 @@ pub(crate) enum Kind {
 /// A group, as its coordinator lists it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Listed {
-    pub(crate) broker: NodeId,
     pub(crate) kind: Kind,
     pub(crate) has_members: bool,
+}
+
+/// A group of one cluster.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Group {
+    pub(crate) id: String,
+    pub(crate) listed: Listed,
+    pub(crate) positions: Positions,
+    /// Why its positions are unknown.
+    pub(crate) error: Option<ClientError>,
 }
 
 /// The group coordinators of one cluster.
 #[derive(Debug)]
 pub(crate) struct Coordinators {
     endpoint: Endpoint,
+    /// The coordinators of the groups that were read last.
+    known: Mutex<BTreeMap<String, NodeId>>,
 }
 
 impl Coordinators {
     pub(crate) fn new(endpoint: &Endpoint) -> Self {
         Self {
             endpoint: endpoint.clone(),
+            known: Mutex::default(),
         }
     }
 
@@ -88,73 +103,103 @@ impl Coordinators {
                 offline.index,
             )));
         }
-        let mut groups = BTreeMap::new();
-        for &broker in cluster.brokers.keys() {
-            let response = self
-                .call(broker, i16::MAX, &ListGroupsRequest::default())
-                .await?;
-            check(
-                "list the groups of cluster",
-                &self.endpoint.id,
-                response.error_code,
-                None,
-            )?;
-            for one in response.groups {
-                let listed = Listed {
-                    broker,
-                    kind: match &*one.group_type.to_ascii_lowercase() {
-                        "" | "classic" => Kind::Classic,
-                        "share" => Kind::Share,
-                        _ => Kind::Other,
-                    },
-                    has_members: !matches!(
-                        &*one.group_state.to_ascii_lowercase(),
-                        "empty" | "dead"
-                    ),
-                };
-                groups.insert(one.group_id, listed);
-            }
-        }
-        Ok(groups)
+        let groups = self.endpoint.admin().list_groups().await?;
+        let groups = groups.into_iter().map(|one| {
+            let kind = match &*one.kind.to_ascii_lowercase() {
+                "" | "classic" => Kind::Classic,
+                "share" => Kind::Share,
+                _ => Kind::Other,
+            };
+            let has_members = !matches!(&*one.state.to_ascii_lowercase(), "empty" | "dead");
+            (one.group_id, Listed { kind, has_members })
+        });
+        Ok(groups.collect())
     }
 
-    /// Reads a group's positions. With `require_stable`, it fails while a transaction is committing some.
-    pub(crate) async fn positions(
-        &self,
-        id: &str,
-        listed: Listed,
-        require_stable: bool,
-    ) -> Result<Positions, ClientError> {
-        const ACTION: &str = "read the offsets of group";
-        if listed.kind == Kind::Share {
-            return self.start_offsets(id, listed.broker).await;
+    async fn find(&self, ids: &[String]) -> Result<PerGroup<NodeId>, ClientError> {
+        let mut found = PerGroup::new();
+        for chunk in ids.chunks(RESOURCES_PER_REQUEST) {
+            let request = FindCoordinatorRequest {
+                coordinator_keys: chunk.to_vec(),
+                ..Default::default()
+            };
+            for one in self.endpoint.call(None, &request).await?.coordinators {
+                let action = "find the coordinator of group";
+                let checked = check(action, &one.key, one.error_code, one.error_message);
+                found.insert(one.key, checked.map(|()| one.node_id));
+            }
         }
-        let request = OffsetFetchRequest {
-            group_id: id.to_owned(),
-            topics: None,
+        Ok(found)
+    }
+
+    /// Reads groups, in the order of their ids. A group that does not exist has no positions. With `require_stable`, a
+    /// group has an error while a transaction is committing its offsets.
+    pub(crate) async fn read(
+        &self,
+        groups: BTreeMap<String, Listed>,
+        require_stable: bool,
+    ) -> Result<Vec<Group>, ClientError> {
+        let (mut results, mut known) = (PerGroup::new(), BTreeMap::new());
+        let (mut consumers, mut shares) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        let ids = Vec::from_iter(groups.keys().cloned());
+        for (id, broker) in self.find(&ids).await? {
+            known.extend(broker.iter().map(|broker| (id.clone(), *broker)));
+            match (broker, groups.get(&id).map(|listed| listed.kind)) {
+                (Err(error), _) => drop(results.insert(id, Err(error))),
+                (Ok(broker), Some(Kind::Share)) => {
+                    shares.push(async move { (id.clone(), self.start_offsets(&id, broker).await) })
+                }
+                (Ok(broker), _) => consumers.entry(broker).or_default().push(id),
+            }
+        }
+        *locks::lock(&self.known) = known;
+        let mut fetches = Vec::new();
+        for (broker, ids) in &consumers {
+            fetches.extend(
+                ids.chunks(GROUPS_PER_FETCH)
+                    .map(|ids| self.fetch(*broker, ids, require_stable)),
+            );
+        }
+        for fetched in concurrently(fetches).await {
+            results.extend(fetched?);
+        }
+        results.extend(concurrently(shares).await);
+        let groups = groups.into_iter().map(|(id, listed)| {
+            let result = results
+                .remove(&id)
+                .unwrap_or_else(|| Err(no_result(READ, &id)));
+            Group {
+                id,
+                listed,
+                error: result.as_ref().err().cloned(),
+                positions: result.unwrap_or_default(),
+            }
+        });
+        Ok(groups.collect())
+    }
+
+    async fn fetch(
+        &self,
+        broker: NodeId,
+        ids: &[String],
+        require_stable: bool,
+    ) -> Result<PerGroup<Positions>, ClientError> {
+        let mut request = OffsetFetchRequest {
             require_stable,
             ..Default::default()
         };
-        let response = self
-            .call(listed.broker, OFFSET_FETCH_VERSION, &request)
-            .await?;
-        check(ACTION, id, response.error_code, None)?;
-        let mut positions = Positions::new();
-        for topic in response.topics {
-            for one in topic.partitions {
-                check(ACTION, id, one.error_code, None)?;
-                // A consumer receives nothing while its offset has a higher epoch than the copy's leader.
-                let mut position = CommittedOffset::at(one.committed_offset);
-                position.metadata = one.metadata.unwrap_or_default();
-                if position.offset >= 0 {
-                    positions.insert(
-                        TopicPartition::new(&*topic.name, one.partition_index),
-                        position,
-                    );
-                }
-            }
-        }
-        Ok(positions)
+        request
+            .groups
+            .extend(ids.iter().map(|id| OffsetFetchRequestGroup {
+                group_id: id.clone(),
+                topics: None,
+                ..Default::default()
+            }));
+        let groups = self.call(broker, OFFSETS_VERSION, &request).await?.groups;
+        Ok(groups
+            .into_iter()
+            .map(|one| (one.group_id.clone(), committed(one)))
+            .collect())
     }
 
     async fn start_offsets(&self, id: &str, broker: NodeId) -> Result<Positions, ClientError> {
@@ -181,7 +226,7 @@ impl Coordinators {
         Ok(positions)
     }
 
-    /// Writes positions of a group that has the `expected` state. One attempt.
+    /// Writes positions of a group that has the `expected` state. An offset of -1 removes a committed offset.
     pub(crate) async fn commit(
         &self,
         id: &str,
@@ -189,120 +234,132 @@ impl Coordinators {
         positions: &Positions,
         expected: MirrorState,
     ) -> Result<(), ClientError> {
-        const ACTION: &str = "write the offsets of group";
-        let request = FindCoordinatorRequest {
-            key: id.to_owned(),
-            ..Default::default()
+        let send = |broker| async move {
+            if kind == Kind::Share {
+                return self
+                    .send_starts(broker, alter_share(id, positions, expected))
+                    .await;
+            }
+            self.send_commit(broker, offset_commit(id, positions, expected))
+                .await
         };
-        let found = self
-            .endpoint
-            .call_up_to(None, FIND_COORDINATOR_VERSION, &request)
-            .await?;
-        check(
-            "find the coordinator of group",
-            id,
-            found.error_code,
-            found.error_message,
-        )?;
-        let codes: Vec<i16> = if kind == Kind::Share {
-            let response = self
-                .call(
-                    found.node_id,
-                    i16::MAX,
-                    &alter_share(id, positions, expected),
-                )
-                .await?;
-            check(ACTION, id, response.error_code, response.error_message)?;
-            let partitions = response
-                .responses
-                .into_iter()
-                .flat_map(|topic| topic.partitions);
-            partitions.map(|one| one.error_code).collect()
-        } else {
-            let request = offset_commit(id, positions, expected);
-            let response = self
-                .call(found.node_id, OFFSET_COMMIT_VERSION, &request)
-                .await?;
-            let partitions = response
-                .topics
-                .into_iter()
-                .flat_map(|topic| topic.partitions);
-            partitions.map(|one| one.error_code).collect()
+        // A full coordinator has the same error code as one that has not seen the state yet, but needs no retry.
+        let attempt = || async {
+            match self.at_coordinator(id, send).await {
+                Err(error) if error.code() == Some(mirror::WRONG_STATE) => Ok(Err(error)),
+                result => result.map(Ok),
+            }
         };
-        codes
-            .iter()
-            .try_for_each(|code| check(ACTION, id, *code, None))?;
-        if codes.len() < positions.len() {
-            return Err(no_result(ACTION, id));
+        if retry(&self.endpoint, attempt).await?.is_ok() {
+            return Ok(());
         }
-        Ok(())
+        self.confirm(id, positions, expected).await?;
+        retry(&self.endpoint, attempt).await?
     }
 
-    /// Returns the settings that are set on each of these groups.
-    pub(crate) async fn settings(
+    /// Checks that the coordinator knows the `expected` state, and that the client may commit `positions`. Nothing is
+    /// written: the commit is from a member that does not exist, which the coordinator checks last.
+    pub(crate) async fn confirm(
         &self,
-        ids: &[String],
-    ) -> Result<BTreeMap<String, Result<ConfigMap, ClientError>>, ClientError> {
-        const ACTION: &str = "read the settings of group";
-        let mut all: BTreeMap<_, _> = ids
-            .iter()
-            .map(|id| (id.clone(), Err(no_result(ACTION, id))))
-            .collect();
-        for chunk in ids.chunks(RESOURCES_PER_REQUEST) {
-            let mut request = DescribeConfigsRequest::default();
-            request
-                .resources
-                .extend(chunk.iter().map(|id| DescribeConfigsResource {
-                    resource_type: GROUP,
-                    resource_name: id.clone(),
-                    configuration_keys: None,
-                    ..Default::default()
-                }));
-            for result in self.endpoint.call(None, &request).await?.results {
-                let checked = check(
-                    ACTION,
-                    &result.resource_name,
-                    result.error_code,
-                    result.error_message,
-                );
-                let own = result
-                    .configs
-                    .into_iter()
-                    .filter(|one| one.config_source == SET_ON_GROUP);
-                let own: ConfigMap = own.filter_map(|one| Some((one.name, one.value?))).collect();
-                all.insert(result.resource_name, checked.map(|()| own));
+        id: &str,
+        positions: &Positions,
+        expected: MirrorState,
+    ) -> Result<(), ClientError> {
+        let send = |broker| async move {
+            let request = OffsetCommitRequest {
+                generation_id_or_member_epoch: i32::MAX,
+                ..offset_commit(id, positions, expected)
+            };
+            let sent = self.send_commit(broker, request).await;
+            sent.or_else(|error| match error.code() {
+                Some(ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound) => Ok(()),
+                _ => Err(error),
+            })
+        };
+        let confirmed = retry(&self.endpoint, || self.at_coordinator(id, send)).await;
+        confirmed.or_else(|error| match error.code() {
+            Some(mirror::WRONG_STATE) => {
+                let message = format!("its state is not '{expected}'");
+                check(WRITE, id, ErrorCode::InvalidRequest.code(), Some(message))
             }
-        }
-        Ok(all)
+            _ => Err(error),
+        })
     }
 
-    /// Returns the settings of all groups that have any, and that the client may describe.
-    pub(crate) async fn all_settings(&self) -> Result<BTreeMap<String, ConfigMap>, ClientError> {
-        let request = ListConfigResourcesRequest {
-            resource_types: vec![GROUP],
-            ..Default::default()
-        };
-        let response = self.endpoint.call(None, &request).await?;
-        check(
-            "list the settings of groups in cluster",
-            &self.endpoint.id,
-            response.error_code,
-            None,
-        )?;
-        let ids: Vec<_> = response
-            .config_resources
-            .into_iter()
-            .map(|one| one.resource_name)
-            .collect();
-        let mut all = BTreeMap::new();
-        for (id, settings) in self.settings(&ids).await? {
-            match settings {
-                Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {}
-                settings => drop(all.insert(id, settings?)),
+    async fn at_coordinator<F: Future<Output = Result<(), ClientError>>>(
+        &self,
+        id: &str,
+        send: impl Fn(NodeId) -> F,
+    ) -> Result<(), ClientError> {
+        // It is removed, so that a retry looks it up again.
+        let mut broker = locks::lock(&self.known).remove(id);
+        if broker.is_none() {
+            broker = self.find(&[id.to_owned()]).await?.remove(id).transpose()?;
+        }
+        send(broker.ok_or_else(|| no_result(WRITE, id))?).await
+    }
+
+    async fn send_commit(
+        &self,
+        broker: NodeId,
+        request: OffsetCommitRequest,
+    ) -> Result<(), ClientError> {
+        let topics = self.call(broker, OFFSETS_VERSION, &request).await?.topics;
+        let codes = topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|one| one.error_code);
+        let count = request.topics.iter().map(|topic| topic.partitions.len());
+        check_all(&request.group_id, codes.collect(), count.sum())
+    }
+
+    async fn send_starts(
+        &self,
+        broker: NodeId,
+        request: AlterShareGroupOffsetsRequest,
+    ) -> Result<(), ClientError> {
+        let (id, response) = (
+            &request.group_id,
+            self.call(broker, i16::MAX, &request).await?,
+        );
+        check(WRITE, id, response.error_code, response.error_message)?;
+        let codes = response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|one| one.error_code);
+        let count = request.topics.iter().map(|topic| topic.partitions.len());
+        check_all(id, codes.collect(), count.sum())
+    }
+}
+
+fn check_all(id: &str, codes: Vec<i16>, expected_count: usize) -> Result<(), ClientError> {
+    if codes.len() < expected_count {
+        return Err(no_result(WRITE, id));
+    }
+    codes
+        .iter()
+        .try_for_each(|code| check(WRITE, id, *code, None))
+}
+
+fn committed(group: OffsetFetchResponseGroup) -> Result<Positions, ClientError> {
+    check(READ, &group.group_id, group.error_code, None)?;
+    let mut positions = Positions::new();
+    for topic in group.topics {
+        for one in topic.partitions {
+            check(READ, &group.group_id, one.error_code, None)?;
+            // A consumer receives nothing while its offset has a higher epoch than the copy's leader.
+            let mut position = CommittedOffset::at(one.committed_offset);
+            position.metadata = one.metadata.unwrap_or_default();
+            if position.offset >= 0 {
+                positions.insert(
+                    TopicPartition::new(&*topic.name, one.partition_index),
+                    position,
+                );
             }
         }
-        Ok(all)
     }
+    Ok(positions)
 }
 
 fn tag(expected: MirrorState) -> Vec<RawTaggedField> {

@@ -33,18 +33,39 @@ pub(crate) async fn alter(
 ) -> Result<(), ClientError> {
     let mut first = Ok(());
     for chunk in resources.chunks(RESOURCES_PER_REQUEST) {
-        first = first.and(retry(endpoint, || alter_once(endpoint, resource_type, chunk)).await);
+        first = first.and(
+            retry(endpoint, || {
+                alter_once(endpoint, resource_type, chunk, false)
+            })
+            .await,
+        );
     }
     first
+}
+
+/// Checks that [`alter`] would succeed.
+pub(crate) async fn validate(
+    endpoint: &Endpoint,
+    resource_type: i8,
+    resources: &[(String, Changes)],
+) -> Result<(), ClientError> {
+    for chunk in resources.chunks(RESOURCES_PER_REQUEST) {
+        alter_once(endpoint, resource_type, chunk, true).await?;
+    }
+    Ok(())
 }
 
 async fn alter_once(
     endpoint: &Endpoint,
     resource_type: i8,
     resources: &[(String, Changes)],
+    validate_only: bool,
 ) -> Result<(), ClientError> {
     const ACTION: &str = "change the settings of";
-    let mut request = IncrementalAlterConfigsRequest::default();
+    let mut request = IncrementalAlterConfigsRequest {
+        validate_only,
+        ..Default::default()
+    };
     for (name, changes) in resources {
         let configs = changes.iter().map(|(key, value)| AlterableConfig {
             name: key.clone(),

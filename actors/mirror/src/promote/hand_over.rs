@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_client::{ClientError, OffsetSpec};
-use odeon_model::Offset;
 use odeon_model::mirror::{self, MirrorProblem, MirrorState};
+use odeon_model::{Offset, TopicPartition};
 
-use crate::positions::coordinators::Positions;
 use crate::positions::groups::state_change;
 use crate::positions::mismatch::find;
 use crate::positions::requests::{Changes, GROUP, TOPIC, alter};
@@ -37,7 +36,7 @@ pub struct Part {
 }
 
 impl Part {
-    pub(super) fn is_all(&self) -> bool {
+    pub(crate) fn is_all(&self) -> bool {
         self.topics.is_empty() && self.groups.is_empty()
     }
 
@@ -46,15 +45,17 @@ impl Part {
     }
 
     /// Whether a group is handed over with the `chosen` of the `copies`. Both are sorted by name.
-    pub(crate) fn has_group(
+    pub(crate) fn has_group<'a>(
         &self,
         id: &str,
-        positions: &Positions,
+        partitions: impl Iterator<Item = &'a TopicPartition> + Clone,
         chosen: &[MirroredTopic],
         copies: &[MirroredTopic],
     ) -> bool {
         let reads = |topics: &[MirroredTopic]| {
-            let mut found = positions.keys().filter_map(|one| find(topics, &one.topic));
+            let mut found = partitions
+                .clone()
+                .filter_map(|one| find(topics, &one.topic));
             found.any(|copy| copy.state.is_read_only())
         };
         self.groups.contains(id) || reads(chosen) || self.is_all() && !reads(copies)
@@ -183,9 +184,6 @@ pub(crate) async fn grown_sources(
 
 #[cfg(test)]
 mod tests {
-    use odeon_client::CommittedOffset;
-    use odeon_model::TopicPartition;
-
     use super::*;
     use crate::positions::mismatch::tests::copy;
 
@@ -193,10 +191,9 @@ mod tests {
     fn a_group_goes_with_any_of_its_topics_but_not_with_another_mirrors() {
         let copies = ["a", "b"].map(|name| copy(name, MirrorState::Copying));
         let has = |part: &Part, topics: &[&str]| {
-            let positions = topics
-                .iter()
-                .map(|name| (TopicPartition::new(*name, 0), CommittedOffset::at(1)));
-            part.has_group("g", &positions.collect(), &copies[..1], &copies)
+            let partitions =
+                Vec::from_iter(topics.iter().map(|name| TopicPartition::new(*name, 0)));
+            part.has_group("g", partitions.iter(), &copies[..1], &copies)
         };
         let mut part = Part::default();
         assert_eq!(

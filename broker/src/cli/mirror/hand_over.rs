@@ -10,15 +10,17 @@ use odeon_mirror::{Mirror, MirrorError};
 use serde_json::json;
 
 use super::settings::Settings;
-use super::status::{ignored_settings, section};
+use super::status::{SHOWN, first, ignored_settings, missing, section};
 use super::{FailoverArgs, INTERRUPTED, PartArgs, PromoteArgs};
+use crate::cli::acl::text::acl_json;
 use crate::cli::printable::printable;
 use crate::cli::{Failure, output};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-const AFTER_FAILOVER: [&str; 4] = [
+const AFTER_FAILOVER: [&str; 5] = [
     "Records within the lag are lost. Consumers and source connectors repeat work, but skip none.",
+    "A stopped topic lacks what applications wrote to it later, and they may not repeat that work.",
     "A transaction can be committed in one partition and aborted in another.",
     "Exactly-once applications may count twice. Delete the state directories of Kafka Streams before starting it.",
     "Keep applications away from the source if it returns.",
@@ -38,8 +40,9 @@ fn unfinished(error: MirrorError, execute: bool) -> Failure {
 }
 
 pub(super) async fn promote(args: PromoteArgs) -> Result<(), Failure> {
-    let mirror = Settings::read(&args.mirror)?.mirror().await?;
-    let notes = mirror.omitted_groups().await?;
+    let mut settings = Settings::read(&args.mirror)?;
+    settings.config.accepted.extend(args.accepted.accept);
+    let mirror = settings.mirror().await?;
     let result = retry(
         &mirror,
         &args.part.into(),
@@ -55,7 +58,10 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<(), Failure> {
             "topics": result.topics,
             "groups": result.groups,
             "obstacles": result.obstacles,
-            "notes": notes,
+            "notes": result.notes,
+            "missing_acls": Vec::from_iter(result.missing.acls.iter().map(acl_json)),
+            "missing_quotas": result.missing.quotas,
+            "missing_users": result.missing.users,
             "sealed_ms": result.sealed.map(|time| time.as_millis() as u64),
         }))?;
     } else {
@@ -65,9 +71,10 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<(), Failure> {
         if !args.execute {
             let mut reports = reports(mirror.target()).await?;
             reports.retain(|report| report.source_cluster_id == mirror.source_id());
-            ignored_settings(&reports)?;
+            ignored_settings(&reports, SHOWN)?;
         }
-        section("Notes", notes)?;
+        missing(&result.missing, SHOWN)?;
+        section("Notes", first(SHOWN, result.notes.clone()))?;
         section("What prevents it", result.obstacles.iter().cloned())?;
     }
     match result.sealed {
@@ -126,11 +133,11 @@ fn list(is_done: bool, topics: &[String], groups: &[String]) -> Result<(), Failu
     let verb = if is_done { "Promoted" } else { "Would promote" };
     section(
         &format!("{verb} {}", output::count(topics.len(), "topic")),
-        topics.iter().cloned(),
+        first(SHOWN, topics.to_vec()),
     )?;
     section(
         &format!("{verb} {}", output::count(groups.len(), "group")),
-        groups.iter().cloned(),
+        first(SHOWN, groups.to_vec()),
     )
 }
 
