@@ -23,7 +23,8 @@ NAMES = [name + suffix for name in ("kafka", "odeon", "primary", "standby") for 
 HOSTS = {name: number for number, name in enumerate(NAMES, 2)}
 METRICS = "127.0.0.1:9744"
 JAVA = f"java -cp '{os.environ['KAFKA_JARS']}/*:.' -Dlog4j2.configurationFile={HERE}/../compat/lib/log4j2-server.xml"
-SMALL_JAVA = f"{JAVA} -Xmx400m -XX:+UseSerialGC -XX:TieredStopAtLevel=1"
+SMALL = "-Xmx400m -XX:+UseSerialGC -XX:TieredStopAtLevel=1"
+SMALL_JAVA = f"{JAVA} {SMALL}"
 
 COMMON = """\
 node.id={node}
@@ -54,7 +55,7 @@ listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.se
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:ANONYMOUS
 """
-KAFKA = f"""\
+KAFKA = """\
 log.retention.hours=1000
 log.cleaner.backoff.ms=1000
 log.cleaner.dedupe.buffer.size=4000000
@@ -62,6 +63,8 @@ log.segment.delete.delay.ms=100
 num.io.threads=2
 num.network.threads=1
 share.coordinator.state.topic.num.partitions=1
+"""
+TIERED = f"""\
 remote.log.storage.system.enable=true
 remote.log.storage.manager.class.name=org.apache.kafka.server.log.remote.storage.LocalTieredStorage
 remote.log.storage.manager.class.path={os.environ['TIERED_JARS']}/*
@@ -155,7 +158,8 @@ class Cluster:
             listeners += f",CONTROLLER://{host}:9094" if node <= voters else ""
             text = (COMMON + settings).format(node=node, host=host, listeners=listeners, count=count,
                                               majority=count // 2 + 1, keys=site.home / f"keys/node-{HOSTS[host] - 1}")
-            text += f"process.roles=broker{',controller' * (node <= voters)}\ncontroller.quorum.voters={quorum}\n"
+            roles = f"process.roles=broker{',controller' * (node <= voters)}\ncontroller.quorum.voters={quorum}\n"
+            text = text + roles if voters else text.replace("controller.listener.names=CONTROLLER\n", "")
             (site.directory / f"{host}.properties").write_text(text)
         self.settings = {"bootstrap.servers": ",".join(f"{host}:9092" for host in self.hosts.values()),
                          "reconnect.backoff.max.ms": 1000}
@@ -275,20 +279,31 @@ class Odeon(Cluster):
         return self.config(topic).get("odeon.mirror.error")
 
 
+def old_jars(home: Path, version: str) -> Path:
+    """The folder with the jars of a broker of Kafka 3."""
+    return home / f"jars-{version}"
+
+
 class Kafka(Cluster):
-    """Three brokers, which all scenarios share. The first is also the only controller."""
+    """Brokers, of which the first is also the only controller. By default, the three that most scenarios share."""
 
-    READY = "Kafka Server started"
+    READY = r"Kafka Server started|KafkaServer id=\d+\] started"
 
-    def __init__(self, site: Site) -> None:
-        super().__init__(site, "kafka", 3, 1, SECURED + KAFKA)
+    def __init__(self, site: Site, count: int = 3, settings: str = SECURED + TIERED, version: str = "") -> None:
+        has_zookeeper = "zookeeper.connect" in settings
+        super().__init__(site, "kafka", count, 0 if has_zookeeper else 1, KAFKA + settings)
+        self.java = f"java -cp '{old_jars(site.home, version)}/*:.' {SMALL}" if version else SMALL_JAVA
         (site.directory / "store").mkdir()
-        for host in self.hosts.values():
-            site.run(f"{SMALL_JAVA} kafka.tools.StorageTool format -t MkU3OEVBNTcwNTJENDM2Qg -c {host}.properties")
+        if has_zookeeper:
+            main = "-Dzookeeper.admin.enableServer=false org.apache.zookeeper.server.ZooKeeperServerMain"
+            site.start("zookeeper", f"{self.java} {main} 2181 data-zookeeper").wait_for("binding to port")
+        else:
+            for host in self.hosts.values():
+                site.run(f"{self.java} kafka.tools.StorageTool format -t MkU3OEVBNTcwNTJENDM2Qg -c {host}.properties")
         self.start()
 
     def command(self, node: int) -> str:
-        return f"{SMALL_JAVA} kafka.Kafka {self.hosts[node]}.properties"
+        return f"{self.java} kafka.Kafka {self.hosts[node]}.properties"
 
     def stop(self, *nodes: int) -> None:
         for node in nodes or (3, 2, 1):

@@ -10,6 +10,7 @@ from copies import catch_up, same
 from cut_over import PROMOTE
 from faults import transact
 from machines import blocks, until
+from sources import send
 
 RECORDS, RECORD_BYTES = 1_000_000, 500
 # The options of connect-mirror-maker.sh.
@@ -17,7 +18,10 @@ DEFAULT_JAVA = f"{JAVA} -Xms256M -Xmx2G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX
 
 
 def manual() -> str:
-    return blocks("migrating.md", "The way back to Kafka")[0]
+    """The manual's settings, with its changes for a single broker."""
+    prefixes = ("", "checkpoints.topic.", "offset-syncs.topic.", "config.storage.", "offset.storage.",
+                "status.storage.")
+    return blocks("migrating.md", "The way back to Kafka")[0] + "".join(f"{x}replication.factor=1\n" for x in prefixes)
 
 
 def start(site: Site, java: str, settings: str) -> Program:
@@ -26,8 +30,9 @@ def start(site: Site, java: str, settings: str) -> Program:
     return site.start("mirror-maker", f"{java} -Dcompat.level=WARN {main} mm2.properties")
 
 
-def way_back(site: Site, kafka: Kafka) -> None:
+def way_back(site: Site) -> None:
     """The topic is a promoted copy, with Odeon's own settings. Its offsets are higher than they will be in Kafka."""
+    kafka = Kafka(site, 1, "")
     kafka.create("orders")
     kafka.write("orders", range(1000, 1300))
     kafka.run("topic delete-records orders --before end --execute")
@@ -43,9 +48,18 @@ def way_back(site: Site, kafka: Kafka) -> None:
     odeon.write("orders", range(100, 200))
     seen = odeon.run("consume orders --from beginning --committed -n 150 -g billing").split()
 
+    # The first exceeds a producer's default buffer, and the second fits its topic only when it is compressed.
+    large = {"scans": os.urandom(34_000_000), "texts": b"text" * 500_000}
+    odeon.create("scans", 1, "max.message.bytes=40000000")
+    odeon.create("texts")
+    for topic, value in large.items():
+        send(odeon, topic, [value], message_max_bytes=40_000_000, compression_type="lz4")
+
     program = start(site, SMALL_JAVA, manual())
     eventually("the group has offsets in Kafka", lambda: kafka.positions("billing"), 400)
     until("Kafka has the records", lambda: len(kafka.read("orders")) >= 200)
+    for topic, value in large.items():
+        eventually(f"Kafka has {topic}", lambda: [record.value() for record in kafka.read(topic)] == [value])
     program.stop()
     same("the records in Kafka", [int(record.value()) for record in kafka.read("orders")], list(range(200)))
     seen += kafka.run("consume orders --from beginning -e -g billing").split()
@@ -86,9 +100,6 @@ def cost(site: Site, kafka: Kafka) -> None:
     ours = measure(site, "odeon mirror", site.copier)
     other = {"odeon": "kafka", "kafka": "odeon"}
     settings = re.sub(r"\b(odeon|kafka)(?=[.,:-]|$)(?!\.connect)", lambda name: other[name[0]], manual(), flags=re.M)
-    for prefix in ("", "checkpoints.topic.", "offset-syncs.topic.", "config.storage.", "offset.storage.",
-                   "status.storage."):
-        settings += f"{prefix}replication.factor=1\n"
     # The manual's offset.lag.max=0 makes group offsets exact, but costs more than the default.
     theirs = measure(site, "MirrorMaker 2", lambda: start(site, DEFAULT_JAVA, settings + "offset.lag.max=100\n"))
     cpu, memory, rate = (own / its for own, its in zip(ours, theirs))

@@ -14,6 +14,8 @@ import access
 import cut_over
 import faults
 import mirror_maker
+import remedies
+import sources
 import standby
 from applications import Repeating
 from clusters import HOSTS, Kafka, Site
@@ -30,29 +32,38 @@ SCENARIOS = {
     "failover": standby.failover,
     "capture": standby.capture,
     "way-back": standby.way_back,
-    "secure": access.secure,
     "old-node": access.old_node,
-    "mirror-maker": mirror_maker.way_back,
     "cost": mirror_maker.cost,
+}
+# These start a source of their own, after the shared brokers have stopped.
+SINGLE = {
+    "from-3.0": sources.zookeeper,
+    "from-tiered-3.7": sources.tiered,
+    "secure": access.secure,
+    "many-groups": sources.many_groups,
+    "small-target": remedies.small_target,
+    "replicas": remedies.replicas,
+    "mirror-maker": mirror_maker.way_back,
 }
 
 
-def start_kafka(odeon: Path, home: Path) -> Kafka:
+def prepare(odeon: Path, home: Path) -> None:
     name_hosts(home, HOSTS)
     (Site(home, "bin").directory / "odeon").symlink_to(odeon)
     shutil.rmtree(home / "keys", ignore_errors=True)
-    site = Site(home, "kafka")
-    site.run(f"odeon secure init --hosts {','.join(HOSTS)} --dir {home}/keys")
-    return Kafka(site)
+    Site(home, "kafka").run(f"odeon secure init --hosts {','.join(HOSTS)} --dir {home}/keys")
 
 
-def passes(name: str, kafka: Kafka) -> bool:
-    site, start = Site(kafka.site.home, name), time.monotonic()
+def passes(name: str, home: Path, kafka: Kafka | None = None) -> bool:
+    site, start = Site(home, name), time.monotonic()
     logging.basicConfig(filename=site.directory / "scenario.log", level=logging.INFO, force=True,
                         format="%(asctime)s %(message)s")
     try:
-        kafka.reset()
-        SCENARIOS[name](site, kafka)
+        if kafka:
+            kafka.reset()
+            SCENARIOS[name](site, kafka)
+        else:
+            SINGLE[name](site)
     except Exception:
         print(f"FAILED: {name}; see {site.directory}\n{traceback.format_exc()}", flush=True)
         return False
@@ -67,15 +78,19 @@ def passes(name: str, kafka: Kafka) -> bool:
 
 
 def main() -> None:
-    selected = sys.argv[3:] or [name for name in SCENARIOS if name != "cost"]
-    if unknown := [name for name in selected if name not in SCENARIOS]:
-        sys.exit(f"there is no scenario {unknown[0]}; there are {', '.join(SCENARIOS)}")
-    kafka = start_kafka(Path(sys.argv[1]), Path(sys.argv[2]))
-    failed = [name for name in selected if not passes(name, kafka)]
-    kafka.site.close()
-    shutil.rmtree(kafka.site.directory / "store")
-    for node in kafka.hosts:
-        shutil.rmtree(kafka.data(node))
+    known, home, failed = SCENARIOS | SINGLE, Path(sys.argv[2]), []
+    selected = sys.argv[3:] or [name for name in known if name != "cost"]
+    if unknown := [name for name in selected if name not in known]:
+        sys.exit(f"there is no scenario {unknown[0]}; there are {', '.join(known)}")
+    prepare(Path(sys.argv[1]), home)
+    if sharing := [name for name in selected if name in SCENARIOS]:
+        kafka = Kafka(Site(home, "kafka"))
+        failed += [name for name in sharing if not passes(name, home, kafka)]
+        kafka.site.close()
+        shutil.rmtree(kafka.site.directory / "store")
+        for node in kafka.hosts:
+            shutil.rmtree(kafka.data(node))
+    failed += [name for name in selected if name in SINGLE and not passes(name, home)]
     if failed:
         sys.exit(f"to rerun the failed scenarios: cargo xtask mirror {' '.join(failed)}")
 

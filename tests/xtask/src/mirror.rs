@@ -1,5 +1,6 @@
-//! `cargo xtask mirror`: `odeon mirror` with three Apache Kafka brokers as the source. The scenarios are in
-//! `tests/mirror`.
+//! `cargo xtask mirror`: `odeon mirror` with Apache Kafka as the source. The scenarios are in `tests/mirror`.
+
+use std::process::Command;
 
 use crate::compat::{self, broker::kafka_jars};
 use crate::connectors::install::{self, Server};
@@ -24,6 +25,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     runner.env("PYTHONPATH", sh::root().join("tests/procedures"));
     runner.env("KAFKA_JARS", kafka_jars(&home.with_file_name("compat"))?);
     runner.env("TIERED_JARS", remote_reads::local_tiered_storage(&home)?);
+    for (scenario, version) in [("from-3.0", "3.0.2"), ("from-tiered-3.7", "3.7.2")] {
+        if is_selected(scenario) {
+            let mut maven = Command::new("mvn");
+            maven.args(["-q", "-B", "dependency:copy-dependencies", "-f"]);
+            maven.arg(sh::root().join("tests/mirror/old-kafka-pom.xml"));
+            maven.arg(format!(
+                "-DoutputDirectory={}/jars-{version}",
+                home.display()
+            ));
+            sh::run(maven.arg(format!("-Dkv={version}")))?;
+        }
+    }
     if is_selected("capture") {
         let servers = install::directory()?;
         Server::Postgres.install(&servers)?;
