@@ -124,8 +124,8 @@ enum Command {
         #[arg(long, default_value_t = 1500)]
         megabytes: u32,
     },
-    /// Validate the Compose file and the Helm chart, and run their nodes in network namespaces; needs root
-    Containers,
+    /// Run the image, Compose files and the Helm chart's pods on a private Docker engine; needs root
+    Containers(containers::Arguments),
     /// Kill a node repeatedly under load, and check with librdkafka that no acknowledged record is lost
     Crash {
         /// The number of kills
@@ -265,7 +265,7 @@ fn main() -> ExitCode {
         Command::RemoteOffsets => remote_reads::offsets(),
         Command::RemoteBench { megabytes } => remote_reads::bench(megabytes),
         Command::Mirror(arguments) => mirror::run(&arguments),
-        Command::Containers => containers::run(),
+        Command::Containers(arguments) => containers::run(&arguments),
         Command::CrashQuick => crash::quick(),
         Command::Crash { kills, seed } => crash::kills(kills, seed),
         Command::Chaos {

@@ -26,6 +26,8 @@ pub(crate) enum Server {
     Sysbench,
     /// Helm and Docker Compose.
     ContainerTools,
+    /// The Docker engine and its client.
+    Docker,
     /// The control plane of Kubernetes, kubectl and Helm 3.
     Kubernetes,
     /// A validator that includes the schemas of Kubernetes.
@@ -72,6 +74,7 @@ impl Server {
                 conda_forge,
                 "kubernetes-helm=4 docker-compose",
             ),
+            Self::Docker => ("docker", debian, "docker.io containerd runc"),
             Self::Kubernetes => (
                 "kubernetes",
                 conda_forge,
@@ -213,7 +216,7 @@ fn elasticsearch(prefix: &Path, version: &str) -> Result<()> {
 fn debian(prefix: &Path, packages: &str) -> Result<()> {
     require(
         "apt-get",
-        "MariaDB, Prometheus and sysbench come from the packages of Debian 12",
+        "Docker, MariaDB, Prometheus and sysbench come from the packages of Debian 12",
     )?;
     let downloads = prefix.join("downloads");
     fs::create_dir_all(&downloads)?;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Validates the Compose file and the chart in $1 with the tools below $2. Writes their JSON forms, and the secrets that
+# Validates the chart in $1 with the tools below $2. Writes its stateful sets as JSON, and the secrets that
 # they refer to, into the current directory.
 set -euo pipefail
 packaging=$1
@@ -23,8 +23,6 @@ sasl.mechanism=SCRAM-SHA-512
 sasl.username=admin
 sasl.password=$(<secrets/admin-password)
 END
-
-ODEON_CLUSTER_SECRET=$(<secrets/cluster-secret) docker-compose -f "$packaging/compose.yaml" config --format json >compose.json
 
 render() {
   local release=$1 options=("$packaging/helm" --kube-version 1.33.0 --namespace test --set "image=odeon,secret=odeon" "${@:2}")
