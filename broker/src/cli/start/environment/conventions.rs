@@ -65,6 +65,12 @@ impl Environment {
                 _ => {}
             }
         }
+        // The same ACLs, stored in the metadata log instead of ZooKeeper.
+        if let Some(class) = self.settings.get_mut("authorizer.class.name")
+            && class.trim() == "kafka.security.authorizer.AclAuthorizer"
+        {
+            *class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned();
+        }
         let mut unsupported = UNSUPPORTED.to_vec();
         if !self.settings.contains_key(ADVERTISED) {
             if !self.settings.contains_key(LISTENERS)
