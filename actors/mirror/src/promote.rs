@@ -112,6 +112,7 @@ pub async fn promote(
     if !execute {
         let (mut last, missing) = Box::pin(promoter.survey_again(&first)).await?;
         Box::pin(promoter.rehearse(&first, &mut last)).await;
+        last.note_unused_settings(mirror).await;
         return Ok(Promotion::of(&last, missing));
     }
     let missing = Box::pin(first.check_omissions(mirror)).await?;

@@ -225,6 +225,7 @@ impl Status {
             *lag = lag.saturating_add(behind.unsigned_abs());
         }
         self.missing = Box::pin(found.check_omissions(mirror)).await?;
+        found.note_unused_settings(mirror).await;
         let findings = &mut found.findings;
         // The copier follows settings with a delay, and reports those that it cannot change.
         let outdated = outdated_settings(mirror, &found.topics).await?;

@@ -68,7 +68,6 @@ impl Comparison {
         if !scope.is_finished {
             self.check_hidden_topics(mirror, names).await?;
         }
-        self.note_unused_settings(mirror).await;
         Ok(missing)
     }
 
@@ -106,7 +105,8 @@ impl Comparison {
         Ok(())
     }
 
-    async fn note_unused_settings(&mut self, mirror: &Mirror) {
+    /// Kafka returns all settings of all groups here, which takes too long while applications wait.
+    pub(crate) async fn note_unused_settings(&mut self, mirror: &Mirror) {
         // Listing settings needs Kafka 4.1, and more rights than copying does.
         for (id, settings) in mirror
             .source
