@@ -15,6 +15,7 @@ use odeon_tests::{ClusterBuilder, TestCluster};
 
 use crate::client_machine::{Machine, Mode};
 
+mod comparison;
 mod scenarios;
 
 /// How long anything may take once all faults have ended.
