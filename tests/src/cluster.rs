@@ -45,7 +45,7 @@ pub use client::{ClusterClient, Lost};
 pub use history::History;
 pub use machine::NodeClock;
 pub use topic::TestTopic;
-pub use transactional::{Protocol, TransactionalProducer, read_committed};
+pub use transactional::{Protocol, TransactionalProducer, committed_records, read_committed};
 
 use machine::Machine;
 

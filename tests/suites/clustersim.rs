@@ -72,6 +72,8 @@ enum Suite {
     Copies,
     /// Copiers mirror one cluster into another, which then takes over.
     Mirror,
+    /// A mirror follows a source whose topics change, through long outages of its copier.
+    Standby,
 }
 
 /// The result of a run.
@@ -117,6 +119,7 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome
                 .await;
             }
             Suite::Copies => spawn(Box::pin(tiering::copies::run(clock, rng, history))),
+            Suite::Standby => spawn(Box::pin(mirror::standby::run(clock, rng, history))),
             Suite::Mirror => spawn(Box::pin(mirror::run(clock, rng, history))),
         };
         let result = task.await;

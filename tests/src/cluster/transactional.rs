@@ -14,7 +14,7 @@ use odeon_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, FetchRequest,
     FindCoordinatorRequest, InitProducerIdRequest, ProduceRequest, TxnOffsetCommitRequest,
 };
-use odeon_records::{BatchBuilder, Limits, records, split_batches};
+use odeon_records::{BatchBuilder, Limits, RecordView, records, split_batches};
 
 use super::ops::Trouble;
 use super::topic::Tries;
@@ -335,13 +335,30 @@ pub async fn read_committed(
     partition: i32,
 ) -> Option<Vec<String>> {
     let leader = client.find_leader(via, topic, partition).await.ok()?;
-    let (mut values, mut next) = (Vec::new(), 0);
+    let (records, _) = committed_records(client, leader, (topic, partition), 0).await?;
+    let text =
+        |one: RecordView| String::from_utf8_lossy(&one.value.unwrap_or_default()).into_owned();
+    Some(records.into_iter().map(text).collect())
+}
+
+/// Returns the committed records from the offset `next` on, and whether they reach the high watermark. `None` if a
+/// request fails.
+///
+/// # Panics
+/// A batch cannot be decoded.
+pub async fn committed_records(
+    client: &mut ClusterClient,
+    leader: NodeId,
+    place: (&str, i32),
+    mut next: i64,
+) -> Option<(Vec<RecordView>, bool)> {
+    let mut committed = Vec::new();
     // Producers whose records do not count, from which offset on.
     let mut aborted: BTreeSet<i64> = BTreeSet::new();
     loop {
         let request = FetchRequest {
             isolation_level: 1,
-            ..fetch_request((topic, partition), next, 0, 1 << 20)
+            ..fetch_request(place, next, 0, 1 << 20)
         };
         let mut answer = client.call(leader, 12, &request).await.ok()?;
         let found = answer.responses.pop()?.partitions.pop()?;
@@ -362,18 +379,13 @@ pub async fn read_committed(
             if header.is_control() {
                 aborted.remove(&header.producer_id);
             } else if !(header.is_transactional() && aborted.contains(&header.producer_id)) {
-                values.extend(values_of(&bytes, before));
+                let all =
+                    records(&bytes, Limits::default()).map(|one| one.expect("a whole record"));
+                committed.extend(all.filter(|one| one.offset >= before));
             }
         }
         if next == before {
-            return Some(values);
+            return Some((committed, next >= found.high_watermark));
         }
     }
-}
-
-fn values_of(bytes: &bytes::Bytes, from: i64) -> Vec<String> {
-    let all = records(bytes, Limits::default()).map(|record| record.expect("a whole record"));
-    all.filter(|record| record.offset >= from)
-        .map(|record| String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned())
-        .collect()
 }

@@ -366,3 +366,47 @@ fn copying_positions_before_their_records_is_found() {
         &["before its records"],
     );
 }
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn a_copy_that_applies_its_own_retention_is_found() {
+    find(
+        Bug::ExpiringCopy,
+        Suite::Standby,
+        12,
+        &["has expired records", "lacks offset"],
+    );
+}
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn a_copy_that_is_compacted_ahead_of_its_source_is_found() {
+    find(
+        Bug::EagerCopyCompaction,
+        Suite::Standby,
+        3,
+        &["lacks offset"],
+    );
+}
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn a_deleted_copy_that_loses_its_name_is_found() {
+    find(
+        Bug::UnreservedCopyName,
+        Suite::Standby,
+        0,
+        &["has replaced the copy"],
+    );
+}
+
+#[test]
+#[ignore = "slow without optimization: cargo xtask sim --bugs"]
+fn a_copy_of_a_deleted_promoted_topic_is_found() {
+    find(
+        Bug::ForgottenPromotion,
+        Suite::Standby,
+        0,
+        &["topic is back"],
+    );
+}

@@ -106,6 +106,16 @@ impl Counts {
                 ]
                 .contains(&0);
             }
+            Suite::Standby => {
+                return [
+                    self.faults,
+                    self.outages,
+                    self.copies,
+                    self.commits,
+                    self.compactions,
+                ]
+                .contains(&0);
+            }
             Suite::Mirror => {
                 return [self.restarts, self.worker_faults, self.gave_up, self.copies].contains(&0);
             }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `load` | the applications |
 //! | `checks` | the committed batches of both clusters, and the rules that they must follow |
+//! | `standby` | a suite of its own, with retention, compaction and an operator at the source |
 //!
 //! A run reports its first panic.
 
@@ -29,6 +30,7 @@ use crate::mirrorsim::{HandOver, Pair, Process, RECOVERY, builder};
 
 mod checks;
 mod load;
+pub mod standby;
 
 use checks::Ledger;
 

@@ -18,7 +18,7 @@ pub fn number(name: &str, otherwise: u64) -> u64 {
 fn seeds(suite: Suite) -> std::ops::Range<u64> {
     let from = number("ODEON_SIM_FROM", 0);
     let count = match suite {
-        Suite::Copies | Suite::Mirror => 3,
+        Suite::Copies | Suite::Mirror | Suite::Standby => 3,
         Suite::Swarm => 6,
     };
     from..from + number("ODEON_SIM_SEEDS", count)
@@ -79,6 +79,7 @@ fn check_counts(outcomes: &BTreeMap<u64, Outcome>, suite: Suite) {
         let counts = &outcome.counts;
         let is_enough = match suite {
             Suite::Swarm | Suite::Copies => counts.acknowledged >= 5 && counts.read > 0,
+            Suite::Standby => counts.acknowledged > 0 && counts.read > 0,
             Suite::Mirror => counts.commits > 0 && counts.read > 0 && counts.faults > 0,
         };
         assert!(is_enough, "too little happened in seed {seed}: {counts:?}");
@@ -110,6 +111,11 @@ fn suite_copies_serves_each_cluster_only_its_own_history() {
 #[test]
 fn suite_mirror_hands_over_exact_copies() {
     check_all(Suite::Mirror);
+}
+
+#[test]
+fn suite_standby_has_what_its_source_retains() {
+    check_all(Suite::Standby);
 }
 
 fn check_all(suite: Suite) {

@@ -13,6 +13,8 @@ use odeon_tests::records::batch;
 use super::*;
 use crate::client_machine::observer;
 
+mod cleanup;
+
 const SECOND: Duration = Duration::from_secs(1);
 const GROUP: &str = "billing";
 
@@ -20,9 +22,13 @@ fn simulate<F: Future<Output = ()> + Send>(scenario: impl FnOnce(Pair) -> F + Se
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(0)));
     let builder = builder(1).simulated(&clock, &rng);
     let builder = builder.set("errors.deadletterqueue.topic.name.prefix", "orders");
+    let builder = builder.set("log.retention.check.interval.ms", "5000");
     sim::run(&clock, &rng, async move {
         let source = builder.clone().start().await;
-        let target = builder.start().await;
+        let target = builder
+            .set("auto.create.topics.enable", "true")
+            .start()
+            .await;
         Box::pin(scenario(Pair { source, target })).await;
     });
 }

@@ -5,7 +5,9 @@ use std::process::Command;
 use crate::cargo;
 use crate::sh::{self, Result};
 
-const SUITES: [&str; 5] = ["swarm", "copies", "mirror", "connect", "registry"];
+const SUITES: [&str; 6] = [
+    "swarm", "copies", "mirror", "standby", "connect", "registry",
+];
 
 /// What to simulate.
 #[derive(Debug, Clone, clap::Args)]

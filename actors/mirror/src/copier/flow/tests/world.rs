@@ -263,13 +263,13 @@ impl World {
                 );
                 continue;
             }
-            let mut bytes: Vec<u8> = log.from(*offset).flatten().copied().collect();
             let first = log
                 .from(*offset)
                 .next()
                 .filter(|_| size == 0)
                 .map_or(0, Bytes::len);
-            bytes.truncate((fetch.max_bytes as usize).saturating_sub(size).max(first));
+            let room = (fetch.max_bytes as usize).saturating_sub(size).max(first);
+            let bytes: Vec<u8> = log.from(*offset).flatten().take(room).copied().collect();
             size += bytes.len();
             let data = PartitionData {
                 high_watermark: log.end,
