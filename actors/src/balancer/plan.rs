@@ -6,7 +6,7 @@ use odeon_model::{NodeId, TopicPartition, is_user_topic};
 
 use super::cluster::{Cluster, Obstacle};
 use crate::balancer_moves::{Key, Move, Reason};
-use crate::placement::{self, Level, Placement, Shortage, rack_gain};
+use crate::placement::{self, Placement, Shortage, rack_gain};
 
 /// How many partitions a problem names.
 const NAMED: usize = 5;
@@ -64,14 +64,11 @@ impl Cluster<'_> {
         Repair { moves, problems }
     }
 
-    /// The nodes with a disk above the limit, and how many percent of it are used.
+    /// The nodes with a disk that needs a relief, and how many percent of it are used.
     pub(super) fn full_nodes(&self) -> BTreeMap<NodeId, u64> {
         let space = &self.nodes.space;
         let fullest = |node: &NodeId| {
-            let full = space
-                .disks(*node)
-                .iter()
-                .filter(|disk| space.excess(disk, Level::Full) > 0);
+            let full = space.full_disks(*node);
             Some((*node, full.map(|disk| disk.used_percent()).max()?))
         };
         self.nodes.ids.iter().filter_map(fullest).collect()

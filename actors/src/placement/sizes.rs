@@ -53,9 +53,7 @@ impl Totals {
 pub(crate) fn relieve(partitions: &mut [Placement], nodes: &mut Nodes) -> usize {
     let mut moves = 0;
     for node in nodes.ids.clone() {
-        let disks = nodes.space.disks(node).iter();
-        let full = disks.filter(|disk| nodes.space.excess(disk, Level::Full) > 0);
-        for disk in full.cloned().collect::<Vec<_>>() {
+        for disk in nodes.space.full_disks(node).cloned().collect::<Vec<_>>() {
             nodes.space.close(node);
             moves += relieve_disk(partitions, nodes, node, &disk);
         }

@@ -171,6 +171,19 @@ impl Space {
         self.disks.get(&node).map_or(&[], Vec::as_slice)
     }
 
+    /// The disks of a node that need a relief. One that has begun continues until the disk is well below the limit,
+    /// because lagging replicas grow when they catch up.
+    pub(crate) fn full_disks(&self, node: NodeId) -> impl Iterator<Item = &Disk> {
+        let level = if self.closed.contains(&node) {
+            Level::Relief
+        } else {
+            Level::Full
+        };
+        self.disks(node)
+            .iter()
+            .filter(move |disk| self.excess(disk, level) > 0)
+    }
+
     /// By how many bytes a disk is above a level.
     pub(crate) fn excess(&self, disk: &Disk, level: Level) -> i128 {
         -disk.room(level, self.max_percent)

@@ -17,6 +17,11 @@ const MAX_LEADER_CHANGES: usize = 1_000;
 impl State {
     pub(super) fn pursue_goals(&mut self, round: &mut Round<'_>) -> String {
         let settings = &round.inputs.settings;
+        // A repair may take a disk just below the limit before its relief begins.
+        let full = round.cluster.full_nodes().into_keys();
+        self.term
+            .full_at
+            .extend(full.map(|node| (node, round.inputs.now)));
         let lost = Vec::from_iter(round.cluster.down.difference(&settings.excluded).copied());
         if let Some(problem) = pause(round, &lost) {
             self.unsettle(round);
@@ -72,9 +77,6 @@ impl State {
 
     fn relieve(&mut self, round: &mut Round<'_>) -> Option<String> {
         let (inputs, term) = (round.inputs, &mut self.term);
-        let mut full = round.cluster.full_nodes();
-        term.full_at
-            .extend(full.keys().map(|node| (*node, inputs.now)));
         for node in term.full_at.keys() {
             round.cluster.nodes.space.close(*node);
         }
@@ -85,6 +87,7 @@ impl State {
         }
         // The files of a replica that has left are deleted later, and must not cause another move until then.
         let delay = inputs.settings.delete_delay(&inputs.image) + inputs.settings.interval;
+        let mut full = round.cluster.full_nodes();
         let first = *full.keys().next()?;
         full.retain(|node, _| {
             inputs.now >= *term.left_at.get(node).unwrap_or(&term.began_at) + delay
@@ -97,7 +100,10 @@ impl State {
         let mut moves = round.cluster.relief();
         moves
             .retain(|(key, one)| full.contains_key(&one.from) && !term.postponed.contains_key(key));
-        full.retain(|node, _| moves.iter().all(|(_, one)| one.from != *node));
+        full.retain(|node, _| {
+            term.full_at.get(node) == Some(&inputs.now)
+                && moves.iter().all(|(_, one)| one.from != *node)
+        });
         if let Some((node, percent)) = full.first_key_value() {
             round.problems.push(format!(
                 "The Balancer cannot relieve {} with a disk over {} % full, such as node {node} at {percent} %. {}.",

@@ -111,3 +111,17 @@ fn a_lagging_replica_leaves_a_full_disk_but_one_beside_a_lagging_replica_stays()
     model.run(5);
     assert_eq!(model.partitions[0].replicas, [4, 2, 3]);
 }
+
+#[test]
+fn a_disk_that_a_repair_takes_just_below_the_limit_is_still_relieved() {
+    let mut model = Model::new("repair", 4, 4);
+    model.set("repair.after.ms", "0");
+    model.broker(1).capacity = 100;
+    model.broker(1).other_files = 59;
+    model.partitions[0].offline = Some(1);
+    model.run(20);
+    assert_eq!(model.used(1, true), 79);
+    model.set("mode", "balance");
+    model.run(20);
+    assert_eq!(model.used(1, true), 69);
+}
