@@ -45,23 +45,14 @@ pub type Handler = Arc<dyn Fn(Bytes) -> CallFuture<Bytes> + Send + Sync>;
 
 /// How a quorum reaches the nodes of its other replicas. Messages are at most 512 KiB.
 pub trait Peers: Send + Sync + Debug + 'static {
-    /// Sends a request to a node's [`Handler`] and waits for the reply, at most until `deadline`.
+    /// Sends a request to a node's [`Handler`] and waits for the reply, at most until `deadline`. The time that a
+    /// slow network needs for this message and earlier ones does not count.
     fn call(
         &self,
         to: i32,
         request: Bytes,
         deadline: Duration,
     ) -> CallFuture<Result<Bytes, CallError>>;
-
-    /// Like [`Peers::call`], but the time that a slow network needs for the request does not count.
-    fn transfer(
-        &self,
-        to: i32,
-        request: Bytes,
-        deadline: Duration,
-    ) -> CallFuture<Result<Bytes, CallError>> {
-        self.call(to, request, deadline)
-    }
 
     /// Has requests that reach this node answered by `handler`, from now on.
     fn serve(&self, handler: Handler);

@@ -102,10 +102,6 @@ impl Client {
         action: RPCTypes,
         deadline: Duration,
     ) -> Result<Reply, CallError> {
-        let is_bulk = match &request {
-            Request::Append { entries, .. } => !entries.is_empty(),
-            other => matches!(other, Request::Snapshot(_)),
-        };
         let message = Message::Replica(Envelope {
             cluster_id: self.network.cluster_id.to_string(),
             from: self.network.own,
@@ -115,10 +111,7 @@ impl Client {
         let bytes = encode(&message).map_err(unreachable)?;
         let Network { peers, clock, .. } = &self.network;
         let (size_bytes, started) = (bytes.len(), clock.monotonic());
-        let answer = match is_bulk {
-            true => peers.transfer(self.target.node_id, bytes, deadline).await,
-            false => peers.call(self.target.node_id, bytes, deadline).await,
-        };
+        let answer = peers.call(self.target.node_id, bytes, deadline).await;
         match answer {
             Ok(_) => self
                 .window

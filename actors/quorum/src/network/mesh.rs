@@ -22,16 +22,14 @@ impl Peers for MeshPeers {
         request: Bytes,
         deadline: Duration,
     ) -> CallFuture<Result<Bytes, CallError>> {
-        Box::pin(reply(to, self.0.call(to, SERVICE, request, deadline)))
-    }
-
-    fn transfer(
-        &self,
-        to: i32,
-        request: Bytes,
-        deadline: Duration,
-    ) -> CallFuture<Result<Bytes, CallError>> {
-        Box::pin(reply(to, self.0.transfer(to, SERVICE, request, deadline)))
+        let call = self.0.transfer(to, SERVICE, request, deadline);
+        Box::pin(async move {
+            call.await.map_err(|error| CallError {
+                to,
+                timed_out: error == MeshError::DeadlineExceeded,
+                why: error.to_string(),
+            })
+        })
     }
 
     fn serve(&self, handler: Handler) {
@@ -51,12 +49,4 @@ impl Peers for MeshPeers {
     fn retire(&self) {
         self.0.unregister(SERVICE);
     }
-}
-
-async fn reply(to: i32, call: odeon_mesh::CallFuture) -> Result<Bytes, CallError> {
-    call.await.map_err(|error| CallError {
-        to,
-        timed_out: error == MeshError::DeadlineExceeded,
-        why: error.to_string(),
-    })
 }
