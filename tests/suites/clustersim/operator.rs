@@ -78,6 +78,8 @@ pub struct Intent {
     pub confirmed_starts: BTreeMap<(TopicId, i32), i64>,
     /// The nodes that the Balancer must leave alone.
     pub excluded: BTreeSet<NodeId>,
+    /// The node whose decommission has begun. It is in `decommissioned` once that has succeeded.
+    leaving: Option<NodeId>,
     pub decommissioned: BTreeSet<NodeId>,
     /// The node that has not been added yet.
     pub spare: Option<NodeId>,
@@ -207,7 +209,11 @@ impl Operator {
                 creation(topic)
             }
             Action::Reassign => self.reassign(&image, &topic)?,
-            Action::Throttle | Action::Cancel if !is_moving => return None,
+            Action::Throttle | Action::Cancel if !is_moving => {
+                // The next attempt then has something to act on.
+                let _ = self.run(&self.reassign(&image, &topic)?).await;
+                return None;
+            }
             Action::Throttle => format!(
                 "partition reassignments --throttle {}",
                 rng.one_of(&THROTTLES)
@@ -220,10 +226,11 @@ impl Operator {
             }
             Action::Drain => format!("node drain {node}"),
             Action::Undrain => {
-                let mut intent = self.intent();
-                intent.excluded.remove(&node);
-                intent.decommissioned.remove(&node);
-                format!("node undrain {node}")
+                self.intent().excluded.remove(&node);
+                self.intent().decommissioned.remove(&node);
+                self.run(&format!("node undrain {node}")).await.ok()?;
+                self.intent().leaving.take_if(|id| *id == node);
+                return Some(());
             }
             Action::Decommission => return self.decommission(node).await,
             Action::AddNode => {
@@ -264,7 +271,7 @@ impl Operator {
     /// The nodes that may get replicas.
     pub fn targets(&self) -> Vec<NodeId> {
         let mut nodes = self.members();
-        nodes.retain(|id| !self.intent().decommissioned.contains(id));
+        nodes.retain(|id| self.intent().leaving != Some(*id));
         nodes
     }
 
@@ -340,6 +347,7 @@ impl Operator {
         {
             return None;
         }
+        let node = *self.intent().leaving.get_or_insert(node);
         self.intent().excluded.remove(&node);
         let epoch = || {
             Some(
@@ -402,8 +410,11 @@ impl Operator {
         for topic in self.topics.iter() {
             if image.topic(topic.name).is_none()
                 && let Err(error) = self.run(&creation(topic)).await
+                && error.contains("odeon.limit")
             {
-                self.make_room(&error).await;
+                let _ = self
+                    .run("cluster config unset odeon.limit.replicas odeon.limit.metadata.bytes")
+                    .await;
             }
         }
         let retired = self.intent().retired.clone();
@@ -411,17 +422,6 @@ impl Operator {
             if image.broker(node).is_some() {
                 let _ = self.run(&format!("node decommission {node}")).await;
             }
-        }
-    }
-
-    /// Follows the advice of a rejected creation.
-    async fn make_room(&self, error: &str) {
-        if error.contains("odeon.limit") {
-            let _ = self
-                .run("cluster config unset odeon.limit.replicas odeon.limit.metadata.bytes")
-                .await;
-        } else if error.contains("INVALID_REPLICATION_FACTOR") {
-            self.act(Action::Undrain).await;
         }
     }
 }

@@ -77,7 +77,11 @@ impl Round {
         match self {
             Self::Calm => world.clock.sleep(WORK).await,
             Self::Faults => faults::inject(world, Duration::from_secs(7)).await,
-            Self::Damage => storage::lose_data(world).await,
+            Self::Damage => {
+                storage::lose_data(world).await;
+                // A rolled-back voter waits only seconds for the others.
+                faults::heal(world).await?;
+            }
             Self::HungDisk => storage::hang(world).await?,
             _ => {
                 world.pause(1_500).await;

@@ -137,6 +137,7 @@ impl Setup {
             actions: rng.subset(&Action::ALL),
             faults: rng.subset(&Fault::ALL),
         };
+        setup.has_groups |= setup.has_limits;
         setup.actions.extend(setup.spare.map(|_| Action::AddNode));
         setup
             .actions

@@ -200,7 +200,7 @@ impl Session {
             .fetch_set(leader, (&place.0, place.1), from, 200)
             .await;
         let history = world.history_of(place, term.or(world.term(leader, place)))?;
-        if self.history.replace(history) != Some(history) && from > 0 {
+        if self.history.replace(history) != Some(history) {
             return Some(0);
         }
         if response == Err(Trouble::Code(ErrorCode::OffsetOutOfRange)) {
