@@ -38,6 +38,8 @@ pub(crate) struct Comparison {
     pub(crate) mismatches: Vec<(String, Mismatch)>,
     /// The topics that have a retention of their own, so that their starts do not follow the source's.
     pub(crate) own_retention: BTreeSet<String>,
+    /// Those of them whose own retention has a limit, which can explain removed records.
+    expiring: BTreeSet<String>,
     /// The part's groups that the mirror owns or may claim, sorted by id.
     pub(crate) groups: Vec<GroupCopy>,
     pub(crate) at_source: Bounds,
@@ -144,11 +146,15 @@ impl Comparison {
                 .map(|copy| &*copy.name),
         );
         let admin = mirror.target.endpoint.admin();
-        for (name, settings) in admin.topics_configs(&names, &[OVERRIDES]).await? {
-            let keys = own(&settings?).remove(OVERRIDES).unwrap_or_default();
-            if mirror.config.overrides_retention()
-                || keys.split(',').any(|key| key.starts_with("retention."))
-            {
+        let wanted = [OVERRIDES, "retention.bytes", "retention.ms"];
+        for (name, settings) in admin.topics_configs(&names, &wanted).await? {
+            let mut limits = own(&settings?);
+            let keys = limits.remove(OVERRIDES).unwrap_or_default();
+            limits.retain(|key, _| keys.split(',').any(|one| one == key));
+            if limits.values().any(|limit| !limit.trim().starts_with('-')) {
+                self.expiring.insert(name.clone());
+            }
+            if mirror.config.overrides_retention() || !limits.is_empty() {
                 self.own_retention.insert(name);
             }
         }
@@ -171,7 +177,7 @@ impl Comparison {
                 "{count} offsets that the source retains were removed from the copy of topic '{topic}', such as \
                  {first} to {last} of partition {index}"
             );
-            if self.own_retention.contains(&*topic) {
+            if self.expiring.contains(&*topic) {
                 self.findings
                     .notes
                     .push(format!("{cause}; it has its own retention"));

@@ -1,10 +1,18 @@
 //! What removes the records of a copy, and what follows when a topic of the target is deleted.
 
+use odeon_mirror::status::Status;
 use odeon_tests::node::metadata_request;
 
 use super::*;
 
 const SMALL_SEGMENTS: (&str, &str) = ("internal.segment.bytes", "1000");
+
+fn retention(ms: &str) -> MirrorConfig {
+    MirrorConfig {
+        topic_configs: [("retention.ms".to_owned(), ms.to_owned())].into(),
+        ..MirrorConfig::default()
+    }
+}
 
 async fn alter(cluster: &TestCluster, topic: &str, change: ConfigChange) {
     let admin = client(cluster).await.admin();
@@ -70,10 +78,7 @@ fn an_overridden_retention_applies_whether_it_is_longer_or_shorter() {
     for (at_source, at_target, expected) in [("1", "-1", [1, 0]), ("-1", "1", [0, 1])] {
         simulate(async move |pair| {
             drop(copy_first_order(&pair, &[]).await);
-            let _copier = pair.copier(MirrorConfig {
-                topic_configs: [("retention.ms".to_owned(), at_target.to_owned())].into(),
-                ..MirrorConfig::default()
-            });
+            let _copier = pair.copier(retention(at_target));
             set(&pair.source, "retention.ms", at_source).await;
             pair.sleep(45 * SECOND).await;
             let starts = [
@@ -126,4 +131,26 @@ fn a_deleted_promoted_topic_holds_nothing_back_and_returns_only_on_request() {
         .await;
         copy_more(&pair, 0).await;
     });
+}
+
+#[test]
+fn only_a_limited_retention_explains_records_that_a_copy_lacks() {
+    for (retention_ms, is_problem) in [("-1", true), ("1", false)] {
+        simulate(async move |pair| {
+            drop(copy_first_order(&pair, &[]).await);
+            let config = retention(retention_ms);
+            let _copier = pair.copier(config.clone());
+            pair.sleep(3 * SECOND).await;
+            let (source, target) = (client(&pair.source).await, client(&pair.target).await);
+            let before = [(odeon_model::TopicPartition::new("orders", 0), 1)].into();
+            target.admin().delete_records(&before).await.unwrap();
+            let mirror = Mirror::new(source, target, config).await.unwrap();
+            let status = Box::pin(Status::of_mirror(&mirror)).await.unwrap();
+            let is_reported = status
+                .problems
+                .iter()
+                .any(|one| one.cause.contains("removed"));
+            assert_eq!(is_reported, is_problem, "{status:?}");
+        });
+    }
 }
