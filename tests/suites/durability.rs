@@ -23,6 +23,7 @@ mod full_disk;
 mod lost_leaders;
 mod moves;
 mod removed_replicas;
+mod replaced_coordinator;
 mod stalls;
 mod zero_timeout;
 

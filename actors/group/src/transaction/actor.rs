@@ -166,27 +166,31 @@ impl CoordinatorState {
     /// Handles a request. The reply may be sent later.
     fn serve(&mut self, myself: &ActorRef<TransactionMessage>, command: Command) {
         let now = self.now();
-        if command.must_write() && !self.arguments.log.accepts() {
+        let can_write = self.arguments.log.accepts();
+        if command.must_write() && !can_write {
             return command.refuse(ErrorCode::CoordinatorNotAvailable);
         }
         match command {
             Command::Init(request, spare_id, port) => {
                 let decided = self.decide(myself, spare_id, |transactions, turn| {
-                    transactions.init(turn, &request)
+                    let result = transactions.init(turn, &request);
+                    turn.confirm(result)
                 });
                 let retry = |id, port| Command::Init(request, Some(id), port);
                 self.reply_or_fetch_id(myself, decided, port, retry);
             }
             Command::End(request, spare_id, port) => {
                 let decided = self.decide(myself, spare_id, |transactions, turn| {
-                    transactions.end(turn, &request)
+                    let result = transactions.end(turn, &request);
+                    turn.confirm(result)
                 });
                 let retry = |id, port| Command::End(request, Some(id), port);
                 self.reply_or_fetch_id(myself, decided, port, retry);
             }
             Command::Add(request, port) => {
                 let decided = self.decide(myself, None, |transactions, turn| {
-                    transactions.add(turn, &request)
+                    let result = transactions.add(turn, &request);
+                    turn.confirm_add(&request, result, can_write)
                 });
                 self.reply(myself, port, decided);
             }

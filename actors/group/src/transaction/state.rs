@@ -3,6 +3,7 @@
 //! Methods receive the current time and produce effects: records to append, and markers to write once those records and
 //! all earlier ones are committed. [`Transactions::apply`] rebuilds the state from the records alone.
 
+mod confirmation;
 mod transaction_metadata;
 
 use std::collections::BTreeMap;

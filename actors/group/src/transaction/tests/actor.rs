@@ -206,3 +206,63 @@ async fn a_decision_that_could_not_be_written_was_never_made() {
     }
     world.commit(producer).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_replaced_coordinator_gives_no_final_reply_from_its_stale_state() {
+    use ErrorCode::*;
+    use TransactionVersion::*;
+    // What a producer sends after it has continued with the successor, and the reply of a coordinator that leads.
+    for (request, version, id, later_epochs, reply) in [
+        ("commit", EpochBump, ID, 0, Err(InvalidTxnState)),
+        ("commit", EpochBump, ID, 1, Err(ProducerFenced)),
+        ("commit", EpochBump, "new", 0, Err(InvalidProducerIdMapping)),
+        ("commit", Classic, ID, 0, Ok(())),
+        ("init", Classic, ID, 1, Err(ProducerFenced)),
+        ("add", EpochBump, ID, 1, Err(ProducerFenced)),
+        ("verify", Classic, ID, 0, Ok(())),
+    ] {
+        let world = World::start(MemoryLog::new()).await;
+        let first = world.init().await.unwrap();
+        world.add(first).await.unwrap();
+        let mut producer = world.commit(first).await.unwrap();
+        world.cluster.may_write.notify_one();
+        world.until(TransactionState::CompleteCommit).await;
+        producer.epoch += later_epochs;
+        let send = async || match (request, id.to_owned()) {
+            ("commit", transactional_id) => {
+                let end = EndRequest {
+                    transactional_id,
+                    producer,
+                    commit: true,
+                    version,
+                };
+                world.transactions.end(end).await.map(drop)
+            }
+            ("init", transactional_id) => {
+                let init = InitRequest {
+                    transactional_id,
+                    timeout_ms: TIMEOUT_MS,
+                    producer: Some(producer),
+                };
+                world.transactions.init(init).await.map(drop)
+            }
+            (_, transactional_id) => {
+                let add = AddRequest {
+                    transactional_id,
+                    producer,
+                    partitions: vec![("t".into(), 0)],
+                    verify_only: request == "verify",
+                    version,
+                };
+                world.transactions.add(add).await.map(drop)
+            }
+        };
+        assert_eq!(send().await, reply, "{request}");
+        world.log.fail_next(CoordinatorLogError::NotLeader);
+        assert_eq!(send().await, Err(CoordinatorNotAvailable), "{request}");
+
+        let successor = World::start(world.log.clone()).await;
+        let ids = successor.transactions.list(ListFilter::default()).await;
+        assert_eq!(ids.unwrap().len(), 1);
+    }
+}
