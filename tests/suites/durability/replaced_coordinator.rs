@@ -1,6 +1,10 @@
 //! A transaction coordinator that does not know yet that it was replaced.
 
+use std::time::Duration;
+
 use odeon_actors::node::TRANSACTIONS_TOPIC;
+use odeon_actors::transaction::message::TransactionState;
+use odeon_metadata::MetadataImage;
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::EndTxnRequest;
 use odeon_tests::ClusterBuilder;
@@ -23,7 +27,16 @@ fn a_commit_that_reaches_the_replaced_coordinator_can_be_retried() {
         pass(&cluster, 1).await;
 
         cluster.isolate(old);
+        let is_replaced =
+            |image: &MetadataImage| image.partition(TRANSACTIONS_TOPIC, 0).unwrap().leader != old;
+        while !is_replaced(&cluster.image(other).unwrap()) {
+            cluster.clock().sleep(Duration::from_millis(5)).await;
+        }
         producer.send("orders", 0, "second").await.unwrap();
+        // An isolated broker soon stops its coordinators, and the commit must arrive before that.
+        let stale = cluster.with_node(old, |node| node.handle().transactions.coordinator("copier"));
+        let stale = stale.unwrap().unwrap().describe("copier".to_owned()).await;
+        assert_eq!(stale.unwrap().state, TransactionState::CompleteCommit);
         let (producer_id, producer_epoch) = producer.producer();
         let commit = EndTxnRequest {
             transactional_id: "copier".to_owned(),
