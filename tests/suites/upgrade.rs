@@ -64,6 +64,10 @@ impl Release {
         has_services: true,
         has_features: true,
     };
+    const FOURTH: Self = Self {
+        commit: "c33607ad",
+        ..Self::THIRD
+    };
 
     /// The release of [`released_binary`]. The first two print the same version, so their commands tell them apart.
     pub fn of_binary() -> Self {
@@ -73,6 +77,7 @@ impl Release {
             Some("0.1.0") if run(vec!["acl", "--help"]).unwrap().status.success() => Self::SECOND,
             Some("0.1.0") => Self::FIRST,
             Some("0.1.1") => Self::THIRD,
+            Some("0.1.2") => Self::FOURTH,
             _ => panic!("not a release: {version}"),
         }
     }
@@ -171,6 +176,11 @@ fn a_cluster_opens_the_data_and_the_journals_of_2be55e4() {
 #[test]
 fn a_cluster_opens_the_data_and_the_tiered_store_of_205f46aa() {
     open_fixture(Release::THIRD);
+}
+
+#[test]
+fn a_cluster_opens_the_data_and_the_tiered_store_of_c33607ad() {
+    open_fixture(Release::FOURTH);
 }
 
 fn open_fixture(release: Release) -> ClusterProcess {

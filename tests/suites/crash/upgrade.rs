@@ -1,5 +1,6 @@
 //! A rolling upgrade from a released commit to this build, under load from librdkafka.
 
+use odeon_client::{Isolation, Record};
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::UpdateFeaturesRequest;
 use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -11,7 +12,9 @@ use super::kills::acked_beyond;
 use super::load::{Load, Shape};
 use super::rolling::until_whole;
 use crate::share_groups::{fill_queue, progress, work};
-use crate::upgrade::{Release, connect, describe, released_binary, start_released_cluster};
+use crate::upgrade::{
+    Release, connect, describe, eventually, read_partition, released_binary, start_released_cluster,
+};
 
 /// The number of records that must be acknowledged with each mix of versions.
 const RECORDS_PER_STEP: u64 = 2_000;
@@ -81,6 +84,60 @@ fn a_released_broker_restarts_against_upgraded_controllers() {
         let client = connect(&cluster).await;
         assert!(client.cluster().brokers.contains_key(&4));
     });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the released binary: cargo xtask upgrade"]
+async fn reassignments_continue_through_a_rolling_upgrade() {
+    const MOVES: [(&str, &str, &str); 2] = [("single", "1", "2"), ("pair", "2,3", "3,1")];
+    const RECORDS: usize = 100;
+    let mut cluster = start_released_cluster(Release::FIRST);
+    let at = &cluster.bootstrap();
+    let run = |command: &str| says(at, &Vec::from_iter(command.split(' '))).unwrap();
+    let client = connect(&cluster).await;
+    let producer = client.producer(Default::default()).unwrap();
+    let value = |number: usize| format!("{number:05}").repeat(20_000);
+    let write = async |topic: &str, number| {
+        let record = Record::to(topic).value(value(number));
+        producer.send(record).await.unwrap();
+    };
+    for (topic, from, _) in MOVES {
+        run(&format!(
+            "topic create {topic} --partitions=1 -c min.insync.replicas=1"
+        ));
+        run(&format!("partition reassign {topic}:0 --replicas={from}"));
+        for number in 0..RECORDS {
+            write(topic, number).await;
+        }
+    }
+    for (topic, _, to) in MOVES {
+        run(&format!(
+            "partition reassign {topic}:0 --replicas={to} --throttle=10KiB --no-wait"
+        ));
+    }
+    for id in 1..=3 {
+        let node = cluster.node(id);
+        assert!(node.stop("TERM").0.success(), "node {id}");
+        node.set_binary(binary());
+        node.start_again();
+        for (topic, ..) in MOVES {
+            write(topic, RECORDS + id as usize - 1).await;
+        }
+        assert_eq!(client.admin().list_reassignments().await.unwrap().len(), 2);
+    }
+    run("partition reassignments --throttle=100MiB --wait");
+    for (topic, _, to) in MOVES {
+        eventually("the new replicas", async || {
+            let replicas =
+                run(&format!("topic describe {topic}"))[0]["partitions"][0]["replicas"].to_string();
+            (replicas == format!("[{to}]")).then_some(())
+        })
+        .await;
+        let records = read_partition(&client, topic, 0, Isolation::ReadCommitted).await;
+        let values = records.into_iter().map(|record| record.value.unwrap());
+        assert!(values.eq((0..RECORDS + 3).map(value)), "{topic}");
+    }
+    cluster.until_healthy();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -43,7 +43,10 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         runner.env("POSTGRES_BIN", servers.join("postgresql/bin"));
     }
     if is_selected("old-node") {
-        runner.env("ODEON_RELEASED_BINARY", released::binary(released::LAST)?);
+        runner.env(
+            "ODEON_RELEASED_BINARY",
+            released::binary(released::LAST_WITHOUT_MIRROR)?,
+        );
     }
     sh::run(runner.args(&arguments.scenarios))
 }
