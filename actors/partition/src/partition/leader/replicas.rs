@@ -183,7 +183,11 @@ impl Replicas {
             self.followers
                 .retain(|id, _| partition.replicas.contains(id));
             self.all.clone_from(&partition.replicas);
-            (self.changes, self.has_elr) = (partition.replica_changes(), !partition.elr.is_empty());
+            let changes = partition.replica_changes();
+            if changes.removing != self.changes.removing {
+                self.handoff = None;
+            }
+            (self.changes, self.has_elr) = (changes, !partition.elr.is_empty());
             self.set_isr(partition.isr.clone(), partition.partition_epoch);
         }
     }
@@ -334,6 +338,11 @@ impl Replicas {
             })
             .collect();
         let completes = self.prepare_handoff(&mut wanted, check);
+        // The controller takes any request for consent, so a shrink waits for the handoff too.
+        let is_early = self.handoff.is_some() && !completes && lost.is_empty();
+        if is_early && self.changes.can_complete(self.all.len(), &wanted) {
+            return None;
+        }
         let is_same =
             wanted.len() == self.isr.len() && wanted.iter().all(|id| self.isr.contains(id));
         // Requesting the current ISR again resolves earlier requests with an unknown outcome.

@@ -61,3 +61,23 @@ fn a_handoff_to_a_copy_that_falls_silent_ends() {
     assert_eq!(wanted(&mut state, NOW + 2 * LAG, |_, _| true), None);
     assert_eq!(answered(&mut state), [11]);
 }
+
+#[test]
+fn a_shrink_of_the_isr_does_not_complete_a_move_early() {
+    let shrinking = PartitionImage {
+        removing_replicas: vec![1, 3],
+        ..partition(&[2, 1, 3], &[1, 2, 3], 0)
+    };
+    let mut state: LeaderState<i64> = LeaderState::new(
+        Replicas::new(1, &shrinking, 0, NOW),
+        rules(1, Durability::Fsync),
+        begins(10, 10, 10),
+    );
+    // Node 3 has never fetched.
+    let later = NOW + 2 * LAG;
+    state.report(2, at(10, 10), later);
+    state.written(12, later);
+    assert_eq!(wanted(&mut state, later, |_, _| true), None);
+    state.report(2, at(12, 12), later);
+    assert!(wanted(&mut state, later, |_, _| true).is_some());
+}
