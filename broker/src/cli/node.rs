@@ -227,10 +227,15 @@ async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failu
     let (admin, fenced) = (&mover.admin, !is_live);
     let mut plan = replacement(&args, &mover, &layout).await?;
     balancer::decommission(admin, args.node).await;
+    // A copy from a replaced move is neither an original nor a target, but it may be the only complete one.
+    let has_replica = |layout: &Layout, partition: &odeon_model::TopicPartition| {
+        let state = layout.state(partition);
+        state.is_some_and(|now| now.replicas.contains(&args.node))
+    };
     let mut count = 0;
     loop {
         let mut moves = layout.moves_to(&plan);
-        moves.retain(|one| !one.is_started || one.from.contains(&args.node));
+        moves.retain(|one| !one.is_started || has_replica(&layout, &one.partition));
         count += moves.len();
         mover.run(moves, throttle).await?;
         // Partitions may have been created since the plan was made.

@@ -213,6 +213,9 @@ fn a_decommissioned_node_stays_empty_until_it_is_undrained(site: &Site) {
             .contains("`odeon node undrain 4`")
     );
     site.run("node undrain 4", 0);
+    until("the node may get replicas", || {
+        site.json("cluster rebalance --dry-run")["replicas_to_copy"] == 9
+    });
     assert_eq!(site.json("cluster rebalance")["replicas_to_copy"], 9);
 }
 
