@@ -119,7 +119,7 @@ fn acknowledging_before_the_sync_is_found() {
 fn a_leader_that_serves_before_its_first_entry_is_found() {
     find_in_swarm(
         Bug::EagerLeader,
-        "voters=3-5 Faults ControllerFails",
+        "fast-elections voters=3-5 Faults ControllerFails",
         0,
         METADATA_LOST,
     );
@@ -132,7 +132,7 @@ fn lost_producer_state_is_found() {
         Bug::ForgottenProducers,
         "Faults AllNodesFail",
         0,
-        &["is there twice", "in sequence got"],
+        &["is there twice", "comes behind", "in sequence got"],
     );
 }
 
@@ -141,7 +141,7 @@ fn lost_producer_state_is_found() {
 fn a_leader_that_outlives_its_lease_is_found() {
     find_in_swarm(
         Bug::UncheckedLease,
-        "voters=3-5 fast-elections Faults LeaderCutOff",
+        "voters=3-5 fast-elections Faults ControllerFails",
         0,
         &["still leads in term"],
     );
@@ -189,7 +189,12 @@ fn a_follower_whose_position_is_dropped_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn compaction_that_drops_tombstones_immediately_is_found() {
-    find_in_swarm(Bug::EagerTombstones, "compaction", 0, DELETED_KEY_RETURNS);
+    find_in_swarm(
+        Bug::EagerTombstones,
+        "compaction tombstones=long redundant",
+        0,
+        &["is removed early"],
+    );
 }
 
 #[test]
@@ -287,7 +292,7 @@ fn removing_a_tombstone_that_a_replica_lacks_is_found() {
 fn removing_a_segment_before_its_upload_is_found() {
     find_in_swarm(
         Bug::EarlyLocalDeletion,
-        "tiering",
+        "tiering redundant",
         0,
         &["before their upload"],
     );
@@ -333,7 +338,7 @@ fn confirming_an_acknowledgement_before_it_is_stored_is_found() {
         Bug::EarlyShareAcknowledgement,
         "queue Faults",
         0,
-        &["after its Accept was confirmed"],
+        &["is delivered after its"],
     );
 }
 

@@ -28,6 +28,8 @@ pub const SETTINGS: &[Setting] = &[
     ("log.cleaner.backoff.ms", "700"),
     ("log.cleaner.min.cleanable.ratio", "0.01"),
     ("log.retention.ms", "-1"),
+    // Producers outlast the jump of the clocks that expires tombstones.
+    ("producer.id.expiration.ms", "2000000000"),
     ("log.retention.check.interval.ms", "1000"),
     ("log.segment.delete.delay.ms", "500"),
     ("log.local.retention.bytes", "0"),

@@ -92,7 +92,7 @@ async fn end_replica(world: &World, id: NodeId, place: &Place) {
     }
 }
 
-/// The quorum's leader goes down when it has just acknowledged a change.
+/// The quorum's leader goes down or is cut off when it has just acknowledged a change.
 pub async fn controller(world: &World) {
     let Some(leader) = world.cluster.controller() else {
         return;
@@ -120,8 +120,13 @@ pub async fn controller(world: &World) {
     world
         .cluster
         .note(|| format!("node {leader}, the controller, goes down"));
-    match world.rng.below(2) {
-        0 => world.cluster.kill(leader),
+    match world.rng.below(4) {
+        0 => {
+            world.cluster.isolate(leader);
+            world.clock.sleep(Duration::from_secs(5)).await;
+            return super::mend(world);
+        }
+        1 => world.cluster.kill(leader),
         _ => world.cut_power(leader, true),
     }
     come_back(world, leader, 600);

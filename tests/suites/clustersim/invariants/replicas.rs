@@ -72,7 +72,28 @@ async fn fetch_before(world: &World, place: &Place, end: i64) -> Result<Entries,
 pub fn check_committed(world: &World, place: &Place) -> Result<(), String> {
     let logs = replicas(world, place)?;
     let end = logs.values().map(|log| log.view().high_watermark()).max();
-    compare(world, place, end.unwrap_or(0)).map(drop)
+    let (start, log) = compare(world, place, end.unwrap_or(0))?;
+    if world.setup.has_short_retention {
+        return Ok(());
+    }
+    // Until a tombstone expires, only a later record with its key replaces it.
+    let known = world.known();
+    let records = known
+        .records
+        .get(place)
+        .into_iter()
+        .flat_map(|records| records.range(start..));
+    for (offset, tombstone) in records.filter(|(_, entry)| entry.ends_with('=')) {
+        if !log
+            .range(*offset..)
+            .any(|(_, entry)| entry.starts_with(tombstone.as_str()))
+        {
+            return Err(format!(
+                "{place:?}: the tombstone at {offset} is removed early"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the offset from which all replicas have the log on their disks, and the records from there to `end`.

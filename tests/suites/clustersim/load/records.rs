@@ -114,11 +114,15 @@ impl Session {
                     &entries,
                     world.setup.value_bytes,
                 );
-                if !self.send(batch, &entries).await {
+                if !self.send(batch.clone(), &entries).await {
                     break;
                 }
                 sequence = end;
                 world.pause(world.setup.pause_ms).await;
+                // The producer repeats the batch, as if the response had been lost.
+                if world.rng.one_in(4) && !self.send(batch, &entries).await {
+                    break;
+                }
             }
         }
     }
