@@ -58,7 +58,10 @@ async fn repair_time(builder: ClusterBuilder, configs: &[(&str, &str)]) -> Durat
     }
     let lost = assignments(&cluster.newest_image().unwrap()).concat()[1];
     cluster.kill(lost);
-    until(&cluster, "the repair starts", is_moving)
+    // A short copy can begin and end between two polls.
+    let has_started =
+        |image: &MetadataImage| is_moving(image) || !assignments(image).concat().contains(&lost);
+    until(&cluster, "the repair starts", has_started)
         .await
         .unwrap();
     let started_at = cluster.clock().monotonic();
