@@ -15,13 +15,19 @@ use odeon_tests::records::batch;
 use odeon_tests::{ClusterBuilder, TestCluster};
 
 const TOPIC: &str = "orders";
-const SEEDS: std::ops::Range<u64> = 0..2;
+/// Each seed is also the producers' pause in ms, so that the load varies.
+const SEEDS: [u64; 2] = [15, 5];
 const REASSIGNMENTS: usize = 20;
 const PRODUCERS: usize = 4;
 
 /// Produces until it is stopped, and returns the acknowledged values with their offsets. Like a real
 /// client, it keeps its leader until a request fails.
-async fn produce(cluster: TestCluster, name: String, stop: Arc<AtomicBool>) -> Vec<(i64, String)> {
+async fn produce(
+    cluster: TestCluster,
+    name: String,
+    pause_ms: u64,
+    stop: Arc<AtomicBool>,
+) -> Vec<(i64, String)> {
     let mut client = cluster.client(&name);
     let (mut acknowledged, mut leader) = (Vec::new(), 1);
     while !stop.load(Ordering::Relaxed) {
@@ -33,13 +39,13 @@ async fn produce(cluster: TestCluster, name: String, stop: Arc<AtomicBool>) -> V
             Ok(offset) => acknowledged.push((offset, value)),
             Err(_) => leader = cluster.leader_of(TOPIC, 0).map_or(leader, |(id, _)| id),
         }
-        cluster.clock().sleep(Duration::from_millis(5)).await;
+        cluster.clock().sleep(Duration::from_millis(pause_ms)).await;
     }
     acknowledged
 }
 
 /// Returns the acknowledged records that the partition does not hold at the end.
-async fn scenario(clock: SimClock, rng: Arc<Rng>) -> Vec<(i64, String)> {
+async fn scenario(clock: SimClock, rng: Arc<Rng>, pause_ms: u64) -> Vec<(i64, String)> {
     let builder = ClusterBuilder::new(3).simulated(&clock, &rng);
     let cluster = builder.latency(Duration::from_millis(5)).start().await;
     let configs = [
@@ -53,6 +59,7 @@ async fn scenario(clock: SimClock, rng: Arc<Rng>) -> Vec<(i64, String)> {
             spawn(produce(
                 cluster.clone(),
                 format!("producer-{number}"),
+                pause_ms,
                 stop.clone(),
             ))
         })
@@ -83,7 +90,11 @@ async fn scenario(clock: SimClock, rng: Arc<Rng>) -> Vec<(i64, String)> {
 
 fn lost_records(seed: u64) -> Vec<(i64, String)> {
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(seed)));
-    sim::run(&clock, &rng, Box::pin(scenario(clock.clone(), rng.clone())))
+    sim::run(
+        &clock,
+        &rng,
+        Box::pin(scenario(clock.clone(), rng.clone(), seed)),
+    )
 }
 
 #[test]
