@@ -49,6 +49,8 @@ async fn a_producer_is_reached_from_another_process() {
         "--exact",
         "--ignored",
         "--nocapture",
+        // With more threads, the harness reports a slow test after 60 s, and exits because the pipe is closed.
+        "--test-threads=1",
     ];
     let mut service = Command::new(std::env::current_exe().unwrap())
         .args(inner)

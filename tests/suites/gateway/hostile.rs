@@ -108,6 +108,8 @@ impl Target {
                 "gateway::hostile::the_node",
                 "--ignored",
                 "--nocapture",
+                // With more threads, the harness reports a slow test after 60 s, and exits because the pipe is closed.
+                "--test-threads=1",
             ])
             .env("RUST_BACKTRACE", "0")
             .stdin(Stdio::piped())
