@@ -29,6 +29,7 @@ impl Source for Remote {
     }
 
     async fn open(config: Self, task: &TaskContext) -> odeon_connect::Result<Self> {
+        task.set_problems(vec!["users is left out".to_owned()]);
         task.set_progress("snapshot of orders");
         task.count_event("zero dates", 2);
         Ok(config)
@@ -60,6 +61,7 @@ async fn only_a_new_or_changed_configuration_needs_its_server() {
         .until("a", |details| !details["tasks"][0]["progress"].is_null())
         .await;
     assert_eq!(details["tasks"][0]["progress"], "snapshot of orders");
+    assert_eq!(details["tasks"][0]["problems"][0], "users is left out");
 
     SERVER_IS_UP.store(false, Ordering::SeqCst);
     assert_eq!(put(config).await.status, 200);

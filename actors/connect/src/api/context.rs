@@ -118,10 +118,11 @@ impl TaskContext {
         locks::lock(&self.inbox).topic.clone()
     }
 
-    /// Shares the task's report, and clears the progress of the last run.
+    /// Shares the task's report, and clears the progress and the problems of the last run.
     pub(crate) fn with_report(mut self, report: Arc<Mutex<Report>>) -> Self {
         self.report = report;
         self.set_progress("");
+        self.set_problems(Vec::new());
         self
     }
 
@@ -129,6 +130,13 @@ impl TaskContext {
     /// more than 500 bytes is truncated.
     pub fn set_progress(&self, text: impl Into<String>) {
         locks::lock(&self.report).set_progress(text.into());
+    }
+
+    /// Replaces the task's problems: what it leaves out while it runs, such as one table, each with its remedy. The
+    /// status lists the first 20, with 1,500 bytes each, and the node's health reports them after 30 seconds. A task
+    /// opens without problems, so store those that must outlast a restart in a position.
+    pub fn set_problems(&self, problems: Vec<String>) {
+        locks::lock(&self.report).set_problems(problems);
     }
 
     /// Adds to a counter that `odeon connector describe` shows, and returns its total, so that a connector can warn

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 const MAX_PROGRESS_BYTES: usize = 500;
 /// The most counters of one task.
 const MAX_COUNTS: usize = 32;
+/// The most problems that one task lists, and the longest text of each, in bytes.
+const MAX_PROBLEMS: usize = 20;
+const MAX_PROBLEM_BYTES: usize = 1_500;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -16,16 +19,28 @@ pub(crate) struct Report {
     pub(crate) progress: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) counts: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) problems: Vec<String>,
 }
 
 impl Report {
     pub(crate) fn is_empty(&self) -> bool {
-        self.progress.is_none() && self.counts.is_empty()
+        self.progress.is_none() && self.counts.is_empty() && self.problems.is_empty()
     }
 
     pub(super) fn set_progress(&mut self, mut text: String) {
         text.truncate(text.floor_char_boundary(MAX_PROGRESS_BYTES));
         self.progress = Some(text).filter(|text| !text.is_empty());
+    }
+
+    pub(super) fn set_problems(&mut self, mut problems: Vec<String>) {
+        let others = problems.len().saturating_sub(MAX_PROBLEMS);
+        problems.truncate(MAX_PROBLEMS);
+        for text in &mut problems {
+            text.truncate(text.floor_char_boundary(MAX_PROBLEM_BYTES));
+        }
+        problems.extend((others > 0).then(|| format!("and {others} more")));
+        self.problems = problems;
     }
 
     /// Returns the new total.
@@ -55,5 +70,13 @@ mod tests {
         assert_eq!(report.progress.as_ref().unwrap().len(), MAX_PROGRESS_BYTES);
         report.set_progress(String::new());
         assert_eq!(report.progress, None);
+    }
+
+    #[test]
+    fn problems_are_bounded() {
+        let mut report = Report::default();
+        report.set_problems(vec!["é".repeat(1_000); 25]);
+        assert_eq!(report.problems[0].len(), MAX_PROBLEM_BYTES);
+        assert_eq!(report.problems[MAX_PROBLEMS..], ["and 5 more"]);
     }
 }

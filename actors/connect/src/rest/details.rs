@@ -79,6 +79,7 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
             "last_commit_ms": report.counters.last_commit_ms,
             "progress": report.counters.report.progress,
             "counts": report.counters.report.counts,
+            "problems": report.counters.report.problems,
         })
     });
     let state = worker.state.borrow();

@@ -70,6 +70,7 @@ fn shown_reports(worker: &Shared, caller: &Rights, name: &str) -> Vec<TaskReport
     if !permissions::may_alter(worker, caller, name, record.as_deref()) {
         for report in &mut reports {
             (report.trace, report.counters.report.progress) = (None, None);
+            report.counters.report.problems.clear();
         }
     }
     reports
@@ -93,6 +94,9 @@ fn task_json(report: &TaskReport, responsible: &str) -> Json {
     // Kafka has no such field, but tools take a `trace` for a failure.
     if let Some(progress) = &report.counters.report.progress {
         task["progress"] = json!(progress);
+    }
+    if !report.counters.report.problems.is_empty() {
+        task["problems"] = json!(report.counters.report.problems);
     }
     task
 }

@@ -35,6 +35,11 @@ static FAILING: StallKind = StallKind {
              with `odeon connector stop`.",
 };
 
+static INCOMPLETE: StallKind = StallKind {
+    symptom: "runs a connector that cannot deliver all of its data",
+    remedy: "`odeon connector describe` lists each problem with its remedy.",
+};
+
 /// A task in one epoch: what its actor's incarnations share with each other and with `Membership`.
 pub(crate) struct Task {
     pub(crate) id: TaskId,
@@ -60,6 +65,7 @@ pub(super) struct Progress {
     /// Counts the task's records as its actor's messages.
     pub(super) messages: MessageCounter,
     stall: Stall,
+    problems: Stall,
 }
 
 impl Task {
@@ -78,6 +84,7 @@ impl Task {
             topics: BTreeSet::new(),
             messages: MessageCounter::default(),
             stall: worker.stalls.track(&FAILING),
+            problems: worker.stalls.track(&INCOMPLETE),
         });
         let notify = Box::new(notify);
         Arc::new(Self {
@@ -142,7 +149,15 @@ impl Task {
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {
         let summary =
             |status: &TaskStatus| (status.state, status.is_retrying, status.error.clone());
+        let problem = locks::lock(&self.report).problems.first().cloned();
         let mut progress = self.progress();
+        match problem {
+            Some(_) if self.worker.host.authorization().is_some() => {
+                progress.problems.fail(&self.id, "its status has problems");
+            }
+            Some(problem) => progress.problems.fail(&self.id, problem),
+            None => progress.problems.clear(),
+        }
         let before = summary(progress.health.status());
         let records = progress.health.status().counters.records;
         let result = change(&mut progress.health);

@@ -102,6 +102,9 @@ pub(super) fn connector(details: &Value) -> Result<(), Failure> {
         if !task["progress"].is_null() {
             output::line(&format!("task {}: {}", task["id"], text(&task["progress"])))?;
         }
+        for problem in items(&task["problems"]) {
+            output::line(&format!("task {}, problem: {}", task["id"], text(problem)))?;
+        }
         for (name, count) in entries(&task["counts"]) {
             output::line(&format!(
                 "task {}, {}: {}",
