@@ -20,6 +20,12 @@ pub trait Converter: Send {
     /// # Errors
     /// The bytes are not in the format.
     fn decode(&mut self, topic: &str, bytes: Option<Bytes>) -> Result<Data, DataError>;
+
+    /// Returns how many nulls of optional fields `decode` has replaced by their defaults since the last call.
+    #[doc(hidden)]
+    fn take_replaced_nulls(&mut self) -> u64 {
+        0
+    }
 }
 
 /// Changes or drops one record at a time. Kafka: `Transformation`.

@@ -152,6 +152,7 @@ pub(crate) struct Pipeline {
     header: ConverterStage,
     predicates: Vec<Box<dyn Predicate>>,
     steps: Vec<Step>,
+    task: TaskContext,
 }
 
 fn create<T: ?Sized>(
@@ -238,6 +239,7 @@ impl Pipeline {
                 header,
                 predicates,
                 steps,
+                task: task.clone(),
             }),
             _ => Err(errors),
         }
@@ -305,6 +307,26 @@ impl Pipeline {
         }))
     }
 
+    /// A source that keeps its nulls no longer counts them, so the sink must.
+    fn count_replaced_nulls(&mut self, topic: &str) {
+        let ConverterStage::Plain(stage) = &mut self.value else {
+            return;
+        };
+        let (counter, replaced) = (
+            "nulls_replaced_by_default",
+            stage.plugin.take_replaced_nulls(),
+        );
+        if replaced > 0 && self.task.count_event(counter, replaced) == replaced {
+            tracing::warn!(
+                connector = self.task.connector(),
+                topic,
+                counter,
+                "the sink's converter reads a null as its field's default; to avoid it, set \
+                 value.converter=JsonConverter and value.converter.replace.null.with.default=false"
+            );
+        }
+    }
+
     /// Decodes and transforms a record for a sink; `None` if a transform filtered it out.
     pub(super) fn decode(
         &mut self,
@@ -317,6 +339,7 @@ impl Pipeline {
         record.timestamp_ms = Some(consumed.timestamp_ms).filter(|timestamp| *timestamp >= 0);
         record.key = self.key.decode(consumed, consumed.key.clone())?;
         record.value = self.value.decode(consumed, consumed.value.clone())?;
+        self.count_replaced_nulls(topic);
         for header in &consumed.headers {
             if self.is_id_header(&header.key) {
                 continue;

@@ -4,6 +4,7 @@ mod read;
 mod schema;
 mod write;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -72,6 +73,7 @@ pub(super) fn factory() -> Factory<dyn Converter> {
                 parsed_bytes: 0,
                 last_parsed: None,
                 buffer: Vec::new(),
+                replaced_nulls: Cell::new(0),
                 settings,
             }))
         },
@@ -89,6 +91,7 @@ struct JsonConverter {
     parsed_bytes: usize,
     last_parsed: Option<ParsedSchema>,
     buffer: Vec<u8>,
+    replaced_nulls: Cell<u64>,
 }
 
 impl Converter for JsonConverter {
@@ -133,6 +136,10 @@ impl Converter for JsonConverter {
             }
         })
     }
+
+    fn take_replaced_nulls(&mut self) -> u64 {
+        self.replaced_nulls.take()
+    }
 }
 
 impl JsonConverter {
@@ -154,15 +161,17 @@ impl JsonConverter {
         payload: &str,
         schema: Option<&Arc<Schema>>,
     ) -> Result<Data, DataError> {
-        let value = match schema {
+        let (value, replaced) = match schema {
             Some(schema) => read::value(
                 payload,
                 Some(document),
                 schema,
                 self.settings.replace_null_with_default,
             )?,
-            None => json::parse(payload, Schemaless::new(document))?,
+            None => (json::parse(payload, Schemaless::new(document))?, 0),
         };
+        self.replaced_nulls
+            .set(self.replaced_nulls.get() + replaced);
         Ok(Data {
             schema: schema.cloned(),
             value,

@@ -22,13 +22,14 @@ use crate::{DataError, Decimal, Field, Logical, Schema, Struct, Text, Type, Valu
 /// with a wide schema would take gigabytes.
 const MAX_IMPLIED_BYTES: usize = 64 << 20;
 
-/// Reads `json`. If it is a part of `source`, strings without escapes share that memory.
+/// Reads `json`. If it is a part of `source`, strings without escapes share that memory. Also returns
+/// how many nulls of optional fields became their defaults.
 pub(super) fn value(
     json: &str,
     source: Option<&Text>,
     schema: &Arc<Schema>,
     replace_null: bool,
-) -> Result<Value, DataError> {
+) -> Result<(Value, u64), DataError> {
     let context = Context {
         strings: Schemaless {
             source,
@@ -37,6 +38,7 @@ pub(super) fn value(
         },
         replace_null,
         implied_bytes: Cell::new(0),
+        replaced_nulls: Cell::new(0),
     };
     json::parse(
         json,
@@ -45,12 +47,14 @@ pub(super) fn value(
             context: &context,
         },
     )
+    .map(|value| (value, context.replaced_nulls.get()))
 }
 
 struct Context<'a> {
     strings: Schemaless<'a>,
     replace_null: bool,
     implied_bytes: Cell<usize>,
+    replaced_nulls: Cell<u64>,
 }
 
 impl Context<'_> {
@@ -187,10 +191,13 @@ impl<'de> Visitor<'de> for Typed<'_> {
 
     fn visit_unit<E: Error>(self) -> Result<Value, E> {
         match &self.schema.default {
-            Some(default) if self.context.replace_null => self
-                .context
-                .imply(default.size_bytes())
-                .map(|()| default.clone()),
+            Some(default) if self.context.replace_null => {
+                let replaced = &self.context.replaced_nulls;
+                replaced.set(replaced.get() + u64::from(self.schema.optional));
+                self.context
+                    .imply(default.size_bytes())
+                    .map(|()| default.clone())
+            }
             _ if self.schema.optional => Ok(Value::Null),
             _ => Err(self.mismatch("null or no value")),
         }

@@ -137,7 +137,7 @@ impl<'a> Members<'a> {
         }
         let mut schema = Arc::new(schema);
         if let Some(default) = self.0.get("default") {
-            let default = read::value(default.get(), None, &schema, replace_null)
+            let (default, _) = read::value(default.get(), None, &schema, replace_null)
                 .map_err(|error| DataError::new(format!("\"default\": {error}")))?;
             Arc::make_mut(&mut schema).default = Some(default).filter(|default| !default.is_null());
         }
