@@ -140,7 +140,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "odeon-console",
         &[
             "gateway", "actors", "metadata", "connect", "client", "kernel", "model", "mesh",
-            "protocol", "records", "security", "registry", "formats",
+            "protocol", "records", "security", "registry", "formats", "streams",
         ],
     ),
     (
