@@ -111,7 +111,7 @@ pub use share::{AcquiredRecord, Outcome, QueueConfig, ShareConsumer};
 pub use subscription::Subscription;
 #[doc(hidden)]
 pub use subscription::SubscriptionScope;
-pub use typed::{FromRecord, HandlerError, Reject, TypedConsumer};
+pub use typed::{FromRecord, HandlerError, Reject, RetryAfter, RetryHint, TypedConsumer};
 pub use workers::{Job, Worker, WorkerId, WorkerPool, Workers};
 
 /// The former name of [`RecordMetadata`].

@@ -19,6 +19,7 @@ use crate::{
 
 mod budget;
 pub(crate) mod dead_letters;
+mod errors;
 mod finished;
 pub(crate) mod function;
 mod handler;
@@ -27,6 +28,7 @@ mod partition;
 mod queue;
 mod record;
 
+pub use errors::{Reject, RetryAfter, RetryHint};
 use function::Function;
 pub use record::FromRecord;
 
@@ -34,44 +36,9 @@ pub(crate) const DEFAULT_RETRIES: u32 = 3;
 /// The shortest backoff of a blocked record, each attempt of which is logged.
 pub(crate) const BLOCKED_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The error of a handler. `?` converts any error or string to it. It is retried, unless it is a [`Reject`].
+/// The error of a handler. `?` converts any error or string to it. It is retried, unless it is or wraps a
+/// [`Reject`]. A [`RetryAfter`] sets the delay.
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
-
-/// A handler's error that retrying cannot fix. The record goes to the dead letter topic immediately.
-#[derive(Debug)]
-pub struct Reject {
-    reason: HandlerError,
-    /// Whether the record could not be decoded, which is no decision of the handler.
-    is_undecodable: bool,
-}
-
-impl Reject {
-    /// Wraps an error or a message: `return Err(Reject::because("the amount is negative"))`.
-    pub fn because(reason: impl Into<HandlerError>) -> HandlerError {
-        Box::new(Self::new(reason))
-    }
-
-    /// Like [`because`](Self::because), as the source of a handler's
-    /// [own error type](TypedConsumer::start_with_error).
-    pub fn new(reason: impl Into<HandlerError>) -> Self {
-        Self {
-            reason: reason.into(),
-            is_undecodable: false,
-        }
-    }
-}
-
-impl std::fmt::Display for Reject {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.reason.fmt(f)
-    }
-}
-
-impl std::error::Error for Reject {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        self.reason.source()
-    }
-}
 
 /// Builds a consumer that calls a handler for each record, at least once. Each partition has a supervised actor, so a
 /// slow or failing partition does not stall the others.

@@ -1,6 +1,5 @@
 //! The user's decoder and handler, as typed consumers and worker pools call them.
 
-use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +7,11 @@ use futures_util::future::BoxFuture;
 use odeon_kernel::task::catch_panic;
 use odeon_kernel::{Clock, clock};
 
-use super::{FromRecord, HandlerError, Reject};
+use super::errors::{Marker, sources};
+use super::{FromRecord, HandlerError, RetryHint};
 use crate::{ClientError, ConsumedRecord, trace};
 
 const MAX_MESSAGE_BYTES: usize = 4096;
-/// How many of an error's sources are searched for a [`Reject`].
-const MAX_SOURCES: usize = 64;
 
 /// One call of the user's handler, which has not started yet.
 type Call = BoxFuture<'static, Result<(), HandlerError>>;
@@ -24,7 +22,7 @@ type Decoding = BoxFuture<'static, Result<Call, HandlerError>>;
 pub(crate) enum Cause {
     /// An error, a panic or a timeout. It uses up a retry.
     Error,
-    /// The handler returned a [`Reject`].
+    /// The handler returned a [`Reject`](super::Reject).
     Rejected,
     /// The record is not valid for this release of the application.
     Undecodable,
@@ -37,19 +35,30 @@ pub(crate) enum Cause {
 pub(crate) struct Failure {
     pub(crate) cause: Cause,
     pub(crate) reason: String,
+    /// The delay of a [`RetryAfter`](super::RetryAfter), which replaces the backoff.
+    pub(crate) delay: Option<Duration>,
 }
 
 impl Failure {
     /// The reason is the error's message followed by its sources.
     pub(crate) fn new(cause: Cause, error: impl Into<HandlerError>) -> Self {
-        let error = error.into();
-        let (mut reason, mut source) = (error.to_string(), error.source());
-        while let Some(next) = source.filter(|_| reason.len() < MAX_MESSAGE_BYTES) {
-            reason = format!("{reason}: {next}");
-            source = next.source();
+        let error: HandlerError = error.into();
+        let mut reason = error.to_string();
+        for source in sources(&*error) {
+            if reason.len() < MAX_MESSAGE_BYTES && !source.is::<Marker>() {
+                reason = format!("{reason}: {source}");
+            }
         }
         reason.truncate(reason.floor_char_boundary(MAX_MESSAGE_BYTES));
-        Self { cause, reason }
+        let delay = match RetryHint::of(&*error) {
+            Some(RetryHint::After(delay)) => Some(delay),
+            _ => None,
+        };
+        Self {
+            cause,
+            reason,
+            delay,
+        }
     }
 
     pub(crate) fn timeout(limit: Duration) -> Self {
@@ -57,10 +66,10 @@ impl Failure {
     }
 
     fn of_handler(error: HandlerError) -> Self {
-        let cause = match error.downcast_ref::<Reject>() {
-            Some(reject) if reject.is_undecodable => Cause::Undecodable,
-            Some(_) => Cause::Rejected,
-            None => Cause::Error,
+        let cause = match Marker::find(&*error) {
+            Some(marker) if marker.is_undecodable => Cause::Undecodable,
+            Some(marker) if marker.hint == RetryHint::Never => Cause::Rejected,
+            _ => Cause::Error,
         };
         Self::new(cause, error)
     }
@@ -105,7 +114,7 @@ impl Function {
             |record| std::future::ready(T::from_record(record).map_err(HandlerError::from)),
             move |value| {
                 let call = handler.clone()(value);
-                async move { call.await.map_err(|error| lift_reject(error.into())) }
+                async move { call.await.map_err(Into::<HandlerError>::into) }
             },
         )
     }
@@ -123,7 +132,7 @@ impl Function {
         let attempt = async {
             let call = match catch_panic(async { (self.0)(record.clone()).await }).await {
                 Ok(Ok(call)) => catch_panic(call),
-                Ok(Err(error)) if error.is::<Reject>() => {
+                Ok(Err(error)) if RetryHint::of(&*error) == Some(RetryHint::Never) => {
                     return Err(Failure::new(Cause::Undecodable, error));
                 }
                 Ok(Err(error)) => return Err(Failure::new(Cause::Outage, error)),
@@ -136,20 +145,5 @@ impl Function {
             }
         };
         trace::in_span(record, group, attempt).await
-    }
-}
-
-/// Makes an error a [`Reject`] if one of its sources is.
-fn lift_reject(error: HandlerError) -> HandlerError {
-    let sources = std::iter::successors(error.source(), |source| Error::source(*source));
-    let found = sources
-        .take(MAX_SOURCES)
-        .find_map(|source| Some(source.downcast_ref::<Reject>()?.is_undecodable));
-    match found {
-        Some(is_undecodable) => Box::new(Reject {
-            reason: error,
-            is_undecodable,
-        }),
-        None => error,
     }
 }

@@ -31,13 +31,17 @@ impl Handler {
             .as_ref()
             .filter(|to| to.topic != partition.topic);
         let mut listing = None;
-        while let Err(Failure { cause, mut reason }) = self
+        while let Err(Failure {
+            cause,
+            mut reason,
+            delay,
+        }) = self
             .function
             .call(record, group, clock, config.timeout)
             .await
         {
             failures = failures.saturating_add(u32::from(cause != Cause::Outage));
-            let mut backoff = config.backoff.delay(failures.max(1));
+            let mut backoff = delay.unwrap_or_else(|| config.backoff.delay(failures.max(1)));
             if cause == Cause::Error && failures <= config.retries {
                 tracing::debug!(%partition, offset, group, reason, "the handler failed; retrying the record");
             } else {

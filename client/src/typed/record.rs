@@ -41,10 +41,8 @@ impl ConsumedRecord {
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Reject> {
         let value = self.value.as_deref().unwrap_or(b"null");
         let value = value.strip_prefix("\u{feff}".as_bytes()).unwrap_or(value);
-        serde_json::from_slice(value).map_err(|error| Reject {
-            reason: format!("cannot decode the value: {error}").into(),
-            is_undecodable: true,
-        })
+        serde_json::from_slice(value)
+            .map_err(|error| Reject::undecodable(format!("cannot decode the value: {error}")))
     }
 
     /// Returns the value of the last header with this name, or `None` if there is none or its value is null.

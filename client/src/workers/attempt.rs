@@ -108,7 +108,11 @@ impl Pool {
     /// Acknowledges a failed job, or returns it for a retry. Only the log has the reason: an acknowledgement carries
     /// no text.
     async fn fail(&self, mut job: HeldJob, failure: Failure) -> Option<Waiting> {
-        let Failure { cause, mut reason } = failure;
+        let Failure {
+            cause,
+            mut reason,
+            delay,
+        } = failure;
         let HeldJob { acquired, history } = &mut job;
         history.attempts = history.attempts.saturating_add(1);
         history.failures = history
@@ -128,7 +132,7 @@ impl Pool {
         }
         let (record, config) = (&acquired.record, &self.shared.config);
         let (partition, offset, group) = (&record.partition, record.offset, &config.group_id);
-        let mut backoff = config.backoff.delay(attempt);
+        let mut backoff = delay.unwrap_or_else(|| config.backoff.delay(attempt));
         let retry = match next {
             Next::Reject => {
                 let is_dropped = !settings.has_dead_letters;
