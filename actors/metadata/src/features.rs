@@ -26,6 +26,8 @@ pub const STREAMS_VERSION_FEATURE: &str = "streams.version";
 pub const ELIGIBLE_LEADER_REPLICAS_FEATURE: &str = "eligible.leader.replicas.version";
 /// The feature whose level 1 permits tiered topics. Every broker must then have a remote store.
 pub const TIERING_VERSION_FEATURE: &str = "odeon.tiering.version";
+/// The feature whose level 1 permits the retry backoff of share groups.
+pub const QUEUE_VERSION_FEATURE: &str = "odeon.queue.version";
 
 /// A feature and its levels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +43,7 @@ pub struct Feature {
 }
 
 /// All features.
-pub const FEATURES: [Feature; 8] = [
+pub const FEATURES: [Feature; 9] = [
     Feature {
         name: METADATA_VERSION_FEATURE,
         min: MIN_METADATA_VERSION,
@@ -65,6 +67,12 @@ pub const FEATURES: [Feature; 8] = [
         min: 0,
         max: 2,
         initial: 2,
+    },
+    Feature {
+        name: QUEUE_VERSION_FEATURE,
+        min: 0,
+        max: 1,
+        initial: 1,
     },
     Feature {
         name: TIERING_VERSION_FEATURE,

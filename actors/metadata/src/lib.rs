@@ -19,9 +19,9 @@ pub mod snapshot;
 
 pub use features::{
     ELIGIBLE_LEADER_REPLICAS_FEATURE, FEATURES, Feature, GROUP_VERSION_FEATURE,
-    METADATA_VERSION_FEATURE, SHARE_VERSION_FEATURE, STREAMS_VERSION_FEATURE,
-    TIERING_VERSION_FEATURE, TRANSACTION_VERSION_FEATURE, broker_features, levels_of,
-    supported_features,
+    METADATA_VERSION_FEATURE, QUEUE_VERSION_FEATURE, SHARE_VERSION_FEATURE,
+    STREAMS_VERSION_FEATURE, TIERING_VERSION_FEATURE, TRANSACTION_VERSION_FEATURE, broker_features,
+    levels_of, supported_features,
 };
 pub use image::{
     AclDelta, BrokerImage, ClientQuota, ConfigResource, ConfigResourceType, Configs,

@@ -72,6 +72,7 @@ mod mirroring;
 mod names;
 mod partitions;
 mod placement;
+mod queues;
 mod quotas;
 mod reassignments;
 mod restrictions;

@@ -46,6 +46,10 @@ pub struct GroupConfig {
     pub share_record_lock_duration_ms: i64,
     /// How often a record is offered.
     pub share_delivery_count_limit: i64,
+    /// The wait after a record's first failed delivery.
+    pub share_retry_backoff_ms: i64,
+    /// The longest wait between two deliveries.
+    pub share_retry_backoff_max_ms: i64,
     /// Most records of a partition that are locked at a time.
     pub share_partition_max_record_locks: i64,
     /// Where a share group starts.
@@ -75,6 +79,18 @@ pub struct GroupConfig {
 }
 
 impl GroupConfig {
+    /// The key of `share_retry_backoff_ms`.
+    pub const RETRY_BACKOFF: &str = "odeon.share.retry.backoff.ms";
+    /// The key of `share_retry_backoff_max_ms`.
+    pub const RETRY_BACKOFF_MAX: &str = "odeon.share.retry.backoff.max.ms";
+
+    /// The wait of a share group's record after this many failed deliveries.
+    pub fn share_retry_wait_ms(&self, deliveries: i64) -> i64 {
+        let factor = 1_i64 << (deliveries.clamp(1, 32) - 1);
+        let wait_ms = self.share_retry_backoff_ms.saturating_mul(factor);
+        wait_ms.min(self.share_retry_backoff_max_ms)
+    }
+
     /// Lays a group's settings over the broker's. Texts that are not valid count as unset, and
     /// numbers outside the broker's bounds become the nearest bound.
     pub fn resolve(overrides: &ConfigMap, broker: BrokerLayers<'_>) -> Self {
@@ -87,6 +103,8 @@ impl GroupConfig {
             share_heartbeat_interval_ms: view.bounded("share.heartbeat.interval.ms"),
             share_record_lock_duration_ms: view.bounded("share.record.lock.duration.ms"),
             share_delivery_count_limit: view.bounded("share.delivery.count.limit"),
+            share_retry_backoff_ms: view.bounded(Self::RETRY_BACKOFF),
+            share_retry_backoff_max_ms: view.bounded(Self::RETRY_BACKOFF_MAX),
             share_partition_max_record_locks: view.bounded("share.partition.max.record.locks"),
             share_auto_offset_reset: ShareOffsetReset::from_valid(
                 &view.text("share.auto.offset.reset"),
@@ -158,6 +176,12 @@ pub fn validate_group(proposed: &ConfigMap, broker: BrokerLayers<'_>) -> Result<
             let message = format!("{session} must be larger than {heartbeat}");
             return Err(ConfigError::new(&session, message));
         }
+    }
+    let (first, max) = (GroupConfig::RETRY_BACKOFF, GroupConfig::RETRY_BACKOFF_MAX);
+    let (first_ms, max_ms) = (view.bounded(first), view.bounded(max));
+    if max_ms < first_ms {
+        let message = format!("{max} ({max_ms}) must be at least {first} ({first_ms})");
+        return Err(ConfigError::new(max, message));
     }
     Ok(())
 }

@@ -17,6 +17,8 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     string("errors.deadletterqueue.topic.name", text(""), "Topic that takes the records a share group could not process; blank means none."),
     string("odeon.mirror.source", NULL, "The id of the cluster from which the group's positions are copied; `odeon mirror` sets it.").valid(Validator::NonEmpty).internal(),
     string("odeon.mirror.state", NULL, "The writer of a mirrored group's positions: `odeon mirror run` while `copying`, `promote` or `failover` while `sealed`, and its members once `promoted`.").valid(Validator::OneOf(&["copying", "sealed", "promoted"])).internal(),
+    int("odeon.share.retry.backoff.max.ms", text("300000"), "The longest wait between two deliveries of a record to a share group.").range(0, 3_600_000).internal(),
+    int("odeon.share.retry.backoff.ms", text("0"), "The wait after a record's first failed delivery, which doubles after each further one; 0 offers it again immediately, as Kafka does.").range(0, 3_600_000).internal(),
     int("share.assignment.interval.ms", text("1000"), "Shortest time between two assignments of a share group.").min(0).synonyms(&[same("group.share.assignment.interval.ms")]),
     boolean("share.assignor.offload.enable", text("true"), "Whether a share group's assignment is computed away from the coordinator's own thread.").internal().synonyms(&[same("group.share.assignor.offload.enable")]),
     string("share.auto.offset.reset", text("latest"), "Where a share group starts in a partition it has no state for: `earliest`, `latest` or `by_duration:` with an ISO 8601 duration.").valid(Validator::ShareOffsetReset),

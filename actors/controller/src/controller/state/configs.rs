@@ -15,7 +15,7 @@ use odeon_schema::metadata::ConfigRecord;
 
 use super::limits::is_exempt_config;
 use super::topics::require_topic;
-use super::{Decisions, Draft, min_insync, mirroring};
+use super::{Decisions, Draft, min_insync, mirroring, queues};
 use crate::client_metrics::Subscription;
 use crate::controller::message::{AlterConfigs, ConfigAlteration, ConfigResult, Refusal};
 
@@ -119,6 +119,7 @@ impl Decisions {
         check_size(&proposed)?;
         self.validate(image, resource, &existing, &proposed)?;
         mirroring::check(image, resource, &existing, &proposed)?;
+        queues::check(image, resource, &proposed)?;
         self.review_configs(image, resource, &existing, &proposed)?;
         if resource.kind == ConfigResourceType::Topic {
             crate::internal_topics::check_configs(&resource.name, Some(&existing), &proposed)?;
