@@ -16,6 +16,7 @@ pub(crate) mod part;
 pub(crate) mod positions;
 pub(crate) mod preallocation;
 pub(crate) mod reader;
+pub(crate) mod recent_producers;
 pub(crate) mod recovery;
 pub(crate) mod retention;
 pub(crate) mod segment;

@@ -22,6 +22,7 @@ use crate::file_io::dir::DirState;
 use crate::file_io::files::{FileCache, Folder, SparingDisk};
 use crate::format::meta::MetaProperties;
 use crate::partition::log::Log;
+use crate::partition::recent_producers::RecentProducers;
 use crate::partition::recovery::Recovered;
 use crate::partition::segment::Place;
 use crate::partition::shared::Home;
@@ -126,6 +127,7 @@ pub struct LogManager {
     /// Notified when a directory is queued for removal.
     deletions: Signal,
     producer_limit: Limit,
+    recent_producers: Arc<RecentProducers>,
 }
 
 impl LogManager {
@@ -189,6 +191,7 @@ impl LogManager {
             dead: Mutex::default(),
             deletions: Signal::new(),
             producer_limit: Limit::default(),
+            recent_producers: Arc::default(),
             disk,
             gather,
             clock,
@@ -277,6 +280,7 @@ impl LogManager {
         log.shared.load_anchors();
         let mut core = lock(&log.shared.core);
         core.producer_charge = self.producer_limit.charge();
+        core.recent_producers = Some(self.recent_producers.clone());
         core.charge_producers();
         drop(core);
         log

@@ -26,6 +26,7 @@ use crate::partition::log::LogView;
 use crate::partition::losses::Losses;
 use crate::partition::positions::Positions;
 use crate::partition::preallocation::{Growth, Reserve};
+use crate::partition::recent_producers::RecentProducers;
 use crate::partition::retention::Deletion;
 use crate::partition::segment::{Place, Segment};
 use crate::partition::tiering::HeadFile;
@@ -111,6 +112,7 @@ pub(crate) struct Core {
     pub(crate) lease: Option<Lease>,
     pub(crate) producers: ProducerStates,
     pub(crate) producer_charge: Charge,
+    pub(crate) recent_producers: Option<Arc<RecentProducers>>,
     pub(crate) staged: Vec<StagedBatch>,
     /// One past the last staged offset.
     pub(crate) next_offset: Offset,
@@ -139,14 +141,16 @@ impl Core {
         self.producer_charge.set(self.producers.len() as u64);
     }
 
-    /// Whether a batch's producer is known, or the node's limit admits it. A transactional one already exists at its
-    /// coordinator.
+    /// Whether a batch's producer is known, or the node's limit admits it. One that is transactional or writes to
+    /// another log already exists, so it only grows.
     pub(crate) fn admits_producer(&self, header: &BatchHeader) -> bool {
         let limit = self.producer_charge.limit();
+        let recent = self.recent_producers.as_ref();
+        let is_running = || recent.is_some_and(|recent| recent.contains(header.producer_id));
         self.producers.len() < GUARANTEED_PRODUCERS
             || self.producers.get(header.producer_id).is_some()
             || limit.admits_new()
-            || (header.is_transactional() && limit.admits_growth())
+            || ((header.is_transactional() || is_running()) && limit.admits_growth())
     }
 
     /// Hands all unsynced work to a new sync. Returns its ticket and the work.

@@ -156,6 +156,11 @@ impl LogWriter {
             });
         }
         let opens = self.plan(core, &header, &config)?;
+        if let Some(recent) = &core.recent_producers
+            && header.has_producer_id()
+        {
+            recent.insert(header.producer_id);
+        }
         let undo = header.has_producer_id().then(|| {
             (
                 header.producer_id,
