@@ -54,6 +54,7 @@ pub use partition::journaling::Journaled;
 pub use partition::log::{Log, LogView};
 pub use partition::one_batch::BatchPiece;
 pub use partition::part::{LogPart, PART_BYTES_MAX};
+pub use partition::peer_losses::PeerLoss;
 pub use partition::positions::LogPlace;
 pub use partition::reader::{LogRead, LogReader, SegmentInfo};
 pub use partition::recovery::RecoveryReport;

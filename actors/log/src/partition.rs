@@ -13,6 +13,7 @@ pub(crate) mod losses;
 mod mirror;
 pub(crate) mod one_batch;
 pub(crate) mod part;
+pub(crate) mod peer_losses;
 pub(crate) mod positions;
 pub(crate) mod preallocation;
 pub(crate) mod reader;

@@ -37,6 +37,8 @@ pub(crate) const LOST_RECORDS: &str = "lost-records-checkpoint";
 pub(crate) const LOST_RANGES: &str = "odeon-lost-ranges";
 /// The committed records that a follower keeps although its leader lacks them, as `START..END`. Odeon's own.
 pub(crate) const CONFLICT: &str = "odeon-conflict";
+/// The reports of other replicas, one `NODE IS_ACCEPTED START..END` per line. Odeon's own.
+pub(crate) const PEER_LOSSES: &str = "odeon-peer-losses";
 pub(crate) const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const PARTITION_METADATA: &str = "partition.metadata";
 

@@ -16,6 +16,7 @@ use crate::format::checkpoint::{self, CONFLICT, LOST_RANGES, LOST_RECORDS};
 use crate::format::epoch_cache::EpochCache;
 use crate::format::summary::{Gaps, Summary};
 use crate::partition::log::Log;
+use crate::partition::peer_losses::PeerLoss;
 use crate::partition::segment::{Place, layout_checksum};
 use crate::partition::shared::Shared;
 
@@ -29,6 +30,9 @@ pub(crate) struct Losses {
     pub(crate) tail: Mutex<Option<Offset>>,
     pub(crate) ranges: Mutex<Vec<Range<Offset>>>,
     pub(crate) conflict: Mutex<Option<Range<Offset>>>,
+    pub(crate) peers: Mutex<Vec<PeerLoss>>,
+    /// Whether this process has recorded a range that was already in `ranges`.
+    pub(crate) has_recurred: AtomicBool,
     pub(crate) gaps: Gaps,
     /// Whether the partition directory may have quarantined files.
     pub(crate) has_quarantine: AtomicBool,
@@ -83,12 +87,19 @@ impl Log {
     /// # Errors
     /// `Io`, `Closed`, `Offline`.
     pub fn clear_lost_ranges(&self) -> Result<()> {
+        self.change_losses(|shared| shared.set_lost_ranges(Vec::new()))
+    }
+
+    /// Durably forgets the ranges that were accepted on another replica, unless a loss has recurred here. Blocks.
+    ///
+    /// # Errors
+    /// `Io`, `Closed`, `Offline`.
+    pub fn clear_accepted_ranges(&self, accepted: &[Range<Offset>]) -> Result<()> {
         self.change_losses(|shared| {
-            let place = shared.place();
-            remove_if_there(&place.disk, &place.folder.join(LOST_RANGES))?;
-            place.sync_folder()?;
-            lock(&shared.losses.ranges).clear();
-            Ok(())
+            let has_recurred = shared.losses.has_recurred.load(Ordering::Relaxed);
+            let mut ranges = shared.lost_ranges();
+            ranges.retain(|range| has_recurred || !accepted.contains(range));
+            shared.set_lost_ranges(ranges)
         })
     }
 
@@ -117,11 +128,12 @@ impl Log {
                 place.sync_folder()?;
             }
             *lock(&shared.losses.conflict) = offsets;
+            shared.dir().new_losses().notify();
             Ok(())
         })
     }
 
-    fn change_losses(&self, change: impl FnOnce(&Shared) -> Result<()>) -> Result<()> {
+    pub(super) fn change_losses(&self, change: impl FnOnce(&Shared) -> Result<()>) -> Result<()> {
         let _core = lock(&self.shared.core);
         self.shared.check_usable()?;
         self.shared.judge(change(&self.shared))
@@ -202,6 +214,9 @@ impl Shared {
                 to = (!range.is_empty()).then_some(range.end),
                 "data loss: the partition continues without the records that it may have had at these offsets"
             );
+            if ranges.contains(range) {
+                self.losses.has_recurred.store(true, Ordering::Relaxed);
+            }
             ranges.push(range.clone());
         }
         ranges.sort_by_key(|range| (range.start, range.end));
@@ -210,8 +225,19 @@ impl Shared {
             let second = ranges.remove(1);
             ranges[0].end = ranges[0].end.max(second.end);
         }
-        self.dir()
-            .with_reserve(|| save_lost_ranges(&self.place(), &ranges))?;
+        self.set_lost_ranges(ranges)
+    }
+
+    fn set_lost_ranges(&self, ranges: Vec<Range<Offset>>) -> Result<()> {
+        let place = self.place();
+        if ranges.is_empty() {
+            remove_if_there(&place.disk, &place.folder.join(LOST_RANGES))?;
+            place.sync_folder()?;
+            self.losses.has_recurred.store(false, Ordering::Relaxed);
+        } else {
+            self.dir()
+                .with_reserve(|| save_lost_ranges(&place, &ranges))?;
+        }
         *lock(&self.losses.ranges) = ranges;
         self.dir().new_losses().notify();
         Ok(())

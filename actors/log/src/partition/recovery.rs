@@ -16,7 +16,7 @@ use crate::config::LogConfig;
 use crate::error::{At, Result, UnlessCorrupt};
 use crate::file_io::files::remove_if_there;
 use crate::file_io::quarantine::DAMAGED;
-use crate::format::checkpoint::{self, CONFLICT, LOST_RANGES};
+use crate::format::checkpoint::{self, CONFLICT, LOST_RANGES, PEER_LOSSES};
 use crate::format::epoch_cache::EpochCache;
 use crate::format::head::{LOG_HEAD, LogHead};
 use crate::format::meta::MetaProperties;
@@ -25,6 +25,7 @@ use crate::format::producer_state::ProducerStates;
 use crate::format::summary::{Gaps, Summary, parse_range};
 use crate::partition::last_stable_offset::Undecided;
 use crate::partition::losses::Losses;
+use crate::partition::peer_losses::PeerLoss;
 use crate::partition::segment::{Place, Segment};
 use crate::partition::shared::Unsynced;
 
@@ -287,6 +288,16 @@ impl Loading<'_> {
             }
             Ok(ranges)
         };
+        let mut ranges = read(LOST_RANGES)?;
+        let mut peers: Vec<PeerLoss> = Vec::new();
+        if self.names.contains(PEER_LOSSES) {
+            let path = self.place.folder.join(PEER_LOSSES);
+            let stored = checkpoint::read_lines(&self.place.disk, &path, PeerLoss::parse);
+            peers = stored.unless_corrupt()?.unwrap_or_default();
+            if peers.is_empty() {
+                ranges.push(log_end..log_end);
+            }
+        }
         let has_quarantine =
             self.report.cut_bytes > 0 || self.names.iter().any(|name| name.ends_with(DAMAGED));
         Ok(Losses {
@@ -295,7 +306,9 @@ impl Loading<'_> {
                 .lost_synced
                 .then(|| self.synced_end().max(log_end))
                 .into(),
-            ranges: read(LOST_RANGES)?.into(),
+            ranges: ranges.into(),
+            peers: peers.into(),
+            has_recurred: false.into(),
             conflict: read(CONFLICT)?.pop().into(),
             gaps: self.gaps.clone(),
             has_quarantine: has_quarantine.into(),

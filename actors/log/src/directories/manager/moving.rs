@@ -26,6 +26,7 @@ use crate::format::names::{DELETE_DIR, FUTURE_DIR, dir_name, retired_dir_name};
 use crate::lease::Lease;
 use crate::partition::log::Log;
 use crate::partition::losses::save_lost_ranges;
+use crate::partition::peer_losses::save_peer_losses;
 use crate::partition::recovery::{Known, Recovered, load};
 use crate::partition::segment::Place;
 use crate::partition::writer::LogWriter;
@@ -277,6 +278,7 @@ impl LogManager {
         let (partition, view) = (current.partition(), current.view());
         let dir = future.log.directory();
         save_lost_ranges(&future.log.shared.place(), &current.lost_ranges())?;
+        save_peer_losses(&future.log.shared.place(), &current.peer_losses())?;
         // The journal entries and checkpoints of an earlier log of that name must not apply to this one.
         dir.journal.fence(partition)?;
         dir.checkpoints.lower(partition, 0)?;
