@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage};
+use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage, PartitionImage};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
 use odeon_model::{BalancerStatus, NodeId};
 use odeon_schema::metadata::ConfigRecord;
@@ -142,6 +142,21 @@ pub(crate) fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
     image
         .config_value(&ConfigResource::topic(topic), REMOTE_OWNER)
         .is_some()
+}
+
+/// The replicas of a tiered partition whose brokers cannot use the remote store.
+pub(crate) fn without_store(
+    image: &MetadataImage,
+    topic: &str,
+    partition: &PartitionImage,
+) -> Vec<NodeId> {
+    if !is_tiered(image, topic) {
+        return Vec::new();
+    }
+    let replicas = partition.replicas.iter().copied();
+    replicas
+        .filter(|id| Condition::of(image, *id).lacks_store)
+        .collect()
 }
 
 /// The nodes in a cluster-wide setting that is a list.

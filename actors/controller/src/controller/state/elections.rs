@@ -18,6 +18,7 @@ use super::reassignments::Assignment;
 use super::{Decisions, Draft};
 use crate::controller::HANDOFF_FEATURE;
 use crate::controller::message::{Election, ElectionResult, Refusal};
+use crate::restrictions::without_store;
 
 /// The config that lets any replica lead.
 const UNCLEAN: &str = "unclean.leader.election.enable";
@@ -167,6 +168,7 @@ impl Decisions {
             target_isr: current.isr.clone(),
             reach: self.reach(image, &topic.name),
             may_lead: |id| may_lead(image, current, id),
+            without_store: without_store(image, &topic.name, current),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),
@@ -234,6 +236,7 @@ impl Decisions {
                 .collect(),
             reach: self.reach(image, &topic.name),
             may_lead: |id| id != removed && may_lead(image, current, id),
+            without_store: without_store(image, &topic.name, current),
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),

@@ -16,6 +16,7 @@ use super::partitions::{PartitionChange, Reach};
 use super::{Decisions, Draft};
 use crate::controller::vocabulary::Now;
 use crate::controller::{LOG_REPORTS_FEATURE, LogReport};
+use crate::restrictions::without_store;
 
 /// The latest reports of each broker's current registration.
 pub(super) type LogReports = BTreeMap<NodeId, BrokerReports>;
@@ -208,6 +209,8 @@ impl Decisions {
             .iter()
             .copied()
             .partition(|id| current.is_unfinished_copy(*id));
+        let last_choices = without_store(image, &topic.name, current);
+        replicas.sort_by_key(|id| last_choices.contains(id));
         if replicas
             .iter()
             .all(|id| candidate(id).is_some() || !can_return(id))

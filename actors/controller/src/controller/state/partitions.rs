@@ -38,6 +38,8 @@ pub(super) struct PartitionChange<'a, F> {
     pub(super) reach: Reach,
     /// Whether a broker may lead now.
     pub(super) may_lead: F,
+    /// The replicas of a tiered partition that cannot read its remote log. They are the last choice in the ISR.
+    pub(super) without_store: Vec<NodeId>,
     /// `min.insync.replicas`, or `None` if ELR is disabled.
     pub(super) elr_min_isr: Option<usize>,
     /// Whether a partition without a live in-sync replica stays offline until its logs have been compared.
@@ -212,7 +214,8 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
         }
         let in_order = || self.assignment.ids();
         let online = in_order()
-            .find(|id| isr.contains(id) && (self.may_lead)(*id))
+            .filter(|id| isr.contains(id) && (self.may_lead)(*id))
+            .min_by_key(|id| self.without_store.contains(id))
             // A leader that leaves the ISR is the last choice.
             .or_else(|| {
                 in_order()
