@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 /// read or change it.
 const RESOURCE: &str = "odeon:balancer-moves";
 
+/// The suffix of a move whose replicas a request has reordered.
+const REORDERED: &str = " reordered";
+
 /// Identifies a partition.
 pub type Key = (TopicId, PartitionId);
 
@@ -130,4 +133,16 @@ pub(crate) fn record(key: Key, value: Option<Move>) -> ConfigRecord {
         value: value.map(|one| format!("{} {} {}", one.reason.name(), one.from, one.to)),
         ..Default::default()
     }
+}
+
+/// The metadata record that stores a move whose replicas a request has reordered.
+pub(crate) fn reordered_record(key: Key, value: Move) -> ConfigRecord {
+    let mut marked = record(key, Some(value));
+    marked.value = marked.value.map(|text| text + REORDERED);
+    marked
+}
+
+pub(crate) fn is_reordered(image: &MetadataImage, key: Key) -> bool {
+    let text = image.config_value(&ConfigResource::topic(RESOURCE), &name(key));
+    text.is_some_and(|text| text.ends_with(REORDERED))
 }

@@ -128,7 +128,9 @@ impl Decisions {
         }
         let key = (topic.id, index);
         let is_repeated = change.assignment.ids().eq(current.replicas.iter().copied());
-        let may_be_reordered = !is_repeated && balancer_moves::in_progress(image, key).is_some();
+        // A client repeats a request whose response was lost.
+        let may_be_reordered = (!is_repeated || balancer_moves::is_reordered(image, key))
+            && balancer_moves::in_progress(image, key).is_some();
         if let Some(record) = change.build() {
             draft.within_limits(|draft| {
                 draft.push(record);
@@ -136,9 +138,9 @@ impl Decisions {
             })?;
         }
         // A request takes the Balancer's move over, unless it only changes the order of the replicas, as a drain does.
-        let is_reordered =
-            may_be_reordered && balancer_moves::in_progress(&draft.image, key).is_some();
-        if !is_reordered && balancer_moves::record_of(&draft.image, key).is_some() {
+        if may_be_reordered && let Some(running) = balancer_moves::in_progress(&draft.image, key) {
+            draft.push(balancer_moves::reordered_record(key, running));
+        } else if balancer_moves::record_of(&draft.image, key).is_some() {
             draft.push(balancer_moves::record(key, None));
         }
         Ok(())

@@ -305,8 +305,10 @@ mod balancer {
     fn a_move_stays_the_balancers_when_its_replicas_are_reordered() {
         let mut cluster = moving();
         let key = key(&cluster);
-        reassign(&mut cluster, Some(&[3, 4, 2]), true).unwrap();
-        assert_eq!(balancer_moves::in_progress(&cluster.image, key), Some(MOVE));
+        for _attempt in 0..2 {
+            reassign(&mut cluster, Some(&[3, 4, 2]), true).unwrap();
+            assert_eq!(balancer_moves::in_progress(&cluster.image, key), Some(MOVE));
+        }
         reassign(&mut cluster, Some(&[3, 4, 5]), true).unwrap();
         assert_eq!(balancer_moves::recorded(&cluster.image), []);
     }
