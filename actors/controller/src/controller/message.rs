@@ -263,6 +263,10 @@ pub struct PartitionAlteration {
     /// member of the new ISR takes over.
     #[serde(default)]
     pub resigns: bool,
+    /// Whether a reassignment must not complete yet, because the replicas that stay lack records. A controller of
+    /// release 0.1.2 ignores this.
+    #[serde(default)]
+    pub defers_completion: bool,
     /// Whether an uncleanly elected leader is still recovering.
     pub recovering: bool,
 }

@@ -126,6 +126,7 @@ impl IsrChanger {
                 new_isr: partition.isr.iter().map(|id| (*id, -1)).collect(),
                 lost: Vec::new(),
                 resigns: false,
+                defers_completion: false,
                 recovering: false,
             };
             self.alter(alteration, drop);

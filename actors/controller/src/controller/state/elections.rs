@@ -172,6 +172,7 @@ impl Decisions {
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),
+            defers_completion: false,
             lost: &[],
             recovery: None,
         }
@@ -240,6 +241,7 @@ impl Decisions {
             elr_min_isr: self.elr_min_isr(image, &topic.name),
             compares_logs: compares_logs(image, current),
             awaits_leader: hands_off(image, current),
+            defers_completion: false,
             lost: if is_lost { &lost } else { &[] },
             recovery: None,
         }

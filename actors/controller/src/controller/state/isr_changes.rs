@@ -50,6 +50,7 @@ impl Decisions {
             recovery: Some(recovery),
             lost: &alteration.lost,
             awaits_leader: false,
+            defers_completion: alteration.defers_completion,
             ..self.change_of(image, topic, alteration.partition, current)
         };
         let (epoch, min_isr) = (current.leader_epoch, change.elr_min_isr);

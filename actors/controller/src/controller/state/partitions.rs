@@ -46,6 +46,8 @@ pub(super) struct PartitionChange<'a, F> {
     pub(super) compares_logs: bool,
     /// Whether a reassignment removes a working leader only at that leader's request.
     pub(super) awaits_leader: bool,
+    /// Whether the leader has requested that a reassignment does not complete yet.
+    pub(super) defers_completion: bool,
     /// Replicas that lost records and are no longer eligible.
     pub(super) lost: &'a [NodeId],
     /// The recovery state that the leader has reported.
@@ -61,7 +63,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
     /// The record of the change, or `None` if nothing changes.
     pub(super) fn build(mut self) -> Option<PartitionChangeRecord> {
         let current = self.current;
-        if !self.keeps_leader() {
+        if !self.defers_completion && !self.keeps_leader() {
             self.assignment.complete(&mut self.target_isr);
         }
         let mut eligible = self.eligible();

@@ -321,6 +321,7 @@ fn a_replica_on_a_new_disk_leads_again_but_not_where_others_may_have_more() {
         new_isr: vec![(1, epoch)],
         lost: Vec::new(),
         resigns: false,
+        defers_completion: false,
         recovering: false,
     };
     let request = AlterPartition {

@@ -17,6 +17,7 @@ fn shrink(cluster: &Cluster, leader: NodeId, isr: &[NodeId]) -> AlterPartition {
                 .collect(),
             lost: Vec::new(),
             resigns: false,
+            defers_completion: false,
             recovering: false,
         }],
     }

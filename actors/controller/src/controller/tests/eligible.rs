@@ -195,6 +195,7 @@ impl Model {
                 new_isr: isr.into_iter().map(|id| (id, -1)).collect(),
                 lost: Vec::new(),
                 resigns: false,
+                defers_completion: false,
                 recovering: false,
             }],
         };

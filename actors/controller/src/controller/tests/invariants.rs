@@ -125,6 +125,7 @@ fn propose_isr(cluster: &mut Cluster, topic: &str, isr: Vec<i32>) {
             new_isr: isr.into_iter().map(|id| (id, -1)).collect(),
             lost: Vec::new(),
             resigns: false,
+            defers_completion: false,
             recovering: false,
         }],
     };

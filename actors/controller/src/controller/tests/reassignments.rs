@@ -52,6 +52,7 @@ fn isr(cluster: &mut Cluster, isr: &[NodeId]) -> Result<AlteredPartition, ErrorC
             new_isr: isr.iter().map(|id| (*id, -1)).collect(),
             lost: Vec::new(),
             resigns: false,
+            defers_completion: false,
             recovering: false,
         }],
     };

@@ -310,6 +310,10 @@ impl Actor for PartitionLeader {
                 state.publish();
                 state.check_isr(&myself);
             }
+            LeaderMsg::BeginTransfer(reply) => {
+                state.begin_transfer(&myself);
+                let _ = reply.send(());
+            }
             LeaderMsg::Report(follower, report, _ticket) => state.report(&myself, follower, report),
             LeaderMsg::Altered(epoch, altered) => state.altered(&myself, epoch, altered),
             LeaderMsg::CheckIsr => {

@@ -130,6 +130,12 @@ impl LeaderHandle {
         synced.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
+    /// Makes `acks=1` writes wait for the high watermark for some seconds, because another replica is about to be
+    /// elected. Returns false if no leader runs.
+    pub async fn begin_transfer(&self) -> bool {
+        self.ask(LeaderMsg::BeginTransfer).await.is_some()
+    }
+
     /// The leader's status, or `None` if no leader runs.
     pub async fn status(&self) -> Option<LeaderStatus> {
         self.ask(LeaderMsg::Status).await

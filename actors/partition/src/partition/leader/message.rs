@@ -139,6 +139,8 @@ pub(super) enum LeaderMsg {
     },
     /// The replicas or the ISR have changed.
     SetReplicas(Arc<PartitionImage>),
+    /// Another replica is about to be elected. Reply once `acks=1` writes wait for the high watermark.
+    BeginTransfer(oneshot::Sender<()>),
     /// A follower's position.
     Report(NodeId, Report, Ticket),
     /// The result of the ISR change that was requested at this partition epoch.

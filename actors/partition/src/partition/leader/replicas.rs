@@ -23,7 +23,7 @@ use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 mod handoff;
 
 use handoff::Handoff;
-pub(super) use handoff::JOIN_TIME;
+pub(super) use handoff::{IsrEffects, TRANSFER_TIME};
 
 /// A follower's reported offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +83,8 @@ pub(super) struct WantedIsr {
     pub(super) isr: Vec<(NodeId, BrokerEpoch)>,
     /// Replicas that leave the ISR and must not stay eligible.
     pub(super) lost: Vec<NodeId>,
+    /// Whether a reassignment must not complete with this request.
+    pub(super) defers_completion: bool,
 }
 
 /// The replicas of a partition, from its leader's side.
@@ -96,6 +98,10 @@ pub(super) struct Replicas {
     /// Whether the metadata has eligible leader replicas.
     has_elr: bool,
     handoff: Option<Handoff>,
+    /// When the completion of a reassignment was last requested.
+    completion_at: Option<Duration>,
+    /// Until when the election of another replica is expected.
+    transfer_until: Option<Duration>,
     /// A follower outside the ISR for which the high watermark waits, so that it can join.
     joining: Option<NodeId>,
     /// When the last such wait began.
@@ -130,6 +136,8 @@ impl Replicas {
             changes: partition.replica_changes(),
             has_elr: !partition.elr.is_empty(),
             handoff: None,
+            completion_at: None,
+            transfer_until: None,
             joining: None,
             joining_since: None,
             asked: Vec::new(),
@@ -292,12 +300,11 @@ impl Replicas {
     }
 
     /// The ISR to request, if it differs. `may_join` says whether a broker is active in a broker epoch.
-    pub(super) fn wanted_isr(
+    fn wanted_isr(
         &mut self,
         check: &IsrCheck,
         may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
     ) -> Option<WantedIsr> {
-        self.choose_joining(check);
         if self.is_change_in_flight {
             return None;
         }
@@ -338,15 +345,19 @@ impl Replicas {
             })
             .collect();
         let completes = self.prepare_handoff(&mut wanted, check);
-        // The controller takes any request for consent, so a shrink waits for the handoff too.
-        let is_early = self.handoff.is_some() && !completes && lost.is_empty();
-        if is_early && self.changes.can_complete(self.all.len(), &wanted) {
+        // A leader with a full disk still serves fetches, so it finishes its handoff before it resigns.
+        if self.handoff.is_some()
+            && !completes
+            && check.health == LogHealth::Full
+            && lost == [self.own]
+        {
             return None;
         }
         let is_same =
             wanted.len() == self.isr.len() && wanted.iter().all(|id| self.isr.contains(id));
+        let is_due = completes && self.try_completion(now);
         // Requesting the current ISR again resolves earlier requests with an unknown outcome.
-        if is_same && !self.is_unknown && !completes {
+        if is_same && !self.is_unknown && !is_due {
             return None;
         }
         for id in &wanted {
@@ -360,7 +371,12 @@ impl Replicas {
             follower.map_or(-1, |follower| follower.report.broker_epoch)
         };
         let isr = wanted.iter().map(|id| (*id, epoch(id))).collect();
-        Some(WantedIsr { isr, lost })
+        let defers_completion = self.handoff.is_some() && !completes && wanted.contains(&self.own);
+        Some(WantedIsr {
+            isr,
+            lost,
+            defers_completion,
+        })
     }
 
     /// The ISR members that report less than the high watermark. A corrupt leader is included if another member can

@@ -11,7 +11,7 @@ use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, Offset};
 
 use super::message::Acks;
-use super::replicas::{IsrCheck, LogHealth, Replicas, Report, WantedIsr};
+use super::replicas::{IsrCheck, IsrEffects, LogHealth, Replicas, Report};
 
 /// A producer that waits until the high watermark passes its batch.
 #[derive(Debug)]
@@ -145,13 +145,13 @@ impl<R> LeaderState<R> {
     }
 
     /// The ISR to request from the controller, if a change is needed.
-    pub(super) fn wanted_isr(
+    pub(super) fn check_isr(
         &mut self,
         lag_max: Duration,
         now: Duration,
         health: LogHealth,
         may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
-    ) -> Option<WantedIsr> {
+    ) -> IsrEffects {
         let check = IsrCheck {
             durability: self.rules.durability,
             log_end: self.log_end,
@@ -162,7 +162,14 @@ impl<R> LeaderState<R> {
             health,
             min_insync: self.min_insync(),
         };
-        self.replicas.wanted_isr(&check, may_join)
+        self.replicas.check_isr(&check, may_join)
+    }
+
+    /// Expects the election of another replica. Below `min.insync.replicas`, a held write would wait in vain.
+    pub(super) fn begin_transfer(&mut self, now: Duration) {
+        if !self.is_under_min_isr() {
+            self.replicas.begin_transfer(now);
+        }
     }
 
     /// The ISR change was rejected, or its outcome is unknown.

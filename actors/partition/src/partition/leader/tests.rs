@@ -227,7 +227,9 @@ fn wanted(
     now: Duration,
     may_join: impl Fn(i32, i64) -> bool,
 ) -> Option<Vec<(i32, i64)>> {
-    let wanted = state.wanted_isr(LAG, now, LogHealth::Healthy, may_join)?;
+    let wanted = state
+        .check_isr(LAG, now, LogHealth::Healthy, may_join)
+        .request?;
     assert!(wanted.lost.is_empty(), "{wanted:?}");
     Some(wanted.isr)
 }
@@ -424,12 +426,19 @@ fn a_restarted_leader_counts_all_replicas_until_earlier_alterations_are_settled(
     state.report(2, at(10, 10), NOW);
     assert!(answered(&mut state).is_empty(), "3 may be in sync");
     let nobody = |_, _| false;
-    let asked = state.wanted_isr(LAG, NOW, LogHealth::Healthy, nobody);
+    let asked = state
+        .check_isr(LAG, NOW, LogHealth::Healthy, nobody)
+        .request;
     let asked = asked.expect("it requests the current ISR");
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![]));
     state.isr_settled();
     assert_eq!(answered(&mut state), [9]);
-    assert_eq!(state.wanted_isr(LAG, NOW, LogHealth::Healthy, nobody), None);
+    assert_eq!(
+        state
+            .check_isr(LAG, NOW, LogHealth::Healthy, nobody)
+            .request,
+        None
+    );
 }
 
 #[test]
@@ -437,12 +446,14 @@ fn a_leader_with_a_full_disk_resigns_if_enough_others_are_in_sync() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
     state.report(2, at(0, 0), NOW);
     state.report(3, at(0, 0), NOW);
-    let asked = state.wanted_isr(LAG, NOW, LogHealth::Full, |_, _| true);
+    let asked = state
+        .check_isr(LAG, NOW, LogHealth::Full, |_, _| true)
+        .request;
     let asked = asked.expect("others are in sync");
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7), (3, 7)], vec![1]));
     state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     let nobody = |_, _| false;
-    let asked = state.wanted_isr(LAG, NOW, LogHealth::Full, nobody);
+    let asked = state.check_isr(LAG, NOW, LogHealth::Full, nobody).request;
     assert_eq!(asked, None, "one alone is below min.insync.replicas");
 }
 
@@ -458,20 +469,26 @@ fn a_replica_that_lacks_committed_records_is_lost_and_a_corrupt_leader_resigns()
     assert_eq!(state.high_watermark(), 10);
     state.report(3, at(4, 4), NOW);
     let asked = state
-        .wanted_isr(LAG, NOW, LogHealth::Healthy, |_, _| true)
+        .check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true)
+        .request
         .unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![3]));
     state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     assert_eq!(
-        state.wanted_isr(LAG, NOW, LogHealth::Healthy, |_, _| true),
+        state
+            .check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true)
+            .request,
         None
     );
     let asked = state
-        .wanted_isr(LAG, NOW, LogHealth::Corrupt, |_, _| true)
+        .check_isr(LAG, NOW, LogHealth::Corrupt, |_, _| true)
+        .request
         .unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7)], vec![1]));
     state.set_replicas(&partition(&[1, 2, 3], &[1], 2));
     let nobody = |_, _| false;
-    let asked = state.wanted_isr(LAG, NOW, LogHealth::Corrupt, nobody);
+    let asked = state
+        .check_isr(LAG, NOW, LogHealth::Corrupt, nobody)
+        .request;
     assert_eq!(asked, None, "no other replica can lead");
 }

@@ -12,7 +12,7 @@ use ractor::ActorRef;
 use super::{LeaderArguments, LeaderMsg, Leading};
 use crate::controller::PartitionAlteration;
 use crate::partition::isr::Altered;
-use crate::partition::leader::replicas::{JOIN_TIME, LogHealth, Report, WantedIsr};
+use crate::partition::leader::replicas::{LogHealth, Report, TRANSFER_TIME, WantedIsr};
 use crate::partition::summaries::Event;
 
 /// The backoff after a failed ISR change.
@@ -54,6 +54,7 @@ pub(super) fn resign(arguments: &LeaderArguments, alone: IfAlone) {
         new_isr: isr.into_iter().map(|id| (id, -1)).collect(),
         lost: Vec::new(),
         resigns: true,
+        defers_completion: false,
         recovering: false,
     };
     // If the request fails, the next restart repeats it.
@@ -87,9 +88,8 @@ impl Leading {
         };
         let lag_max = arguments.lag_max;
         self.decide.set_log_start(arguments.log.view().log_start());
-        let had_joining = self.decide.replicas().has_joining();
-        let handoff = self.decide.replicas().handoff_offset();
-        if let Some(wanted) = self.decide.wanted_isr(lag_max, now, health, may_join) {
+        let effects = self.decide.check_isr(lag_max, now, health, may_join);
+        if let Some(wanted) = effects.request {
             self.log_isr_change(&wanted);
             let alteration = PartitionAlteration {
                 topic_id: arguments.view.topic_id,
@@ -99,6 +99,7 @@ impl Leading {
                 new_isr: wanted.isr,
                 lost: wanted.lost,
                 resigns: false,
+                defers_completion: wanted.defers_completion,
                 recovering: false,
             };
             let myself = myself.clone();
@@ -107,17 +108,24 @@ impl Leading {
                 let _ = myself.cast(LeaderMsg::Altered(asked_epoch, altered));
             });
         }
-        match (had_joining, self.decide.replicas().has_joining()) {
-            (false, true) => self.schedule_isr_check(myself, JOIN_TIME),
-            (true, false) => self.publish(),
-            _ => {}
+        if let Some(wait) = effects.check_after {
+            self.schedule_isr_check(myself, wait);
         }
-        match (handoff, self.decide.replicas().handoff_offset()) {
-            (None, Some(offset)) => self.arguments.view.request_sync(offset),
-            (Some(_), None) => self.publish(),
-            _ => {}
+        if let Some(offset) = effects.sync_to {
+            self.arguments.view.request_sync(offset);
+        }
+        if effects.ends_wait {
+            self.publish();
         }
         self.schedule_lag_check(myself);
+    }
+
+    pub(super) fn begin_transfer(&mut self, myself: &ActorRef<LeaderMsg>) {
+        self.decide.begin_transfer(self.arguments.clock.monotonic());
+        // This timer may be too late for a check of the lag, so it does not replace one.
+        let was_scheduled = self.isr_check_scheduled;
+        self.schedule_isr_check(myself, TRANSFER_TIME);
+        self.isr_check_scheduled = was_scheduled;
     }
 
     fn log_isr_change(&self, wanted: &WantedIsr) {

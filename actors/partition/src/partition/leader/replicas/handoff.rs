@@ -7,14 +7,30 @@
 use std::time::Duration;
 
 use odeon_model::config::Durability;
-use odeon_model::{NodeId, Offset};
+use odeon_model::{BrokerEpoch, NodeId, Offset};
 
-use super::{IsrCheck, Replicas, position};
+use super::{IsrCheck, Replicas, WantedIsr, position};
 
 /// How long the high watermark waits for a follower that a reassignment needs in the ISR.
-pub(in crate::partition::leader) const JOIN_TIME: Duration = Duration::from_secs(1);
+const JOIN_TIME: Duration = Duration::from_secs(1);
 /// The time between two such waits.
 const JOIN_INTERVAL: Duration = Duration::from_secs(10);
+/// The time between two requests for a completion, which a controller of release 0.1.2 may accept without effect.
+const COMPLETION_BACKOFF: Duration = Duration::from_secs(1);
+/// How long `acks=1` writes wait for the high watermark after an election was announced.
+pub(in crate::partition::leader) const TRANSFER_TIME: Duration = Duration::from_secs(15);
+
+/// What the leader must do after an ISR check.
+#[derive(Debug)]
+pub(in crate::partition::leader) struct IsrEffects {
+    pub(in crate::partition::leader) request: Option<WantedIsr>,
+    /// The offset up to which the followers must sync their logs.
+    pub(in crate::partition::leader) sync_to: Option<Offset>,
+    /// Whether the high watermark or acknowledgements have stopped waiting for something.
+    pub(in crate::partition::leader) ends_wait: bool,
+    /// When to check again.
+    pub(in crate::partition::leader) check_after: Option<Duration>,
+}
 
 /// The last step of a reassignment.
 #[derive(Debug, Clone, Copy)]
@@ -30,14 +46,47 @@ impl Replicas {
         self.handoff.map(|handoff| handoff.offset)
     }
 
-    /// Whether the high watermark waits for a follower outside the ISR.
-    pub(in crate::partition::leader) fn has_joining(&self) -> bool {
-        self.joining.is_some()
+    /// Checks the ISR. `may_join` says whether a broker is active in a broker epoch.
+    pub(in crate::partition::leader) fn check_isr(
+        &mut self,
+        check: &IsrCheck,
+        may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
+    ) -> IsrEffects {
+        let (joining, had_handoff) = (self.joining, self.handoff.is_some());
+        let timers = (self.joining_since, self.completion_at);
+        let expired = self.transfer_until.take_if(|until| *until <= check.now);
+        self.choose_joining(check);
+        let request = self.wanted_isr(check, may_join);
+        let has_new_timer = timers != (self.joining_since, self.completion_at);
+        IsrEffects {
+            request,
+            sync_to: self.handoff_offset().filter(|_| !had_handoff),
+            ends_wait: expired.is_some()
+                || joining != self.joining
+                || had_handoff && self.handoff.is_none(),
+            check_after: has_new_timer.then_some(JOIN_TIME.max(COMPLETION_BACKOFF)),
+        }
+    }
+
+    /// Whether the backoff allows a request for the completion. If so, the backoff starts again.
+    pub(super) fn try_completion(&mut self, now: Duration) -> bool {
+        let is_due = self
+            .completion_at
+            .is_none_or(|last| now >= last + COMPLETION_BACKOFF);
+        if is_due {
+            self.completion_at = Some(now);
+        }
+        is_due
+    }
+
+    /// Expects the election of another replica.
+    pub(in crate::partition::leader) fn begin_transfer(&mut self, now: Duration) {
+        self.transfer_until = Some(now + TRANSFER_TIME);
     }
 
     /// Lets the high watermark wait for a follower that is one fetch behind. Under a steady load, it would otherwise
     /// never reach the high watermark of a leader that commits alone.
-    pub(super) fn choose_joining(&mut self, check: &IsrCheck) {
+    fn choose_joining(&mut self, check: &IsrCheck) {
         let age = |time| check.now.saturating_sub(time);
         let waited = self.joining_since.map_or(Duration::MAX, age);
         self.joining.take_if(|_| waited >= JOIN_TIME);
@@ -57,23 +106,26 @@ impl Replicas {
         }
     }
 
-    /// Whether this replica may be removed at any moment.
+    /// Whether this replica may be removed or replaced at any moment.
     pub(in crate::partition::leader) fn is_leaving(&self) -> bool {
-        (self.handoff.is_some() || self.is_unknown) && self.changes.removing.contains(&self.own)
+        self.transfer_until.is_some()
+            || (self.handoff.is_some() || self.is_unknown)
+                && self.changes.removing.contains(&self.own)
     }
 
-    /// Returns whether a request for `wanted` completes a handoff. While that is too early, no replica joins.
+    /// Returns whether a request for `wanted` removes replicas. While that is too early, no replica joins.
     pub(super) fn prepare_handoff(&mut self, wanted: &mut Vec<NodeId>, check: &IsrCheck) -> bool {
         let removing = &self.changes.removing;
         let is_needed = removing.contains(&self.own)
             || !removing.is_empty() && check.durability == Durability::PageCache;
-        if !is_needed || !self.changes.can_complete(self.all.len(), wanted) {
+        let can_complete = self.changes.can_complete(self.all.len(), wanted);
+        if !is_needed || !can_complete {
             // Under load, a follower reaches the high watermark only with some of its reports.
             let continues = is_needed && self.isr.len() >= check.min_insync;
             self.handoff.take_if(|handoff| {
                 !continues || check.now.saturating_sub(handoff.since) > check.lag_max
             });
-            return false;
+            return can_complete && !removing.is_empty();
         }
         let Handoff { offset, .. } = *self.handoff.get_or_insert(Handoff {
             offset: check.log_end,

@@ -62,22 +62,88 @@ fn a_handoff_to_a_copy_that_falls_silent_ends() {
     assert_eq!(answered(&mut state), [11]);
 }
 
-#[test]
-fn a_shrink_of_the_isr_does_not_complete_a_move_early() {
+/// The leader, with two records that node 2 lacks, while it and node 3 are being removed.
+fn shrinking(now: Duration) -> LeaderState<i64> {
     let shrinking = PartitionImage {
         removing_replicas: vec![1, 3],
         ..partition(&[2, 1, 3], &[1, 2, 3], 0)
     };
-    let mut state: LeaderState<i64> = LeaderState::new(
+    let mut state = LeaderState::new(
         Replicas::new(1, &shrinking, 0, NOW),
         rules(1, Durability::Fsync),
         begins(10, 10, 10),
     );
-    // Node 3 has never fetched.
-    let later = NOW + 2 * LAG;
-    state.report(2, at(10, 10), later);
-    state.written(12, later);
-    assert_eq!(wanted(&mut state, later, |_, _| true), None);
-    state.report(2, at(12, 12), later);
-    assert!(wanted(&mut state, later, |_, _| true).is_some());
+    state.report(2, at(10, 10), now);
+    state.written(12, now);
+    state
+}
+
+/// Whether the leader's request, if any, defers the completion.
+fn defers(state: &mut LeaderState<i64>, now: Duration, health: LogHealth) -> Option<bool> {
+    let request = state.check_isr(LAG, now, health, |_, _| true).request;
+    request.map(|wanted| wanted.defers_completion)
+}
+
+#[test]
+fn removing_a_lagging_or_lost_replica_does_not_complete_a_move_early() {
+    for (now, third) in [(NOW + 2 * LAG, None), (NOW, Some(at(4, 4)))] {
+        let mut state = shrinking(now);
+        if let Some(report) = third {
+            state.report(3, report, now);
+        }
+        assert_eq!(defers(&mut state, now, LogHealth::Healthy), Some(true));
+        state.set_isr(vec![1, 2], 1, None);
+        assert_eq!(defers(&mut state, now, LogHealth::Healthy), None);
+        state.report(2, at(12, 12), now);
+        assert_eq!(defers(&mut state, now, LogHealth::Healthy), Some(false));
+    }
+}
+
+#[test]
+fn a_leader_with_a_full_disk_finishes_its_handoff_before_it_resigns() {
+    let mut state = shrinking(NOW);
+    assert_eq!(defers(&mut state, NOW, LogHealth::Full), None);
+    state.report(2, at(12, 12), NOW);
+    assert_eq!(defers(&mut state, NOW, LogHealth::Full), Some(false));
+}
+
+#[test]
+fn a_completion_that_the_controller_ignores_is_repeated_after_a_backoff() {
+    let mut state = shrinking(NOW);
+    state.report(2, at(12, 12), NOW);
+    let effects = state.check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true);
+    assert!(effects.request.is_some());
+    state.set_isr(vec![1, 2, 3], 1, None);
+    assert_eq!(defers(&mut state, NOW, LogHealth::Healthy), None);
+    let later = NOW + effects.check_after.unwrap();
+    assert_eq!(defers(&mut state, later, LogHealth::Healthy), Some(false));
+}
+
+#[test]
+fn a_replaced_move_starts_a_new_handoff() {
+    let mut state = shrinking(NOW);
+    assert_eq!(defers(&mut state, NOW, LogHealth::Healthy), None);
+    state.written(14, NOW);
+    state.set_replicas(&PartitionImage {
+        removing_replicas: vec![1],
+        ..partition(&[2, 3, 1], &[1, 2, 3], 1)
+    });
+    let effects = state.check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true);
+    assert_eq!(effects.sync_to, Some(14));
+}
+
+#[test]
+fn an_announced_election_holds_acknowledgements_for_a_limited_time() {
+    let mut state = three(Durability::Fsync, &[1, 2, 3]);
+    state.begin_transfer(NOW);
+    state.written(1, NOW);
+    assert_eq!(state.acknowledge(0, 0), None);
+    assert_eq!(answered(&mut state), [0; 0]);
+    let later = NOW + crate::partition::leader::replicas::TRANSFER_TIME;
+    assert!(
+        state
+            .check_isr(LAG, later, LogHealth::Healthy, |_, _| true)
+            .ends_wait
+    );
+    assert_eq!(answered(&mut state), [0]);
 }
