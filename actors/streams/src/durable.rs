@@ -13,6 +13,7 @@ mod caller;
 mod effects;
 mod handler;
 mod held;
+mod identity;
 pub mod inspect;
 mod operator;
 mod pending_calls;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::call::{Call, Service};
+use super::identity::{EffectIds, with_id};
 use super::operator::{Actors, Command};
 use super::rows::{self, CallRow, StoredHeaders};
 use super::timed_rows::row_key;
@@ -25,13 +26,13 @@ use crate::{DurableActor, Key, RecordHeader, Topic, TopicKind};
 const MAX_BYTES: usize = 16 << 20;
 /// The most headers that a handler can set.
 const MAX_HEADERS: usize = 100;
-/// What a call's row can gain after its request: its key, its idempotency key and an error.
+/// What a call's row can gain after its request: its key, and an error from a host of 0.1.2.
 const CALL_OVERHEAD: usize = 2 * MAX_NAME_BYTES + MAX_ERROR_BYTES;
 
 pub(super) struct Timer {
     pub(super) due: i64,
     pub(super) command: Vec<u8>,
-    /// Encoded, or empty.
+    /// Encoded.
     pub(super) headers: Vec<u8>,
 }
 
@@ -56,6 +57,7 @@ pub struct Effects<'a, A: DurableActor> {
     actors: &'a Actors,
     task: &'a mut TaskState,
     changes: Changes,
+    ids: EffectIds,
     bytes: usize,
     fault: Option<Fault>,
 }
@@ -79,6 +81,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             actors,
             task,
             changes: Changes::default(),
+            ids: EffectIds::default(),
             bytes: 0,
             fault: None,
         }
@@ -101,6 +104,11 @@ impl<'a, A: DurableActor> Effects<'a, A> {
                 "the command's effects take more than {MAX_BYTES} bytes"
             )));
         }
+    }
+
+    fn next_id(&mut self, target: &[&[u8]]) -> String {
+        let application = &self.task.description.application;
+        self.ids.next(application, self.command, target).to_string()
     }
 
     /// The actor's key.
@@ -163,7 +171,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
                 actor: KeyBytes(this.command.key.clone()),
                 argument,
                 headers: StoredHeaders::new(this.task.headers()),
-                idempotency_key: String::new(),
+                idempotency_key: this.next_id(&[b"call", call.name.as_bytes()]),
                 requested_at: this.task.now,
                 failures: 0,
                 last_error: String::new(),
@@ -193,7 +201,9 @@ impl<'a, A: DurableActor> Effects<'a, A> {
         self.add(|this| {
             let key = encoded(&key.into());
             check_length("the key", &key, MAX_KEY_BYTES)?;
+            let id = this.next_id(&[b"send", &key]);
             this.actors.send(
+                &id,
                 &key,
                 &wire::encode_command(&command).map_err(failed)?,
                 this.task,
@@ -217,12 +227,16 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             let is_command = topic.actor_partitions.is_some()
                 && topic.encode(Some(&value), &mut encoded).is_ok()
                 && topic.format.decode(&encoded.into()).is_ok();
-            let headers = if is_command {
+            let mut headers = if is_command {
                 wire::with_mark(this.task, wire::HOLD)
             } else {
                 this.task.headers().to_vec()
             };
-            let (to, key) = ((id, this.task.now), key.into());
+            let (to, key): (_, K) = ((id, this.task.now), key.into());
+            if topic.actor_partitions.is_some() {
+                let id = this.next_id(&[b"emit", name.as_bytes(), &crate::key::encoded(&key)]);
+                headers = with_id(&headers, &id);
+            }
             this.task.with_headers(headers, |task| {
                 topic.write(to, Some(&key), Some(&value), task)
             })
@@ -234,10 +248,8 @@ impl<'a, A: DurableActor> Effects<'a, A> {
     pub fn set_timer(&mut self, name: &str, delay: Duration, command: A::Command) {
         self.add(|this| {
             let command = wire::encode_command(&command).map_err(failed)?;
-            let headers = match this.task.headers() {
-                [] => Vec::new(),
-                headers => rows::encode(&StoredHeaders::new(headers)),
-            };
+            let id = this.next_id(&[b"timer", name.as_bytes()]);
+            let headers = rows::encode(&StoredHeaders::new(&with_id(this.task.headers(), &id)));
             let due = this.task.now + millis(delay).max(1);
             this.change_timer(
                 name,

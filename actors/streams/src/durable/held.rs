@@ -38,7 +38,7 @@ impl Actors {
         let key = rows::held_key(&command.key, self.next_sequence(task));
         let mut held = HeldRow {
             command: KeyBytes(command.value.clone()),
-            headers: StoredHeaders::new(&command.headers),
+            headers: StoredHeaders::new(&command.identified_headers()),
             timer: timer.map(|(row, due)| (KeyBytes(Bytes::copy_from_slice(row)), due)),
             reason: reason.clone(),
         };
@@ -74,7 +74,7 @@ impl Actors {
                 break;
             }
             let (command, timer) = self.read_held(&key, &row, task)?;
-            let run = |task: &mut Task<'_>| self.deliver(key.to_vec(), &command, None, task);
+            let run = |task: &mut Task<'_>| self.deliver(&command, None, task);
             let waits = match &timer {
                 Some((row, due)) => {
                     self.take_timer(&row.0, *due, task, &mut |_, task| run(task))?
@@ -141,6 +141,7 @@ impl Actors {
             value: held.command.0,
             headers: held.headers.to_vec(),
             stored_at: task.now,
+            position: key.to_vec(),
         };
         Ok((command, held.timer))
     }

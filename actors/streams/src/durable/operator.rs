@@ -11,6 +11,7 @@ use odeon_kernel::locks;
 use super::activity::{CallQueue, ProblemKind};
 use super::call::Service;
 use super::handler::{Failure, Handler, Recipients};
+use super::identity::with_id;
 use super::rows::{self, COUNTS, HELD};
 use super::timed_rows::{TimedRows, row_key};
 use super::wire::{
@@ -31,6 +32,8 @@ pub(super) struct Command {
     pub(super) value: Bytes,
     pub(super) headers: Vec<RecordHeader>,
     pub(super) stored_at: i64,
+    /// Where it was read: its partition, offset and time, or its row. It is the same after a restart.
+    pub(super) position: Vec<u8>,
 }
 
 impl Command {
@@ -149,22 +152,26 @@ impl Actors {
             Ok(key) => key,
             Err(fault) => return self.fail_unhandled(&headers, fault, task),
         };
-        if self.partition_of(&key, task).cast_signed() != task.id.partition {
-            task.counters.misplaced_keys += 1;
-            let forwarded = self.write_command(&key, &record.value, task);
-            return forwarded.or_else(|fault| self.fail_unhandled(&headers, fault, task));
-        }
-        if let Some(sequence) = wire::number_header(&headers, SKIP) {
-            return self.skip_held(&key, sequence, task);
-        }
+        let (partition, time) = (task.id.partition, record.timestamp);
         let command = Command {
             key,
             value: record.value,
             headers,
-            stored_at: record.timestamp,
+            stored_at: time,
+            position: [&partition.to_be_bytes()[..], &offset, &time.to_be_bytes()].concat(),
         };
+        if self.partition_of(&command.key, task).cast_signed() != partition {
+            task.counters.misplaced_keys += 1;
+            let forwarded = task.with_headers(command.identified_headers(), |task| {
+                self.write_command(&command.key, &command.value, task)
+            });
+            return forwarded.or_else(|fault| self.fail_unhandled(&command.headers, fault, task));
+        }
+        if let Some(sequence) = wire::number_header(&command.headers, SKIP) {
+            return self.skip_held(&command.key, sequence, task);
+        }
         let earlier = self.first_held(&command.key, task)?;
-        match self.deliver(offset.to_vec(), &command, earlier, task)? {
+        match self.deliver(&command, earlier, task)? {
             Some(waits) => self.hold(&command, None, waits, task),
             None => Ok(()),
         }
@@ -215,8 +222,8 @@ impl Actors {
     }
 
     /// Sends an actor of this type a command that this release has encoded.
-    pub(super) fn send(&self, key: &[u8], command: &[u8], task: &mut TaskState) -> Flow {
-        task.with_headers(wire::with_mark(task, HOLD), |task| {
+    pub(super) fn send(&self, id: &str, key: &[u8], command: &[u8], task: &mut TaskState) -> Flow {
+        task.with_headers(with_id(&wire::with_mark(task, HOLD), id), |task| {
             self.write_command(key, command, task)
         })
     }
@@ -224,7 +231,6 @@ impl Actors {
     /// Handles a command, unless the `earlier` reason of a held command applies. Returns why it must be held, if so.
     pub(super) fn deliver(
         &self,
-        id: Vec<u8>,
         command: &Command,
         earlier: Option<String>,
         task: &mut Task<'_>,
@@ -236,7 +242,7 @@ impl Actors {
             traceparent = wire::text_header(&command.headers, "traceparent"),
         )
         .entered();
-        let (rejection, mut waits) = (task.actors.begin(id), None);
+        let (rejection, mut waits) = (task.actors.begin(command.position.clone()), None);
         *locks::lock(&task.actors.current) = Some(command.key.clone());
         let handled = self.on_behalf_of(
             command.raw(command.stored_at),

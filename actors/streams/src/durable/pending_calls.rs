@@ -20,15 +20,6 @@ use crate::{BoxError, RecordHeader};
 /// The most rows of calls that are read at a time.
 const PAGE: usize = 16;
 
-/// A key that no other call has. A command that is handled again after the cluster was restored gives the same one.
-/// The time of the command distinguishes the calls after a reset, which starts the sequence again.
-fn idempotency_key(sequence: u64, task: &TaskState) -> String {
-    let application = crc32fast::hash(task.description.application.as_bytes()) >> 8;
-    let high = task.stream_time().cast_unsigned() << 16 | task.id.partition as u64;
-    let low = u64::from(application) << 40 | sequence & ((1 << 40) - 1);
-    uuid::Uuid::from_u64_pair(high, low).to_string()
-}
-
 /// The call's final result, if an attempt's error must not be retried.
 fn rejection(error: &BoxError) -> Option<CallError> {
     let reason = match error.downcast_ref() {
@@ -40,9 +31,8 @@ fn rejection(error: &BoxError) -> Option<CallError> {
 }
 
 impl Actors {
-    pub(super) fn request_call(&self, service: usize, mut call: CallRow, task: &mut TaskState) {
+    pub(super) fn request_call(&self, service: usize, call: CallRow, task: &mut TaskState) {
         task.actors.counts.calls += 1;
-        call.idempotency_key = idempotency_key(self.next_sequence(task), task);
         self.queue_call(service, &call, task.now, task);
     }
 
@@ -235,7 +225,7 @@ impl Actors {
         let sent = task.with_headers(headers.clone(), |task| {
             let mut send = |result| {
                 let command = catch(|| (service.done)(&call.argument, result).map_err(failed))?;
-                self.send(actor, &command, task)
+                self.send(&call.idempotency_key, actor, &command, task)
             };
             send(result).or_else(|error| {
                 send(Err(CallError::OutcomeUnknown(format!(

@@ -38,19 +38,16 @@ impl Actors {
                     .to_vec(),
             };
             headers.push(RecordHeader::new(HOLD, ""));
-            let (key, id) = (
-                Bytes::copy_from_slice(actor),
-                [row, &due.to_be_bytes()].concat(),
-            );
             self.take_timer(row, due, task, &mut |value, task| {
                 let command = Command {
-                    key: key.clone(),
+                    key: Bytes::copy_from_slice(actor),
                     value,
                     headers: headers.clone(),
                     stored_at: task.now,
+                    position: [row, &due.to_be_bytes()].concat(),
                 };
                 let earlier = self.first_held(actor, task)?;
-                let waits = self.deliver(id.clone(), &command, earlier, task)?;
+                let waits = self.deliver(&command, earlier, task)?;
                 if let Some(waits) = waits.clone() {
                     self.hold(&command, Some((row, due)), waits, task)?;
                 }

@@ -20,6 +20,8 @@ pub(crate) const REPLY_TO: &str = "reply-to";
 pub(crate) const REQUEST_ID: &str = "request-id";
 /// Marks a command that some release of the program has encoded. If it does not decode, it is held, not a dead letter.
 pub(super) const HOLD: &str = "odeon-hold";
+/// Has the identity of a command that a host has written. Its position would differ if it were written again.
+pub(super) const ID: &str = "odeon-id";
 /// Has the sequence number of a held command that is to become a dead letter.
 pub(super) const SKIP: &str = "odeon-skip";
 /// Has the host's time, in a record without a key that makes timers fire.
@@ -104,7 +106,10 @@ pub(super) fn number_header<N: FromStr>(headers: &[RecordHeader], name: &str) ->
 
 /// Whether a header has a meaning for hosts, so that a handler must not set it.
 pub(super) fn is_reserved(name: &str) -> bool {
-    [REPLY_TO, REQUEST_ID, HOLD, SKIP, TICK, RETRIABLE, ARGUMENT].contains(&name)
+    [
+        REPLY_TO, REQUEST_ID, ID, HOLD, SKIP, TICK, RETRIABLE, ARGUMENT,
+    ]
+    .contains(&name)
 }
 
 pub(super) fn trace_headers(headers: &[RecordHeader]) -> Vec<RecordHeader> {
