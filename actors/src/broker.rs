@@ -22,6 +22,7 @@ mod session;
 mod suspension;
 #[cfg(test)]
 mod tests;
+pub mod transfer;
 
 pub use actor::{BrokerActor, BrokerArguments, BrokerMsg, BrokerState, BrokerStatus};
 

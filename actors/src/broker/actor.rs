@@ -20,7 +20,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::reconcile::{Action, Which, actions, renewed};
 use super::session::Session;
-use super::{directories, handover, log_reports, suspension};
+use super::{directories, handover, log_reports, suspension, transfer};
 use crate::controller::{ControllerHandle, Refusal};
 use crate::coordinators::Coordinators;
 use crate::partition::replication::fetcher::{self, Fetchers};
@@ -194,6 +194,7 @@ impl Actor for BrokerActor {
         );
         server.serve(&*arguments.mesh);
         handover::serve(&arguments);
+        transfer::serve(&arguments);
         let removing = strays::Removing::new(myself.clone());
         let (actor, manifests) = (myself.clone(), manifests::Manifests::new(myself.clone()));
         let reconcile = move || drop(actor.cast(BrokerMsg::Reconcile));

@@ -10,6 +10,7 @@
 
 use std::ops::RangeInclusive;
 
+use odeon_actors::broker::transfer;
 use odeon_actors::controller::{Election, ElectionResult};
 use odeon_actors::partition::{log_error_code, losses};
 use odeon_actors::schemas_topic;
@@ -63,13 +64,24 @@ pub async fn handle(
         1 => Election::Unclean,
         _ => return failed(ErrorCode::InvalidRequest),
     };
-    let controller = &context.node().controller;
+    let node = context.node();
     let kind = if request.election_type == 0 {
         "preferred"
     } else {
         "unclean"
     };
-    let results = controller.elect_leaders(election, partitions).await;
+    let results = match election {
+        Election::Preferred => {
+            Box::pin(transfer::elect_preferred(
+                &node.controller,
+                &*node.mesh,
+                &node.image,
+                partitions,
+            ))
+            .await
+        }
+        Election::Unclean => node.controller.elect_leaders(election, partitions).await,
+    };
     match &results {
         Ok(results) => {
             for one in results {
