@@ -17,6 +17,7 @@ mod directories;
 mod handover;
 mod log_reports;
 mod logs;
+pub mod peer_reports;
 pub mod reconcile;
 mod session;
 mod suspension;

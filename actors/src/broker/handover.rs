@@ -15,6 +15,7 @@ use odeon_model::{NodeId, Offset, PartitionId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::actor::BrokerArguments;
+use super::peer_reports;
 
 const SERVICE: &str = "lost-records";
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -129,9 +130,14 @@ pub(super) async fn share(arguments: BrokerArguments) {
     let mut sent = BTreeMap::new();
     loop {
         let (image, mut logs) = (arguments.image.get(), arguments.logs.logs());
-        logs.retain(|log| !log.lost_ranges().is_empty());
+        logs.retain(|log| {
+            !log.lost_ranges().is_empty()
+                || log.conflict().is_some()
+                || !log.peer_losses().is_empty()
+        });
         let (earlier, has_reports) = (std::mem::take(&mut sent), !logs.is_empty());
         for log in logs {
+            peer_reports::exchange(&arguments, &image, &log).await;
             let key = (log.topic_id(), log.partition().partition);
             let Some(partition) = image.partition_by_id(key.0, key.1) else {
                 continue;
@@ -144,6 +150,7 @@ pub(super) async fn share(arguments: BrokerArguments) {
                 let is_peer = node != arguments.node_id && image.is_active(node);
                 if earlier.get(&(key, node)) == Some(&state)
                     || is_peer
+                        && !state.1.is_empty()
                         && send_to(&arguments, node, &log, state.1.clone())
                             .await
                             .is_ok()
@@ -163,6 +170,7 @@ pub(super) async fn share(arguments: BrokerArguments) {
 
 /// Accepts the reports of other brokers.
 pub(super) fn serve(arguments: &BrokerArguments) {
+    peer_reports::serve(arguments);
     // The mesh outlives the node, and must not keep its log directories locked.
     let logs = Arc::downgrade(&arguments.logs);
     let (node, image, blocking) = (
@@ -170,7 +178,7 @@ pub(super) fn serve(arguments: &BrokerArguments) {
         arguments.image.clone(),
         arguments.blocking,
     );
-    let receive = move |_, request: LostRecords| {
+    let receive = move |from: NodeId, request: LostRecords| {
         let (logs, image) = (logs.upgrade(), image.clone());
         async move {
             let find = || {
@@ -186,6 +194,12 @@ pub(super) fn serve(arguments: &BrokerArguments) {
             };
             let missing = "the broker has no replica of the partition";
             let (log, mut ranges) = (find().ok_or(missing)?, request.ranges.clone());
+            let accepted = peer_reports::stored(&log, from, true);
+            if ranges.iter().any(|range| accepted.contains(range)) {
+                return Err(
+                    "the sender has not received the acceptance of this loss yet".to_owned(),
+                );
+            }
             let known = log.lost_ranges();
             // An empty range has an unknown length, so only an equal one covers it.
             let covers = |one: &Range<Offset>, new: &Range<Offset>| {

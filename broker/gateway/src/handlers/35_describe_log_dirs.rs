@@ -18,8 +18,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use odeon_actors::balancer;
+use odeon_actors::broker::peer_reports;
 use odeon_actors::node::NodeHandle;
-use odeon_actors::partition::losses;
 use odeon_log::Log;
 use odeon_model::{BalancerStatus, ErrorCode, RecordLoss, TieredStats};
 use odeon_protocol::RawTaggedField;
@@ -104,7 +104,7 @@ async fn directories(
                 let mine = logs.iter().filter(|log| is_here(log));
                 let lost = mine
                     .clone()
-                    .flat_map(|log| losses::of_replica(&node.routing, log));
+                    .flat_map(|log| peer_reports::list(&node.image.get(), &node.routing, log));
                 let lost: String = lost.take(MAX_LOSSES).map(|loss| loss.to_line()).collect();
                 let lost = (has_tags && !lost.is_empty()).then(|| RawTaggedField {
                     tag: RecordLoss::TAG,

@@ -10,7 +10,7 @@
 
 use std::ops::RangeInclusive;
 
-use odeon_actors::broker::transfer;
+use odeon_actors::broker::{peer_reports, transfer};
 use odeon_actors::controller::{Election, ElectionResult};
 use odeon_actors::partition::{log_error_code, losses};
 use odeon_actors::schemas_topic;
@@ -111,7 +111,10 @@ async fn accept_losses(
     let node = context.node();
     for (topic, partition) in partitions {
         let log = node.logs.get(&TopicPartition::new(&*topic, partition));
-        let Some(log) = log.filter(|log| !losses::of_replica(&node.routing, log).is_empty()) else {
+        let image = node.image.get();
+        let Some(log) =
+            log.filter(|log| !peer_reports::list(&image, &node.routing, log).is_empty())
+        else {
             continue;
         };
         if topic == schemas_topic::NAME && !may_clear_schemas_loss(context, &log).await {
@@ -120,7 +123,7 @@ async fn accept_losses(
         let routing = node.routing.clone();
         let accepted = node
             .blocking
-            .run(move || losses::accept(&routing, &log))
+            .run(move || peer_reports::accept(&image, &routing, &log))
             .await;
         let code = accepted.map_or_else(|error| log_error_code(&error), |()| ErrorCode::None);
         audited::audit(context, "loss_accepted", code, |event| {
