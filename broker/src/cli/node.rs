@@ -243,7 +243,7 @@ async fn decommission(args: MoveArgs, throttle: Option<u64>) -> Result<(), Failu
         if layout
             .placements()
             .iter()
-            .all(|one| !one.replicas.contains(&args.node))
+            .all(|one| !has_replica(&layout, &one.name()) && !one.replicas.contains(&args.node))
         {
             break;
         }
