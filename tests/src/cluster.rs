@@ -58,6 +58,8 @@ pub struct ClusterBuilder {
     nodes: NodeId,
     /// The nodes up to this one vote; the others are only brokers.
     voters: NodeId,
+    /// The voters up to this one are not brokers.
+    separate_controllers: NodeId,
     properties: BTreeMap<String, String>,
     node_properties: BTreeMap<NodeId, BTreeMap<String, String>>,
     clock: SharedClock,
@@ -93,6 +95,7 @@ impl ClusterBuilder {
         Self {
             nodes,
             voters: nodes,
+            separate_controllers: 0,
             properties: properties.into(),
             node_properties: BTreeMap::new(),
             clock: Arc::new(SystemClock::new()),
@@ -119,6 +122,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn voters(mut self, voters: NodeId) -> Self {
         self.voters = voters;
+        self
+    }
+
+    /// Gives the first `count` voters only the controller role.
+    #[must_use]
+    pub fn separate_controllers(mut self, count: NodeId) -> Self {
+        self.separate_controllers = count;
         self
     }
 
@@ -430,6 +440,7 @@ impl TestCluster {
         let voters: Vec<String> = voters.collect();
         let client = format!("PLAINTEXT://node{id}:9092");
         let (roles, listeners) = match self.is_voter(id) {
+            true if !self.is_broker(id) => ("controller", format!("CONTROLLER://node{id}:9093")),
             true => (
                 "broker,controller",
                 format!("{client},CONTROLLER://node{id}:9093"),
@@ -531,9 +542,22 @@ impl TestCluster {
         self.inner.network.heal_all();
     }
 
+    /// Whether a node has the broker role.
+    pub fn is_broker(&self, id: NodeId) -> bool {
+        !(1..=self.inner.builder.separate_controllers).contains(&id)
+    }
+
+    /// The brokers that are running.
+    pub fn running_brokers(&self) -> Vec<NodeId> {
+        self.running()
+            .into_iter()
+            .filter(|id| self.is_broker(*id))
+            .collect()
+    }
+
     /// A stream to a node that runs, as a client would have it.
     pub(crate) fn connect(&self, id: NodeId, name: &str) -> Option<DuplexStream> {
-        let machine = self.machine(id);
+        let machine = self.is_broker(id).then(|| self.machine(id))?;
         let (near, far) = tokio::io::duplex(256 << 10);
         let serving = machine.with_node(|node| node.serve(far, name))?;
         machine.keep(TaskGuard::spawn(serving));

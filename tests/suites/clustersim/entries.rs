@@ -13,6 +13,7 @@ pub fn batch(
     (id, epoch, sequence): (i64, i16, i32),
     entries: &[String],
     value_bytes: usize,
+    timestamp_ms: i64,
 ) -> Bytes {
     let mut builder = BatchBuilder::new().producer(id, epoch, sequence);
     for entry in entries {
@@ -20,7 +21,7 @@ pub fn batch(
         let padded = value.to_owned() + &" ".repeat(value_bytes.saturating_sub(value.len()));
         let value = (!value.is_empty()).then_some(padded.as_bytes());
         builder
-            .push(1_000, Some(key.as_bytes()), value, &[])
+            .push(timestamp_ms, Some(key.as_bytes()), value, &[])
             .unwrap();
     }
     builder.build().unwrap().into()

@@ -20,7 +20,7 @@ mod machines;
 pub mod storage;
 mod store;
 
-pub use machines::{come_back, heal, mend};
+pub use machines::{come_back, heal, heal_and_restart};
 
 /// How long a supervisor or a node may take to respond.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -246,7 +246,7 @@ fn heal_later(world: &World, within_ms: u64) {
     spawn(async move {
         world.pause(within_ms).await;
         world.cluster.note(|| "all is healed".to_owned());
-        mend(&world);
+        heal(&world);
     });
 }
 

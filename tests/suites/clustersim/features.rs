@@ -6,7 +6,7 @@ use super::faults::Fault;
 use super::operator::{Action, MODES};
 use super::rounds::Round;
 use super::setup::{Racks, Setup};
-use super::topics::{COMPACTED, MIN_ISR, PAGE_CACHE, RETENTION, Safety, TIERED, UNCLEAN};
+use super::topics::{COMPACTED, EXPIRY, MIN_ISR, PAGE_CACHE, RETENTION, Safety, TIERED, UNCLEAN};
 
 /// Every feature, and whether a run has it. Names with the same text before `=` exclude each other.
 pub type Features = BTreeMap<String, bool>;
@@ -44,6 +44,9 @@ pub fn of(setup: &Setup, actions: &[Action], faults: &[Fault]) -> Features {
         ("page-cache", has(PAGE_CACHE)),
         ("compaction", has(COMPACTED)),
         ("retention", has(RETENTION)),
+        ("retention-by-time", has(EXPIRY)),
+        ("bandwidth", setup.bandwidth.is_some()),
+        ("separate-controllers", setup.separate_controllers > 0),
         ("tiering", has(TIERED)),
     ];
     let mut all = Features::from(fixed.map(|(name, is_on)| (name.to_owned(), is_on)));

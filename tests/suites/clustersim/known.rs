@@ -36,6 +36,8 @@ pub struct Known {
     pub records: BTreeMap<Place, BTreeMap<i64, String>>,
     /// Which of them were acknowledged to their producer.
     pub acknowledged: BTreeMap<Place, BTreeSet<i64>>,
+    /// The timestamps of the acknowledged records, by offset.
+    pub timestamps_ms: BTreeMap<Place, BTreeMap<i64, i64>>,
     /// Commits by group and place.
     pub commits: BTreeMap<(String, Place), Commit>,
     /// Who owns a partition, by its number, in a generation or epoch of a group.
@@ -86,6 +88,7 @@ impl Known {
     pub fn begin_history(&mut self, place: &Place, first: Term) {
         self.histories.insert(place.clone(), first);
         self.records.remove(place);
+        self.timestamps_ms.remove(place);
         self.acknowledged.remove(place);
     }
 

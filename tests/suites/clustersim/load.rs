@@ -37,7 +37,7 @@ pub fn start(world: &World) -> Vec<Working> {
 }
 
 fn any_node(world: &World) -> Option<NodeId> {
-    let running = world.cluster.running();
+    let running = world.cluster.running_brokers();
     world.pick(&running).copied()
 }
 

@@ -142,6 +142,11 @@ impl Operator {
         self.cluster.ids().filter(is_member).collect()
     }
 
+    pub fn brokers(&self) -> Vec<NodeId> {
+        let members = self.members().into_iter();
+        members.filter(|id| self.cluster.is_broker(*id)).collect()
+    }
+
     /// Runs a command, given without `odeon`.
     pub async fn run(&self, line: &str) -> Result<(), String> {
         self.record(&format!("odeon {line}"));
@@ -179,7 +184,7 @@ impl Operator {
             true => rng.any(&plain)?.clone(),
             false => rng.one_of(&self.topics),
         };
-        let node = rng.one_of(&self.members());
+        let node = rng.one_of(&self.brokers());
         let line = match action {
             Action::ConfigureTopic => self.configure(&topic)?,
             Action::ConfigureBalancer if rng.one_in(2) => format!(
@@ -270,7 +275,7 @@ impl Operator {
 
     /// The nodes that may get replicas.
     pub fn targets(&self) -> Vec<NodeId> {
-        let mut nodes = self.members();
+        let mut nodes = self.brokers();
         nodes.retain(|id| self.intent().leaving != Some(*id));
         nodes
     }
@@ -343,7 +348,7 @@ impl Operator {
         if self
             .topics
             .iter()
-            .any(|topic| topic.replicas >= self.members().len())
+            .any(|topic| topic.replicas >= self.brokers().len())
         {
             return None;
         }
@@ -375,7 +380,7 @@ impl Operator {
         let Some(image) = self.cluster.newest_image() else {
             return;
         };
-        for id in self.cluster.running() {
+        for id in self.cluster.running_brokers() {
             if image
                 .config_value(&ConfigResource::broker(id), RATES[0])
                 .is_some()

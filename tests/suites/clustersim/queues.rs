@@ -83,7 +83,7 @@ async fn configure(world: &World) {
     };
     let mut client = world.cluster.client("operator");
     // Each node has applied the settings when it responds.
-    for id in world.cluster.running() {
+    for id in world.cluster.running_brokers() {
         let response = client.call(id, 1, &request).await.unwrap();
         assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
@@ -101,7 +101,7 @@ async fn is_drained(world: &World) -> Result<(), String> {
     };
     let mut client = world.cluster.client("operator");
     let coordinator = client
-        .find_coordinator(1, GROUP)
+        .find_coordinator(world.operator.brokers()[0], GROUP)
         .await
         .map_err(|error| format!("{error:?}"))?;
     let response = client

@@ -80,7 +80,7 @@ impl Round {
             Self::Damage => {
                 storage::lose_data(world).await;
                 // A rolled-back voter waits only seconds for the others.
-                faults::heal(world).await?;
+                faults::heal_and_restart(world).await?;
             }
             Self::HungDisk => storage::hang(world).await?,
             _ => {
@@ -98,6 +98,7 @@ pub async fn run(world: World) -> Result<(), String> {
     Box::pin(world.start()).await?;
     let _monitor = TaskGuard::spawn(monitor::run(world.clone()));
     let mut clients = load::start(world);
+    let _health = TaskGuard::spawn(liveness::watch_health(world.clone()));
     let bank = match setup.has_transactions {
         true => Some(money::start(world, &mut clients).await),
         false => None,

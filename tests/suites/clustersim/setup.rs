@@ -11,7 +11,7 @@ use super::faults::Fault;
 use super::operator::{Action, MODES, THROTTLES};
 use super::random::Choose;
 use super::rounds::Round;
-use super::topics::{COMPACTED, Safety, Setting, TIERED, Topic};
+use super::topics::{COMPACTED, EXPIRY, Safety, Setting, TIERED, Topic};
 use super::{OFFSETS_PARTITIONS, money, queues};
 
 /// The settings of all runs. They make things happen within seconds that usually take hours.
@@ -54,6 +54,9 @@ pub const SETTINGS: &[Setting] = &[
     ("broker.heartbeat.interval.ms", "375"),
 ];
 
+/// A node whose clock has jumped back must still accept current timestamps.
+const ANY_TIMESTAMP: Setting = ("message.timestamp.after.max.ms", "2000000000");
+
 /// A topic without producers, whose followers report their position only once.
 const QUIET: &str = "quiet";
 
@@ -70,6 +73,8 @@ pub enum Racks {
 pub struct Setup {
     pub nodes: NodeId,
     pub voters: NodeId,
+    /// The number of voters that are not brokers. At least three brokers remain.
+    pub separate_controllers: NodeId,
     /// A further node, which the operator may add.
     pub spare: Option<NodeId>,
     pub racks: Racks,
@@ -83,6 +88,8 @@ pub struct Setup {
     /// The limits are lowered to about what the load uses.
     pub has_limits: bool,
     pub latency_ms: u64,
+    /// The bytes per second of each link between two nodes.
+    pub bandwidth: Option<u64>,
     pub lag_ms: u64,
     pub election_ms: u64,
     /// Without the journal, acknowledgements depend on the syncs of segments, which are otherwise rare.
@@ -113,6 +120,8 @@ impl Setup {
         let mut setup = Self {
             nodes,
             voters,
+            separate_controllers: 0,
+            bandwidth: None,
             spare: (nodes < 7 && rng.one_in(3)).then_some(nodes + 1),
             racks: rng.one_of(&[Racks::None, Racks::Some, Racks::All]),
             log_dirs: rng.one_of(&["/data", "/data,/more"]),
@@ -157,6 +166,13 @@ impl Setup {
             setup.election_ms = 1_000;
         }
         setup.topics = setup.random_topics(&rng);
+        if nodes > 3 && rng.one_in(3) {
+            setup.separate_controllers = voters.min(nodes - 3);
+        }
+        setup.bandwidth = rng.one_in(4).then(|| rng.one_of(&[75_000, 300_000]));
+        if rng.one_in(4) {
+            setup.topics[1].configs.extend([EXPIRY, ANY_TIMESTAMP]);
+        }
         setup
     }
 
@@ -224,6 +240,7 @@ impl Setup {
         let machines = self.spare.unwrap_or(self.nodes);
         let mut builder = ClusterBuilder::new(machines)
             .voters(self.voters)
+            .separate_controllers(self.separate_controllers)
             .latency(Duration::from_millis(self.latency_ms))
             .set("log.dirs", self.log_dirs)
             .set("metadata.log.dir", self.metadata_dir)

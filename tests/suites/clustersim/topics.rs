@@ -11,6 +11,7 @@ pub const UNCLEAN: Setting = ("unclean.leader.election.enable", "true");
 pub const PAGE_CACHE: Setting = ("odeon.acks.durability", "page-cache");
 pub const COMPACTED: Setting = ("cleanup.policy", "compact");
 pub const RETENTION: Setting = ("retention.bytes", "3000");
+pub const EXPIRY: Setting = ("retention.ms", "6000");
 pub const TIERED: Setting = ("remote.storage.enable", "true");
 pub const MIN_ISR: &str = "min.insync.replicas";
 

@@ -78,6 +78,7 @@ impl World {
 
     /// Starts the nodes. Creates the topics concurrently, so that one metadata change affects many.
     pub async fn start(&self) -> Result<(), String> {
+        self.reset_links();
         let boots = (1..=self.setup.nodes).map(|id| spawn(self.cluster.clone().boot(id)));
         for started in join_all(Vec::from_iter(boots)).await {
             started.map_err(|error| error.to_string())??;
@@ -98,6 +99,18 @@ impl World {
         );
         join_all(creations).await;
         Ok(())
+    }
+
+    /// Ends the faults of all links, and gives them the run's bandwidth.
+    pub fn reset_links(&self) {
+        self.cluster.heal();
+        for from in self.cluster.ids() {
+            for to in self.cluster.ids().filter(|to| *to != from) {
+                self.cluster
+                    .network()
+                    .set_bandwidth(from, to, self.setup.bandwidth);
+            }
+        }
     }
 
     pub fn known(&self) -> MutexGuard<'_, Known> {

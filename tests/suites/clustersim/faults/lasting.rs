@@ -7,7 +7,7 @@ use odeon_kernel::Clock;
 use odeon_kernel::sim::{DiskFault, DiskOp};
 use odeon_model::NodeId;
 
-use super::{come_back, mend};
+use super::{come_back, heal};
 use crate::clustersim::World;
 use crate::clustersim::random::Choose;
 use crate::clustersim::rounds::Round;
@@ -70,5 +70,5 @@ pub fn end(world: &World) {
             .cluster
             .set_volume(fault.node, fault.directory, VOLUME_BYTES, 0);
     }
-    mend(world);
+    heal(world);
 }

@@ -32,7 +32,7 @@ pub async fn cut_off(world: &World) {
         .clock
         .sleep(Duration::from_millis(1_500 + world.rng.below(3_500)))
         .await;
-    super::mend(world);
+    super::heal(world);
 }
 
 /// A leader's actor ends when followers have what it does not have on its own disk.
@@ -124,7 +124,7 @@ pub async fn controller(world: &World) {
         0 => {
             world.cluster.isolate(leader);
             world.clock.sleep(Duration::from_secs(5)).await;
-            return super::mend(world);
+            return super::heal(world);
         }
         1 => world.cluster.kill(leader),
         _ => world.cut_power(leader, true),

@@ -49,12 +49,12 @@ async fn boot(world: &World, id: NodeId) {
 }
 
 /// Ends all faults, and waits until all nodes are up.
-pub async fn heal(world: &World) -> Result<(), String> {
+pub async fn heal_and_restart(world: &World) -> Result<(), String> {
     let cluster = &world.cluster;
     let until = world.clock.monotonic() + BOOTING;
     loop {
         // A delayed fault may still come.
-        mend(world);
+        heal(world);
         for id in cluster.running() {
             // Only a restart brings a failed directory back.
             if cluster.with_node(id, |node| {
@@ -85,11 +85,11 @@ pub async fn heal(world: &World) -> Result<(), String> {
 }
 
 /// Repairs links, disks and the store, except during a lasting fault.
-pub fn mend(world: &World) {
+pub fn heal(world: &World) {
     if world.known().lasting.is_some() {
         return;
     }
-    world.cluster.heal();
+    world.reset_links();
     for id in world.cluster.ids() {
         world.cluster.disk(id).clear_faults_only();
         world.cluster.disk(id).lift_limits();

@@ -15,7 +15,7 @@ use odeon_protocol::messages::alter_replica_log_dirs_request::{
 use odeon_tests::damage::{Backup, Damage};
 
 use super::machines::come_back;
-use super::{DEADLINE, Fault, mend};
+use super::{DEADLINE, Fault, heal};
 use crate::clustersim::random::Choose;
 use crate::clustersim::topics::Safety;
 use crate::clustersim::{Place, World};
@@ -56,7 +56,7 @@ pub async fn lose_data(world: &World) {
     world.pause(1_500).await;
     move_between_directories(world, victim).await;
     world.promised().await;
-    mend(world);
+    heal(world);
     if !world.setup.has_short_wait && rng.below(10) == 0 {
         // A running node reads only its segments again. Other damage would stay hidden until a later round.
         let is_segment = |path: &Path| path.extension() == Some("log".as_ref());
@@ -220,7 +220,12 @@ pub async fn hang(world: &World) -> Result<(), String> {
     loop {
         world.clock.sleep(Duration::from_secs(1)).await;
         let (via, value) = (
-            victim % 3 + 1,
+            world
+                .operator
+                .brokers()
+                .into_iter()
+                .find(|id| *id != victim)
+                .unwrap(),
             (60_000 + world.rng.below(60_000)).to_string(),
         );
         let change =

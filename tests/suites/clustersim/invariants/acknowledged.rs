@@ -1,9 +1,12 @@
 //! An acknowledged record is there, where it was said to be; so is what any reader saw. Where the log is
 //! compacted, each key stands for what the newest of them said.
 
+use odeon_kernel::Clock;
+
 use crate::clustersim::entries::{self, Entries};
+use crate::clustersim::faults::Fault;
 use crate::clustersim::invariants::replicas::{Logs, replicas};
-use crate::clustersim::topics::RETENTION;
+use crate::clustersim::topics::{EXPIRY, RETENTION};
 use crate::clustersim::{Place, World};
 
 /// The most that a record takes in a log, apart from its value.
@@ -61,8 +64,9 @@ fn checked_start(world: &World, place: &Place) -> Result<i64, String> {
         .ok_or("no replica runs")?;
     let (start, end) = (log.view().log_start(), log.view().log_end());
     let retained_bytes = (end - start) as usize * (world.setup.value_bytes + RECORD_OVERHEAD_BYTES);
-    let has_expired =
-        world.ever(place, RETENTION) && retained_bytes >= RETENTION.1.parse::<usize>().unwrap();
+    let has_expired = world.ever(place, RETENTION)
+        && retained_bytes >= RETENTION.1.parse::<usize>().unwrap()
+        || world.ever(place, EXPIRY) && is_older_than_retention(world, place, start);
     if world.known().may_have_lost(place) {
         return Ok(start);
     }
@@ -78,6 +82,18 @@ fn checked_start(world: &World, place: &Place) -> Result<i64, String> {
         )),
         _ => Ok(start),
     }
+}
+
+/// Whether some node's clock may have shown that the acknowledged records before `start` have expired.
+fn is_older_than_retention(world: &World, place: &Place, start: i64) -> bool {
+    let limit_ms = world.cluster.node_clock(1).now_ms() - EXPIRY.1.parse::<i64>().unwrap();
+    let known = world.known();
+    let mut removed = known
+        .timestamps_ms
+        .get(place)
+        .into_iter()
+        .flat_map(|all| all.range(..start));
+    known.faults.contains(&Fault::ClockJump) || removed.all(|(_, at_ms)| *at_ms <= limit_ms)
 }
 
 /// What is known adds nothing to what the log says of any key.

@@ -49,7 +49,7 @@ pub async fn check_all(world: &World) -> Result<(), String> {
         let mut client = world.cluster.client("checker");
         let until = world.clock.monotonic() + PATIENCE;
         let found = loop {
-            let via = world.pick(&world.cluster.running()).copied();
+            let via = world.pick(&world.cluster.running_brokers()).copied();
             let coordinator = match via {
                 Some(via) => client.find_coordinator(via, group).await.ok(),
                 None => None,

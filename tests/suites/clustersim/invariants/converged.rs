@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_millis(700);
 pub async fn check(world: &World) -> Result<(), String> {
     let deadline = world.clock.monotonic() + TIMEOUT;
     for attempt in 1.. {
-        faults::heal(world).await?;
+        faults::heal_and_restart(world).await?;
         for topic in &world.setup.topics {
             let id = world.image().topic(topic.name).map(|found| found.id);
             if id.is_some_and(|id| world.known().written_off.contains(&id)) {
@@ -85,7 +85,7 @@ fn check_metadata(world: &World) -> Result<(), String> {
     let image = world.image();
     if let Some(id) = world
         .operator
-        .members()
+        .brokers()
         .into_iter()
         .find(|id| !image.is_active(*id))
     {

@@ -53,20 +53,44 @@ pub async fn check_health(world: &World) -> Result<(), String> {
             }
         }
         let Err(problem) = result else { return Ok(()) };
-        let health = commands::health(&world.cluster).await;
-        let is_healthy = health.is_ok_and(|health| {
-            health
-                .problems
-                .iter()
-                .all(|one| one.kind == ProblemKind::NearLimit)
-        });
-        if !is_healthy && world.known().calm_since.is_none() {
+        if !is_healthy(world).await && world.known().calm_since.is_none() {
             return Ok(());
         }
         if world.clock.monotonic() > since + TIMEOUT {
             return Err(format!("health reports nothing, and {problem}"));
         }
     }
+}
+
+/// Checks throughout a run that no partition rejects writes for [`TIMEOUT`] while health reports nothing.
+pub async fn watch_health(world: World) {
+    let mut reported_at = world.clock.monotonic();
+    while !world.is_over() {
+        let now = world.clock.monotonic();
+        // A health check is expensive, so it runs only while a partition is suspect.
+        if unwritten(&world, now.saturating_sub(LEADER_CHANGE)).is_some() {
+            if !Box::pin(is_healthy(&world)).await {
+                reported_at = world.clock.monotonic();
+            } else if now >= reported_at + TIMEOUT
+                && let Some(problem) = unwritten(&world, now - TIMEOUT)
+            {
+                world
+                    .known()
+                    .wrong(format!("health reports nothing, and {problem}"));
+            }
+        }
+        world.clock.sleep(LEADER_CHANGE).await;
+    }
+}
+
+async fn is_healthy(world: &World) -> bool {
+    let health = commands::health(&world.cluster).await;
+    health.is_ok_and(|health| {
+        health
+            .problems
+            .iter()
+            .all(|one| one.kind == ProblemKind::NearLimit)
+    })
 }
 
 async fn read_oldest(world: &World, (topic, index): &Place) -> Option<()> {

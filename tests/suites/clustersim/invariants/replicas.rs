@@ -11,7 +11,7 @@ use odeon_model::NodeId;
 use odeon_tests::records::{headers, is_intact};
 
 use crate::clustersim::entries::{self, Entries};
-use crate::clustersim::topics::{RETENTION, TIERED};
+use crate::clustersim::topics::{EXPIRY, RETENTION, TIERED};
 use crate::clustersim::{Place, World, money};
 
 /// How long followers may take to catch up.
@@ -102,6 +102,7 @@ fn compare(world: &World, place: &Place, end: i64) -> Result<(i64, Entries), Str
     let start = logs.values().map(local_start).max().unwrap_or(0);
     if !world.ever(place, TIERED)
         && !world.ever(place, RETENTION)
+        && !world.ever(place, EXPIRY)
         && logs.values().any(|log| local_start(log) < start)
     {
         return Err(format!(

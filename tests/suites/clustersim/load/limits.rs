@@ -37,7 +37,10 @@ pub async fn reach(world: &World) -> Result<(), String> {
     for number in 0..200 {
         // Long names fill the limit with few groups.
         let group = format!("{number:x>2000}");
-        let Ok(coordinator) = client.find_coordinator(1, &group).await else {
+        let Ok(coordinator) = client
+            .find_coordinator(world.operator.brokers()[0], &group)
+            .await
+        else {
             continue;
         };
         match client

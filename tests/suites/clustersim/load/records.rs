@@ -12,6 +12,7 @@ use odeon_tests::records::{headers, is_intact};
 use super::{ANSWER, any_node};
 use crate::clustersim::known::Term;
 use crate::clustersim::random::Choose;
+use crate::clustersim::topics::EXPIRY;
 use crate::clustersim::{Place, World, entries};
 
 /// The number of keys in use at a time.
@@ -113,6 +114,11 @@ impl Session {
                     (id, epoch, sequence as i32),
                     &entries,
                     world.setup.value_bytes,
+                    if world.ever(&self.place, EXPIRY) {
+                        world.clock.now_ms()
+                    } else {
+                        1_000
+                    },
                 );
                 if !self.send(batch.clone(), &entries).await {
                     break;
@@ -164,6 +170,11 @@ impl Session {
                             .entry(place.clone())
                             .or_default()
                             .insert(offset);
+                        known
+                            .timestamps_ms
+                            .entry(place.clone())
+                            .or_default()
+                            .insert(offset, headers(&batch)[0].max_timestamp);
                         known.counts.acknowledged += 1;
                     }
                     known
