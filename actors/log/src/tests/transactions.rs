@@ -135,3 +135,22 @@ fn at_the_producer_limit_only_transactions_add_producers_and_only_by_half() {
     );
     assert!(!is_rejected(data(0, 0, 1, 1)));
 }
+
+#[test]
+fn at_the_producer_limit_a_running_producer_reaches_another_partition() {
+    let bed = Bed::simulated();
+    bed.manager().producer_limit().set_max(20);
+    let name = odeon_model::TopicPartition::new("orders", 4);
+    let other = bed
+        .manager()
+        .create(&name, TOPIC_ID, LogConfig::default())
+        .unwrap();
+    let logs = [bed.create(LogConfig::default()), other];
+    let [mut full, mut other] = logs.each_ref().map(|log| log.take_lease(lease(0)).unwrap());
+    for id in 0..20 {
+        full.stage(data(id, 0, 0, 1), Origin::Verified).unwrap();
+    }
+    assert!(full.stage(idempotent(0, 0, 1), Origin::Client).is_err());
+    other.stage(idempotent(0, 0, 1), Origin::Client).unwrap();
+    full.stage(idempotent(0, 0, 1), Origin::Client).unwrap();
+}

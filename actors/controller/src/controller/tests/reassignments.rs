@@ -40,6 +40,14 @@ fn shape(cluster: &Cluster) -> Shape {
 
 /// The leader asks for this ISR.
 fn isr(cluster: &mut Cluster, isr: &[NodeId]) -> Result<AlteredPartition, ErrorCode> {
+    request_isr(cluster, isr, false)
+}
+
+fn request_isr(
+    cluster: &mut Cluster,
+    isr: &[NodeId],
+    defers_completion: bool,
+) -> Result<AlteredPartition, ErrorCode> {
     let now = partition(cluster);
     let request = AlterPartition {
         broker_id: now.leader,
@@ -52,7 +60,7 @@ fn isr(cluster: &mut Cluster, isr: &[NodeId]) -> Result<AlteredPartition, ErrorC
             new_isr: isr.iter().map(|id| (*id, -1)).collect(),
             lost: Vec::new(),
             resigns: false,
-            defers_completion: false,
+            defers_completion,
             recovering: false,
         }],
     };
@@ -156,6 +164,45 @@ fn a_cancellation_without_an_original_in_sync_is_rejected_or_waits_for_one() {
     assert_eq!(isr(&mut cluster, &[2, 3]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![1, 2], vec![], vec![], vec![2], 2));
     assert_eq!(partition(&cluster).unclean_epoch, None);
+}
+
+#[test]
+fn a_stored_handoff_of_format_13_completes_only_when_the_leader_permits_it() {
+    let mut cluster = Cluster::of(3);
+    cluster.create_on("t", &[1, 2, 3]);
+    let leader = odeon_schema::metadata::RegisterBrokerRecord {
+        broker_id: 1,
+        fenced: false,
+        log_dirs: vec![Uuid([101; 16])],
+        features: vec![
+            odeon_schema::metadata::register_broker_record::BrokerFeature {
+                name: "odeon.leader.handoff".to_owned(),
+                min_supported_version: 1,
+                max_supported_version: 1,
+                ..Default::default()
+            },
+        ],
+        ..Default::default()
+    };
+    let cancelled = odeon_schema::metadata::PartitionChangeRecord {
+        topic_id: cluster.image.topic("t").unwrap().id,
+        partition_id: 0,
+        adding_replicas: Some(vec![1]),
+        removing_replicas: Some(vec![1]),
+        ..Default::default()
+    };
+    cluster.decide(|_, draft, _| {
+        draft.push(leader);
+        draft.push(cancelled);
+    });
+    assert_eq!(partition(&cluster).replication_factor(), 2);
+    reassign(&mut cluster, None, true).unwrap();
+    assert_eq!(
+        request_isr(&mut cluster, &[1, 2], true).unwrap().leader_id,
+        1
+    );
+    assert_eq!(isr(&mut cluster, &[1, 2]), Err(ErrorCode::NewLeaderElected));
+    assert_eq!(shape(&cluster), (vec![2, 3], vec![], vec![], vec![2], 2));
 }
 
 #[test]
@@ -310,6 +357,13 @@ mod balancer {
             reassign(&mut cluster, Some(&[3, 4, 2]), true).unwrap();
             assert_eq!(balancer_moves::in_progress(&cluster.image, key), Some(MOVE));
         }
+        let stored = cluster
+            .image
+            .config_map(&ConfigResource::topic("odeon:balancer-moves"));
+        assert_eq!(
+            Vec::from_iter(stored.into_values()),
+            ["disk 1 4 reordered"]
+        );
         reassign(&mut cluster, Some(&[3, 4, 5]), true).unwrap();
         assert_eq!(balancer_moves::recorded(&cluster.image), []);
     }

@@ -161,3 +161,40 @@ fn draining_and_undraining_keep_the_excluded_nodes_of_the_file_unless_those_are_
     assert_eq!(alter(AlterOp::Append, "3").unwrap(), "3");
     assert_eq!(alter(AlterOp::Subtract, "3").unwrap(), "");
 }
+
+#[test]
+fn a_failover_of_a_tiered_partition_prefers_a_replica_with_the_store() {
+    let enabled = (
+        "remote.log.storage.system.enable".to_owned(),
+        "true".to_owned(),
+    );
+    let settings = ControllerSettings::new(Arc::new(ConfigMap::from([enabled])));
+    let cluster = &mut Cluster::with_settings(settings.with_own_features());
+    (1..=3).for_each(|id| cluster.start(id));
+    let topics = ["tiered", "local"];
+    for name in topics {
+        cluster.create_on(name, &[1, 2, 3]);
+    }
+    cluster.set(
+        ConfigResource::topic("tiered"),
+        "remote.storage.enable",
+        "true",
+    );
+    report(
+        cluster,
+        2,
+        Condition {
+            lacks_store: true,
+            ..Condition::default()
+        },
+    );
+    for (lost, leaders) in [(1, [3, 2]), (3, [2, 2])] {
+        cluster
+            .decide(|d, draft, _| d.unregister_broker(draft, lost))
+            .unwrap();
+        assert_eq!(
+            topics.map(|name| cluster.image.partition(name, 0).unwrap().leader),
+            leaders
+        );
+    }
+}
