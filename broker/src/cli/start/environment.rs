@@ -198,7 +198,8 @@ fn check_honoured(variable: &str, value: &str) -> Result<(), Failure> {
     let instead = match variable.strip_suffix("_FILE").unwrap_or(variable) {
         _ if value.trim().is_empty() => return Ok(()),
         "KAFKA_CLIENT_USERS" | "KAFKA_CLIENT_PASSWORDS" => {
-            "KAFKA_ODEON_SASL_ADD_SCRAM or KAFKA_LISTENER_NAME_<LISTENER>_PLAIN_SASL_JAAS_CONFIG"
+            "KAFKA_ODEON_SASL_ADD_SCRAM='SCRAM-SHA-256=[name=NAME,password=PASSWORD]' or \
+             KAFKA_LISTENER_NAME_<LISTENER>_PLAIN_SASL_JAAS_CONFIG if a listener uses SASL"
         }
         "KAFKA_INTER_BROKER_PASSWORD" | "KAFKA_CONTROLLER_PASSWORD" => "KAFKA_ODEON_CLUSTER_SECRET",
         name if name.starts_with("KAFKA_TLS_")

@@ -141,7 +141,7 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     }
     // No broker can join such a node, so a topic with more than one replica could never be created.
     if matches!(MeshSource::of_process(&config), MeshSource::Alone) {
-        unsupported.extend(super::topics::remove_replicated(&mut topics));
+        unsupported.splice(..0, super::topics::remove_replicated(&mut topics));
         if has_defaults && names_quorum {
             let mut single = replica_properties(1);
             single.extend(properties);

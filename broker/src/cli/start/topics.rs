@@ -76,7 +76,7 @@ pub(super) fn remove_replicated(topics: &mut Vec<NewTopic>) -> Option<String> {
     let removed = topics.extract_if(.., |topic| topic.replication_factor > Some(1));
     let names = Vec::from_iter(removed.map(|topic| topic.name)).join(", ");
     (!names.is_empty()).then(|| {
-        format!("{VARIABLE} asks for several replicas of {names}, but a single node has one")
+        format!("{VARIABLE} asks for several replicas of {names}, but a single node has one. Set REPLICAS to 1")
     })
 }
 

@@ -71,6 +71,10 @@ impl Environment {
         {
             *class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned();
         }
+        // Java resolves an empty host name to the loopback address.
+        if let Some(voters) = self.settings.get_mut("controller.quorum.voters") {
+            *voters = voters.replace("@:", "@localhost:");
+        }
         let mut unsupported = UNSUPPORTED.to_vec();
         if !self.settings.contains_key(ADVERTISED) {
             if !self.settings.contains_key(LISTENERS)
@@ -261,11 +265,14 @@ impl Environment {
             .iter()
             .filter(|topic| topic.replication_factor > Some(1));
         let replicated = replicated.map(|_| topics::VARIABLE.to_owned());
-        let hosts = config
-            .network
-            .advertised_listeners
-            .iter()
-            .filter(|one| is_later_broker(&one.host));
+        let has_id_zero = self.value("BROKER_ID").or(self.value("NODE_ID")) == Some("0");
+        let hosts = config.network.advertised_listeners.iter().filter(|one| {
+            match broker_number(&one.host) {
+                // The other broker of such a pair, `kafka-1` with the id 1, looks like a single one.
+                Some(0) => has_id_zero,
+                number => matches!(number, Some(2..=9)),
+            }
+        });
         let hosts = hosts.map(|one| format!("the host name {}", one.host));
         let Some(sign) = settings.chain(replicated).chain(hosts).next() else {
             tracing::warn!(
@@ -293,10 +300,10 @@ fn only_plaintext_port(listeners: &str) -> Option<u16> {
     port.parse().ok().filter(|_| entries.next().is_none())
 }
 
-/// Whether a host has a name like `kafka2` or `broker-03`. Brokers need no ids, because ZooKeeper assigns them.
-fn is_later_broker(host: &str) -> bool {
+/// The number in a host name like `kafka2` or `broker-03`. Brokers need no ids, because ZooKeeper assigns them.
+fn broker_number(host: &str) -> Option<u8> {
     let name = host.split('.').next().unwrap_or_default();
     let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
-    (stem.contains("kafka") || stem.contains("broker"))
-        && matches!(name[stem.len()..].parse::<u8>(), Ok(2..=9))
+    let number = name[stem.len()..].parse().ok()?;
+    (stem.contains("kafka") || stem.contains("broker")).then_some(number)
 }

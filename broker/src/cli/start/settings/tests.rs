@@ -334,6 +334,9 @@ fn a_new_broker_of_a_zookeeper_cluster_does_not_start() {
         ("KAFKA_CFG_OFFSETS_TOPIC_REPLICATION_FACTOR=3", true),
         ("KAFKA_CREATE_TOPICS=a:1:2", true),
         ("KAFKA_ADVERTISED_HOST_NAME=kafka-2", true),
+        ("KAFKA_BROKER_ID=0", false),
+        ("KAFKA_BROKER_ID=0\nKAFKA_HOST_NAME=kafka-0", true),
+        ("KAFKA_BROKER_ID=1\nKAFKA_HOST_NAME=kafka0", false),
     ] {
         for prefix in ["KAFKA", "KAFKA_CFG"] {
             let failure =
@@ -348,6 +351,7 @@ fn a_new_broker_of_a_zookeeper_cluster_does_not_start() {
 fn a_single_voter_has_one_replica_unless_brokers_can_join_it() {
     for (variable, replicas) in [
         ("", 1),
+        ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@:9093", 1),
         ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2", 2),
         (
             "KAFKA_ODEON_CLUSTER_SECRET=0123456789abcdef0123456789abcdef",
