@@ -20,7 +20,7 @@ COPY --from=build /source/target/dist/odeon /source/broker/packaging/image/ /usr
 RUN set -e; \
     link() { mkdir -p "${2%/*}"; ln -s "/usr/local/bin/$1" "$2"; }; \
     for dir in /usr/bin /opt/kafka/bin /opt/bitnami/kafka/bin; do \
-      for tool in topics console-producer console-consumer consumer-groups configs broker-api-versions; do \
+      for tool in topics console-producer console-consumer consumer-groups configs broker-api-versions cluster; do \
         link odeon "$dir/kafka-$tool"; link odeon "$dir/kafka-$tool.sh"; \
       done; \
     done; \

@@ -138,7 +138,7 @@ impl From<ClientError> for Failure {
                 Self { code: 2, ..failure }
             }
             ClientError::Connect { .. } | ClientError::NoBroker { .. } => failure
-                .hint("Check that a node is running there. `odeon` starts one; --bootstrap selects another address."),
+                .hint("Check that a node is running there. `odeon` starts one; --bootstrap-server selects another."),
             ClientError::Disconnected { .. } => {
                 failure.hint("If the listener requires TLS or a login, use a profile or --command-config.")
             }

@@ -62,6 +62,9 @@ pub(super) enum Script {
     KafkaConfigs(configs::ConfigsArgs),
     /// Print the API versions of each broker.
     KafkaBrokerApiVersions(connection::ConnectionArgs),
+    /// Print the id of the cluster, which some health checks do.
+    #[command(subcommand)]
+    KafkaCluster(brokers::KafkaCluster),
     /// The readiness check of Confluent's images.
     #[command(subcommand)]
     Cub(brokers::Cub),
@@ -129,6 +132,7 @@ pub(super) async fn run(script: Script) -> Result<(), Failure> {
         Script::KafkaConsumerGroups(args) => interruptible(groups::run(&args)).await,
         Script::KafkaConfigs(args) => interruptible(configs::run(&args)).await,
         Script::KafkaBrokerApiVersions(args) => interruptible(brokers::api_versions(&args)).await,
+        Script::KafkaCluster(command) => interruptible(brokers::cluster_id(command)).await,
         Script::Cub(command) => interruptible(brokers::await_ready(command)).await,
         Script::Nc(args) => interruptible(netcat::run(&args)).await,
     };

@@ -83,6 +83,19 @@ fn the_scripts_print_what_kafkas_print() {
     // Kafka's producer exits with 0 when the broker rejects a record.
     script("kafka-console-producer --topic jobs", "no key\n", 1);
 
+    // The commands that replace --delete-config, --export and --from-file.
+    script("odeon topic alter jobs --unset cleanup.policy", "", 0);
+    assert!(!script("kafka-topics --describe --topic jobs", "", 0).contains("compact"));
+    let reset = "odeon group reset-offsets g --topic jobs:0 --to 0";
+    assert!(script(&format!("{reset} --json"), "", 0).contains("\"jobs\""));
+    script(&format!("{reset} --execute"), "", 0);
+    assert_eq!(script(consume, "", 0), "1\n");
+
+    let (_, port) = shell.bootstrap.rsplit_once(':').unwrap();
+    let (_, id, errors) = run(&format!("kafka-cluster.sh cluster-id -b :{port}"), "");
+    let id = id.trim().strip_prefix("Cluster ID: ").expect(&errors);
+    assert!(script("odeon cluster status --json", "", 0).contains(&format!("\"{id}\"")));
+
     let ready = |counts: &str| {
         run(
             &format!("cub kafka-ready -b {} {counts}", shell.bootstrap),

@@ -1,4 +1,4 @@
-//! The two readiness checks: `kafka-broker-api-versions` and `cub kafka-ready`.
+//! The readiness checks: `kafka-broker-api-versions`, `kafka-cluster cluster-id` and `cub kafka-ready`.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -54,6 +54,23 @@ pub(super) async fn await_ready(command: Cub) -> Result<(), Failure> {
     let mut config = client_config(properties, "adminclient-1")?;
     config.api_timeout = Duration::from_secs(seconds.into());
     connect(config, brokers).await.map(drop)
+}
+
+#[derive(Debug, Subcommand)]
+pub(in crate::cli) enum KafkaCluster {
+    /// Print the id of the cluster.
+    #[command(
+        mut_arg("bootstrap_server", |flag| flag.short('b')),
+        mut_arg("command_config", |flag| flag.short('c').alias("config"))
+    )]
+    ClusterId(ConnectionArgs),
+}
+
+/// Kafka: `ClusterTool`.
+pub(super) async fn cluster_id(KafkaCluster::ClusterId(args): KafkaCluster) -> Result<(), Failure> {
+    let id = connect(args.config()?, 1).await?.cluster().id.clone();
+    let id = id.ok_or_else(|| Failure::new("the broker reports no cluster id"))?;
+    line(&format!("Cluster ID: {id}"))
 }
 
 /// Kafka: `BrokerApiVersionsCommand`. It fails immediately if no bootstrap address accepts a connection.

@@ -54,11 +54,15 @@ pub(super) fn client_config(
     default_id: &str,
 ) -> Result<ClientConfig, Failure> {
     let servers = properties.text("bootstrap.servers", "");
-    // Java's client drops a prefix such as `PLAINTEXT://`.
+    // Java's client drops a prefix such as `PLAINTEXT://`, and takes an empty host for the loopback address.
     let servers = join(
         servers
             .split(',')
-            .filter_map(|server| server.rsplit("://").next()),
+            .filter_map(|server| server.trim().rsplit("://").next())
+            .map(|server| match server.rsplit_once(':') {
+                Some(("", port)) => format!("localhost:{port}"),
+                _ => server.to_owned(),
+            }),
         ",",
     );
     properties
