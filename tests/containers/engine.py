@@ -18,7 +18,6 @@ COPY_BINARY = "mkdir -p target/dist && cp /opt/odeon target/dist/odeon"
 # The `cargo` that the Dockerfile's first stage finds, for each value of --compile.
 CARGO = {
     "nothing": COPY_BINARY,
-    "sample": f'timeout 45 /opt/rust/bin/cargo "$@" -j1; [ $? = 124 ] && ls target/dist/deps/*.rlib && {COPY_BINARY}',
     "all": 'exec /opt/rust/bin/cargo "$@"',
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
     #[arg(value_parser = SUITES, default_values = SUITES)]
     suites: Vec<String>,
     /// What the Dockerfile's first stage compiles. Without `all`, the tested image has the debug binary
-    #[arg(long, value_parser = ["nothing", "sample", "all"], default_value = "nothing")]
+    #[arg(long, value_parser = ["nothing", "all"], default_value = "nothing")]
     compile: String,
 }
 
