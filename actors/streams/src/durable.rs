@@ -9,6 +9,9 @@
 
 pub(crate) mod activity;
 pub(crate) mod call;
+mod call_control;
+pub(crate) mod call_queue;
+mod call_recovery;
 mod caller;
 mod effects;
 mod handler;
@@ -16,7 +19,7 @@ mod held;
 mod identity;
 pub mod inspect;
 mod operator;
-mod pending_calls;
+pub(crate) mod pending_calls;
 mod rows;
 mod state;
 mod timed_rows;

@@ -64,7 +64,7 @@ pub use engine::{Counters, DropReason};
 pub use error::{BoxError, Error, Failure, OnError, RecordPosition, Stage};
 pub use format::{BigEndian, Format, Json, MessagePack, Nullable, Raw, Text};
 pub use key::{JsonKey, Key, Windowed};
-pub use odeon_client::{Client, RecordHeader};
+pub use odeon_client::{Client, RecordHeader, Reject, RetryAfter};
 pub use query::{KeyValueQuery, VersionedQuery, WindowQuery};
 pub use record::{Data, Record, Stored};
 pub use runtime::{

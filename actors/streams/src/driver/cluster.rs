@@ -334,6 +334,8 @@ impl Cluster {
     fn commit(&mut self, index: usize, bundle: &Bundle) {
         let (_, committed, task) = &mut self.tasks[index];
         task.stores.apply(bundle);
+        task.attempts
+            .retain(|started| !bundle.actors.cancelled.contains(&started.row));
         task.attempts.extend_from_slice(&bundle.actors.started);
         for changes in &bundle.changes {
             changes.rows.iter().for_each(|row| {

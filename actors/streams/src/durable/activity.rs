@@ -6,10 +6,14 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use super::call::{Attempt, Output};
+use super::call_queue::CallId;
+use super::operator::Actors;
+use super::pending_calls::PendingCalls;
 use super::rows::Counts;
 use super::wire::key_text;
 use crate::BoxError;
 use crate::engine::WarningLimit;
+use crate::engine::task::TaskState;
 
 /// The most actors that the status of a task names.
 const MAX_PROBLEMS: usize = 10;
@@ -38,7 +42,7 @@ pub enum ProblemKind {
     Waiting,
     /// The brokers rejected a record of one of its commands, so that the command failed.
     Rejected,
-    /// The last attempt of one of its calls failed.
+    /// One of its calls has failed an attempt, was interrupted repeatedly, or waits for another release.
     Call,
 }
 
@@ -58,7 +62,8 @@ impl ProblemKind {
 pub(crate) struct Started {
     /// The index of its service.
     pub(crate) service: usize,
-    pub(super) row: Bytes,
+    pub(super) id: CallId,
+    pub(crate) row: Bytes,
     pub(crate) argument: String,
     pub(crate) attempt: Attempt,
     /// The time from which it must not start.
@@ -72,6 +77,8 @@ pub(crate) type Ended = (Started, Result<Output, BoxError>);
 pub(crate) struct Work {
     /// The attempts to make once the bundle is committed.
     pub(crate) started: Vec<Started>,
+    /// The rows of the attempts to drop then.
+    pub(crate) cancelled: Vec<Bytes>,
     commands: usize,
     /// Identifies the last of the commands, also after a restart.
     last: Vec<u8>,
@@ -121,17 +128,6 @@ impl Search {
     }
 }
 
-/// The calls with one name. They start in the order of their rows.
-#[derive(Debug, Default)]
-pub(super) struct CallQueue {
-    /// The key and the due time of the last row that was started. New rows sort after it.
-    pub(super) last: Option<(Bytes, i64)>,
-    /// A lower bound of the due time of the next row.
-    pub(super) next_due: i64,
-    pub(super) running: usize,
-    pub(super) running_bytes: usize,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Activity {
     pub(crate) counts: Counts,
@@ -140,7 +136,7 @@ pub(crate) struct Activity {
     pub(crate) search: Search,
     /// The key of the actor whose command is running.
     pub(crate) current: Arc<Mutex<Option<Bytes>>>,
-    pub(super) queues: Vec<CallQueue>,
+    pub(crate) calls: PendingCalls,
     /// The key from which the held commands are being tried again.
     pub(super) retry_from: Option<Vec<u8>>,
     /// A lower bound of the due time of the next timer.
@@ -216,5 +212,32 @@ impl Activity {
                 reason: reason.clone(),
             })
             .collect()
+    }
+}
+
+impl Actors {
+    /// Shows a problem in the status, and logs it. With `lasts`, it is shown until it is resolved.
+    pub(super) fn report(
+        &self,
+        kind: ProblemKind,
+        key: &[u8],
+        reason: &str,
+        lasts: bool,
+        task: &mut TaskState,
+    ) {
+        let now = task.now;
+        task.actors.add_problem(kind, key, reason, (now, lasts));
+        let Some(total) = task.actors.warnings[kind as usize].count(now) else {
+            return;
+        };
+        let event = match kind {
+            ProblemKind::Waiting => {
+                "a durable actor waits for a release that can handle it; see `odeon actor show`"
+            }
+            ProblemKind::Rejected => "a durable actor's command failed, and became a dead letter",
+            ProblemKind::Call => "a durable actor's call has not succeeded",
+        };
+        let application = &task.description.application;
+        tracing::warn!(application, task = %task.id, key = key_text(key), ?reason, total, "{event}");
     }
 }

@@ -1,45 +1,106 @@
 //! Declares the calls that durable actors make to the outside world and to other actors.
 
 use std::any::{Any, TypeId};
+use std::error::Error;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use odeon_client::{Reject, RetryHint};
 use odeon_kernel::Backoff;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 
 use super::wire::{self, MAX_NAME_BYTES};
-use crate::{BoxError, Client, Durable, DurableActor, HOUR, MINUTE, RecordHeader, SECOND};
+use crate::{
+    BoxError, Client, DAY, Durable, DurableActor, HOUR, Key, MINUTE, RecordHeader, SECOND,
+};
 
 /// Why a [`Call`] has no result.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The service or the actor declined, and the call had no effect. A service returns this to prevent retries.
-    #[error("the call was rejected: {0}")]
+    /// The call had no effect: the service or the actor declined, or it was cancelled before any attempt. A service
+    /// returns this to prevent retries.
     Rejected(String),
-    /// The attempts or the time are used up, or the result is too large. The call may have taken effect.
-    #[error("the outcome of the call is unknown: {0}")]
+    /// The call may have taken effect: the attempts or the time are used up, it was cancelled, or its result is too
+    /// large.
     OutcomeUnknown(String),
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Rejected(reason) => write!(f, "the call was rejected: {reason}"),
+            Self::OutcomeUnknown(reason) => {
+                write!(f, "the outcome of the call is unknown: {reason}")
+            }
+        }
+    }
+}
+
+impl Error for CallError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        // Wrappers such as `io::Error` hide the type of an error, but forward its source.
+        static REJECT: LazyLock<Reject> = LazyLock::new(|| Reject::new("the call had no effect"));
+        matches!(self, Self::Rejected(_)).then_some(&*REJECT)
+    }
+}
+
+/// The error of an attempt that has reached its timeout.
+#[derive(Debug, thiserror::Error)]
+#[error("timed out after {0:?}")]
+pub(crate) struct TimedOut(pub(crate) Duration);
+
+/// How many of an error's sources are read.
+const MAX_SOURCES: usize = 64;
+
+/// The call's final result, if an attempt's error must not be retried.
+pub(super) fn rejection(error: &(dyn Error + 'static)) -> Option<CallError> {
+    let chain = || std::iter::successors(Some(error), |one| Error::source(*one)).take(MAX_SOURCES);
+    let is_final = RetryHint::of(error) == Some(RetryHint::Never);
+    is_final.then(|| match chain().find_map(|one| one.downcast_ref()) {
+        Some(CallError::Rejected(reason)) => CallError::Rejected(wire::brief(reason)),
+        _ => CallError::Rejected(wire::brief(&error)),
+    })
+}
+
+/// The delay that an attempt's error requests. Without any delay, a failing service would be called in a loop.
+pub(super) fn retry_delay(error: &(dyn Error + 'static)) -> Option<Duration> {
+    match RetryHint::of(error)? {
+        RetryHint::After(delay) if !delay.is_zero() => Some(delay),
+        _ => None,
+    }
 }
 
 /// One attempt of a [`Call`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Attempt {
-    /// 36 characters in the form of a UUID. All attempts of a call have the same key, and no other call has it.
+    /// 36 characters in the form of a UUID. All attempts of a call have the same key, also after a restore. No other
+    /// call has it, unless a caller uses one request id for two commands.
     pub idempotency_key: String,
     /// One more than the attempts that have failed. An attempt that a restart interrupts is not counted.
     pub number: u32,
     /// The trace headers of the command that requested the call, and those that its handler had set.
     pub headers: Vec<RecordHeader>,
+    /// The encoded [`key`](Self::key) of the actor that made the call.
+    pub actor_key: Bytes,
 }
 
 impl Attempt {
+    /// The key of the actor that made the call.
+    ///
+    /// # Errors
+    /// If it does not decode as `K`, which should be the actor's [`DurableActor::Key`].
+    pub fn key<K: Key>(&self) -> Result<K, BoxError> {
+        K::decode(&self.actor_key)
+    }
+
     /// The value of the last header with a name, if it is text.
     pub fn header(&self, name: &str) -> Option<&str> {
         wire::text_header(&self.headers, name)
@@ -53,6 +114,15 @@ pub(crate) struct Policy {
     pub(super) attempts: u32,
     pub(super) backoff: Backoff,
     pub(super) deadline: Duration,
+    rate_limit: Option<(u32, Duration)>,
+}
+
+impl Policy {
+    /// The least time between the starts of two attempts on one host.
+    pub(crate) fn interval(&self) -> Duration {
+        self.rate_limit
+            .map_or(Duration::ZERO, |(attempts, period)| period / attempts)
+    }
 }
 
 /// A kind of call that actors of type `A` make, with an argument `In` and a result `Out`.
@@ -85,6 +155,7 @@ impl<A: DurableActor, In, Out> Call<A, In, Out> {
             attempts: u32::MAX,
             backoff: Backoff::new(Duration::from_millis(200), MINUTE),
             deadline: HOUR.saturating_mul(12),
+            rate_limit: None,
         };
         Self { name, done, policy }
     }
@@ -98,6 +169,12 @@ impl<A: DurableActor, In, Out> Call<A, In, Out> {
     /// Sets how many attempts a host makes at the same time. Default: 64.
     pub const fn concurrency(mut self, concurrency: usize) -> Self {
         self.policy.concurrency = concurrency;
+        self
+    }
+
+    /// Sets how many attempts a host starts in a period of 1 ms to a day. They are evenly spaced. Default: no limit.
+    pub const fn rate_limit(mut self, attempts: u32, period: Duration) -> Self {
+        self.policy.rate_limit = Some((attempts, period));
         self
     }
 
@@ -171,6 +248,12 @@ impl Service {
             Some(format!(
                 "call {name} needs a timeout and a deadline of at least 1 ms"
             ))
+        } else if let Some((attempts, period)) = policy.rate_limit
+            && (attempts == 0 || period.as_millis() == 0 || period > DAY)
+        {
+            Some(format!(
+                "the rate limit of call {name} needs at least 1 attempt, and a period of 1 ms to 1 day"
+            ))
         } else {
             None
         }
@@ -180,7 +263,8 @@ impl Service {
 impl<A: DurableActor> Durable<A> {
     /// Declares a call, and the async code that makes an attempt. Each attempt uses a clone of `run`.
     ///
-    /// An error, a panic and a timeout are retried, except for [`CallError::Rejected`].
+    /// An error, a panic and a timeout are retried, unless the error is or wraps a [`CallError::Rejected`] or a
+    /// [`Reject`]. A [`RetryAfter`](crate::RetryAfter) sets the delay before the next attempt.
     pub fn service<In, Out, F>(
         self,
         call: &Call<A, In, Out>,

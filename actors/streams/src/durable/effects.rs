@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::call::{Call, Service};
+use super::call_control::Cancellation;
 use super::identity::{EffectIds, with_id};
 use super::operator::{Actors, Command};
 use super::rows::{self, CallRow, StoredHeaders};
@@ -45,6 +46,7 @@ pub(super) struct Changes {
     pub(super) timers: Vec<TimerChange>,
     /// Each with the index of its service.
     pub(super) calls: Vec<(usize, CallRow)>,
+    pub(super) cancellations: Vec<Cancellation>,
     pub(super) deletes_state: bool,
 }
 
@@ -193,6 +195,43 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             this.changes.calls.push((service, row));
             Ok(())
         });
+    }
+
+    /// Cancels this actor's pending calls of one kind. Each still has one result: its own if it has already ended,
+    /// `OutcomeUnknown` if an attempt may have started, and otherwise `Rejected`.
+    pub fn cancel_calls<In: 'static, Out: 'static>(&mut self, call: &Call<A, In, Out>) {
+        self.add(|this| this.cancel(call, None));
+    }
+
+    /// Like [`cancel_calls`](Self::cancel_calls), for the calls whose stored argument equals this one as JSON.
+    pub fn cancel_call<In: Serialize + 'static, Out: 'static>(
+        &mut self,
+        call: &Call<A, In, Out>,
+        argument: In,
+    ) {
+        self.add(|this| {
+            this.cancel(
+                call,
+                Some(&serde_json::to_string(&argument).map_err(failed)?),
+            )
+        });
+    }
+
+    fn cancel<In: 'static, Out: 'static>(
+        &mut self,
+        call: &Call<A, In, Out>,
+        argument: Option<&str>,
+    ) -> Flow {
+        self.bytes += size_of::<Cancellation>() + argument.map_or(0, str::len);
+        self.changes.cancellations.push(Cancellation {
+            after: self.changes.calls.len(),
+            service: Service::find::<In, Out>(&self.actors.services, call.name).map_err(failed)?,
+            argument: argument
+                .map(serde_json::from_str)
+                .transpose()
+                .map_err(failed)?,
+        });
+        Ok(())
     }
 
     /// Sends a command to an actor of the same type, exactly once and in order. If that actor rejects the command, it

@@ -113,9 +113,7 @@ fn apply<A: DurableActor>(
                 .insert(&row, timer.due, &timer.command, &timer.headers, task);
         }
     }
-    for (service, call) in changes.calls {
-        actors.request_call(service, call, task);
-    }
+    actors.change_calls(key, changes.calls, &changes.cancellations, task)?;
     task.actors.resolve(ProblemKind::Waiting, key);
     Ok(())
 }

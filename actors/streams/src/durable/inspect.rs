@@ -1,15 +1,19 @@
-//! What `odeon actor` needs: it reads one actor from the changelogs, without its type or a host. Not a supported API.
+//! Reads actors from their changelogs for `odeon actor` and the console, without a host. Not a supported API.
+
+pub(crate) mod pending;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_client::state_reader::{StateReader, ends};
-use odeon_client::{Isolation, Record, TopicPartition};
+use odeon_client::state_reader::{Ends, StateReader, ends};
+use odeon_client::{Isolation, Record, TopicId, TopicPartition};
 use serde_json::{Value, json};
 
+pub use self::pending::{Item, Listing, Query, STATES, actor_types};
 use super::OldState;
-use super::rows::{self, CALLS, CallRow, HELD, HeldRow};
+pub use super::call_control::Action;
+use super::rows::{self, CALLS, CallProgress, CallRow, HELD, HeldRow, PROGRESS};
 use super::unknown_fields::Tree;
 use super::wire::{SKIP, hexadecimal};
 use crate::engine::output::key_hash;
@@ -17,7 +21,7 @@ use crate::runtime::recorded_partitions;
 use crate::state::due_queue::OTHER_ROWS;
 use crate::{BoxError, Client, Key};
 
-/// The most timers, held commands and calls that are listed together.
+/// The most timers, held commands and calls that are listed together. A call has up to two rows.
 const MAX_ROWS: usize = 100_000;
 
 /// One actor of a type.
@@ -59,21 +63,27 @@ impl<'a> Actor<'a> {
     /// Reads its committed state, timers, held commands and calls. That takes one partition of two changelogs whole.
     pub async fn read(&self) -> Result<Value, BoxError> {
         let state = self
-            .rows("state", &|key, _| Ok(self.key == key))
+            .rows("state", &|key, _, _| Ok(self.key == key))
             .await?
             .pop_first();
         let state = state
             .as_ref()
             .map(|(_, row)| OldState::of_row(row))
             .transpose()?;
-        let is_own = |key: &[u8], row: &[u8]| match key.first() {
+        let is_own = |key: &[u8], row: &[u8], found: &Rows| match key.first() {
+            Some(&PROGRESS) => Ok(found.contains_key(&rows::call_key_of(key))),
             Some(&(OTHER_ROWS | HELD)) => Ok(self.key == rows::split_key(key)?.0),
             Some(&CALLS) => Ok(self.key == rows::decode::<CallRow>(row)?.actor.0),
             _ => Ok(false),
         };
         let mut lists: BTreeMap<u8, Vec<Value>> = BTreeMap::new();
-        for (key, row) in self.rows("timers", &is_own).await? {
-            lists.entry(key[0]).or_default().push(describe(&key, &row)?);
+        let found = self.rows("timers", &is_own).await?;
+        for (key, row) in found.range(..vec![PROGRESS]) {
+            let progress = found.get(&rows::progress_key(key)).map(Vec::as_slice);
+            lists
+                .entry(key[0])
+                .or_default()
+                .push(describe(key, row, progress)?);
         }
         let mut list = |kind| lists.remove(&kind).unwrap_or_default();
         Ok(json!({
@@ -100,31 +110,23 @@ impl<'a> Actor<'a> {
         Ok(())
     }
 
-    async fn rows(
-        &self,
-        store: &str,
-        is_wanted: Filter<'_>,
-    ) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, BoxError> {
+    async fn rows(&self, store: &str, is_wanted: Filter<'_>) -> Result<Rows, BoxError> {
         let topic = format!("{}-{store}-changelog", self.name);
         let id = self.client.topic(&topic, false).await?.id;
         let ends = ends(self.client, &[TopicPartition::new(topic, self.partition)]).await?;
-        let mut reader = StateReader::new(
-            self.client,
-            id,
-            ends,
-            Isolation::ReadCommitted,
-            Duration::from_millis(10),
-        );
+        let mut reader = reader(self.client, id, ends);
         let mut rows = BTreeMap::new();
         while !reader.is_at_end() {
             for (record, _) in reader.poll(|_| Ok(())).await? {
                 let key = record.key.unwrap_or_default();
                 match record.value {
-                    Some(row) if is_wanted(&key, &row)? => rows.insert(key.to_vec(), row.to_vec()),
+                    Some(row) if is_wanted(&key, &row, &rows)? => {
+                        rows.insert(key.to_vec(), row.to_vec())
+                    }
                     _ => rows.remove(&key[..]),
                 };
             }
-            if rows.len() > MAX_ROWS {
+            if rows.len() > 2 * MAX_ROWS {
                 return Err(format!(
                     "the actor has more than {MAX_ROWS} timers, held commands and calls"
                 )
@@ -135,12 +137,19 @@ impl<'a> Actor<'a> {
     }
 }
 
-type Filter<'a> = &'a (dyn Fn(&[u8], &[u8]) -> Result<bool, BoxError> + Sync);
+fn reader(client: &Client, topic: TopicId, ends: Ends) -> StateReader {
+    let wait = Duration::from_millis(10);
+    StateReader::new(client, topic, ends, Isolation::ReadCommitted, wait)
+}
+
+type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
+/// Receives a key, its row, and the rows that were selected before.
+type Filter<'a> = &'a (dyn Fn(&[u8], &[u8], &Rows) -> Result<bool, BoxError> + Sync);
 
 /// Describes a timer, a held command or a call.
-pub(crate) fn describe(key: &[u8], row: &[u8]) -> Result<Value, BoxError> {
+pub(crate) fn describe(key: &[u8], row: &[u8], progress: Option<&[u8]>) -> Result<Value, BoxError> {
     let text = String::from_utf8_lossy;
-    let (owner, mut rest) = rows::split_key(key)?;
+    let (owner, rest) = rows::split_key(key)?;
     Ok(match key[0] {
         HELD => {
             let held: HeldRow = rows::decode(row)?;
@@ -148,13 +157,18 @@ pub(crate) fn describe(key: &[u8], row: &[u8]) -> Result<Value, BoxError> {
         }
         CALLS => {
             let call: CallRow = rows::decode(row)?;
+            let initial = CallProgress::initial(&call, rows::split_call_key(key)?.1);
+            let progress = progress.map_or(Ok(initial), rows::decode)?;
             json!({
                 "name": text(owner),
                 "argument": call.argument,
                 "idempotency_key": call.idempotency_key,
-                "due": rest.time()?,
-                "failures": call.failures,
-                "last_error": call.last_error,
+                "state": progress.state(),
+                "due": progress.due,
+                "failures": progress.failures,
+                "interruptions": progress.interruptions,
+                "last_error": progress.last_error,
+                "reason": progress.reason(),
             })
         }
         _ => {

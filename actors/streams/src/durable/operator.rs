@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use odeon_kernel::locks;
 
-use super::activity::{CallQueue, ProblemKind};
+use super::activity::ProblemKind;
 use super::call::Service;
 use super::handler::{Failure, Handler, Recipients};
 use super::identity::with_id;
@@ -102,17 +102,18 @@ impl Actors {
                 if let Some(row) = task.get(self.timers.0, COUNTS)? {
                     task.actors.counts = self.read(rows::decode(&row), task)?;
                 }
-                task.actors
-                    .queues
-                    .resize_with(self.services.len(), CallQueue::default);
                 task.actors.retry_from = Some(vec![HELD]);
-                self.report_unknown_calls(task)
+                self.begin_recovery(task);
+                Ok(())
             }
             Event::WallClock => self.end_attempts(task).and_then(|()| self.schedule(task)),
             // A task that stops only flushes. The next owner would have to repeat these attempts.
             Event::Flush => self.end_attempts(task),
             Event::Release => {
-                self.retry_held(task)?;
+                self.recover_calls(task)?;
+                if !task.backlog {
+                    self.retry_held(task)?;
+                }
                 if !task.backlog {
                     self.fire_timers(task)?;
                 }
@@ -124,12 +125,7 @@ impl Actors {
 
     /// Starts what is due by the host's clock, and sets the time at which the task must run again.
     fn schedule(&self, task: &mut Task<'_>) -> Flow {
-        let mut wakeup = self.request_tick(task)?;
-        for service in 0..self.services.len() {
-            self.start_calls(service, task)?;
-            wakeup = wakeup.min(self.next_attempt(service, task).unwrap_or(i64::MAX));
-        }
-        match wakeup {
+        match self.request_tick(task)?.min(self.start_calls(task)?) {
             i64::MAX => task.punctuations.remove(&self.node),
             due => task.punctuations.insert(self.node, due),
         };
@@ -168,6 +164,7 @@ impl Actors {
             return forwarded.or_else(|fault| self.fail_unhandled(&command.headers, fault, task));
         }
         if let Some(sequence) = wire::number_header(&command.headers, SKIP) {
+            self.control_call(&command, task)?;
             return self.skip_held(&command.key, sequence, task);
         }
         let earlier = self.first_held(&command.key, task)?;
@@ -392,31 +389,6 @@ impl Actors {
         });
         (task.origin, task.raw) = outer;
         handled
-    }
-
-    /// Shows a problem in the status, and logs it. With `lasts`, it is shown until it is resolved.
-    pub(super) fn report(
-        &self,
-        kind: ProblemKind,
-        key: &[u8],
-        reason: &str,
-        lasts: bool,
-        task: &mut TaskState,
-    ) {
-        let now = task.now;
-        task.actors.add_problem(kind, key, reason, (now, lasts));
-        let Some(total) = task.actors.warnings[kind as usize].count(now) else {
-            return;
-        };
-        let event = match kind {
-            ProblemKind::Waiting => {
-                "a durable actor waits for a release that can handle it; see `odeon actor show`"
-            }
-            ProblemKind::Rejected => "a durable actor's command failed, and became a dead letter",
-            ProblemKind::Call => "a durable actor's call has not succeeded",
-        };
-        let application = &task.description.application;
-        tracing::warn!(application, task = %task.id, key = key_text(key), ?reason, total, "{event}");
     }
 
     /// Changes a row of the store `timers`.

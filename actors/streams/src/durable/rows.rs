@@ -5,15 +5,19 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::call::CallError;
+use super::call_queue::RowId;
 use crate::state::codec::{KeyBytes, Reader, put_sized, put_time};
 use crate::{BoxError, Key, RecordHeader};
 
 /// Then the sized key of the actor, and a sequence number.
 pub(super) const HELD: u8 = 0x81;
-/// Then the sized name of the call, the time of its next attempt, and a sequence number.
+/// Then the sized name of the call, the time at which it was first due, and a sequence number.
 pub(super) const CALLS: u8 = 0x82;
 /// The key of the [`Counts`].
 pub(super) const COUNTS: &[u8] = &[0x83];
+/// Then the same as after [`CALLS`]. Release 0.1.2 does not read these rows.
+pub(super) const PROGRESS: u8 = 0x84;
 
 type Binary = KeyBytes<Bytes>;
 
@@ -38,11 +42,24 @@ pub(super) fn held_key(actor: &[u8], sequence: u64) -> Vec<u8> {
     key
 }
 
-pub(super) fn call_key(name: &str, due: i64, sequence: u64) -> Vec<u8> {
+pub(super) fn call_key(name: &str, (due, sequence): RowId) -> Vec<u8> {
     let mut key = prefix(CALLS, name.as_bytes());
     put_time(&mut key, due);
     sequence.encode(&mut key);
     key
+}
+
+pub(super) fn split_call_key(key: &[u8]) -> Result<(&str, RowId), BoxError> {
+    let (name, mut rest) = split_key(key)?;
+    Ok((str::from_utf8(name)?, (rest.time()?, u64::decode(rest.0)?)))
+}
+
+pub(super) fn progress_key(call_key: &[u8]) -> Vec<u8> {
+    [&[PROGRESS], &call_key[1..]].concat()
+}
+
+pub(super) fn call_key_of(progress_key: &[u8]) -> Vec<u8> {
+    [&[CALLS], &progress_key[1..]].concat()
 }
 
 /// Returns the actor or the call's name in a key, and the rest of the key. It also reads the keys of timers.
@@ -95,7 +112,7 @@ pub(super) struct HeldRow {
     pub(super) reason: String,
 }
 
-/// A call whose result is not known yet.
+/// A call whose result is not known yet. Only 0.1.2 writes it again, under a new key, after each failure.
 #[derive(Serialize, Deserialize)]
 pub(super) struct CallRow {
     pub(super) actor: Binary,
@@ -106,4 +123,43 @@ pub(super) struct CallRow {
     pub(super) requested_at: i64,
     pub(super) failures: u32,
     pub(super) last_error: String,
+}
+
+/// What has happened to a call since its [`CallRow`] was written.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct CallProgress {
+    /// The time of its next attempt.
+    pub(super) due: i64,
+    pub(super) is_running: bool,
+    pub(super) failures: u32,
+    pub(super) last_error: String,
+    /// How many attempts in a row have ended with their host.
+    pub(super) interruptions: u32,
+    /// Why its host cannot make it.
+    pub(super) waits: Option<String>,
+    /// The result of a cancelled call.
+    pub(super) cancelled: Option<CallError>,
+}
+
+impl CallProgress {
+    /// That of a call without such a row.
+    pub(super) fn initial(call: &CallRow, (due, _): RowId) -> Self {
+        Self {
+            due,
+            failures: call.failures,
+            last_error: call.last_error.clone(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn summary(&self) -> String {
+        let interrupted = match self.interruptions {
+            0 => String::new(),
+            count => format!(" and {count} interrupted"),
+        };
+        format!(
+            "{} failed{interrupted} attempts; last error: {:?}",
+            self.failures, self.last_error
+        )
+    }
 }

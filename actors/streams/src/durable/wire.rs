@@ -22,7 +22,8 @@ pub(crate) const REQUEST_ID: &str = "request-id";
 pub(super) const HOLD: &str = "odeon-hold";
 /// Has the identity of a command that a host has written. Its position would differ if it were written again.
 pub(super) const ID: &str = "odeon-id";
-/// Has the sequence number of a held command that is to become a dead letter.
+/// Has the sequence number of a held command that is to become a dead letter. An operator's request for a call has it
+/// with 0, which no command has, so that a host of 0.1.2 ignores the request.
 pub(super) const SKIP: &str = "odeon-skip";
 /// Has the host's time, in a record without a key that makes timers fire.
 pub(super) const TICK: &str = "odeon-tick";

@@ -189,6 +189,8 @@ pub struct Counters {
     pub cache_misses: u64,
     /// Attempts of durable actors' calls that failed or timed out.
     pub failed_attempts: u64,
+    /// Attempts of durable actors' calls during which their host died or lost the task.
+    pub interrupted_attempts: u64,
     pub(crate) dropped: [u64; DropReason::ALL.len()],
 }
 
@@ -204,6 +206,7 @@ impl Counters {
         self.dead_letters += other.dead_letters;
         self.misplaced_keys += other.misplaced_keys;
         self.failed_attempts += other.failed_attempts;
+        self.interrupted_attempts += other.interrupted_attempts;
         self.cache_hits += other.cache_hits;
         self.cache_misses += other.cache_misses;
         for (sum, count) in self.dropped.iter_mut().zip(other.dropped) {

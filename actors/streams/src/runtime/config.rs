@@ -190,7 +190,8 @@ impl Config {
         }
     }
 
-    /// Sets how long a task may take for its last commit when it stops or moves. Default: 30 s.
+    /// Sets how long a task may take for its last commit when it stops or moves. The running calls of durable
+    /// actors get the first third of it. Default: 30 s.
     pub fn stop_timeout(self, stop_timeout: Duration) -> Self {
         Self {
             stop_timeout,

@@ -64,6 +64,8 @@ pub(super) struct TaskReport {
     /// The highest time for which it waits for a watermark.
     pub(super) held_time: Option<i64>,
     pub(super) has_misplaced_keys: bool,
+    /// Whether attempts of durable actors' calls are running.
+    pub(super) has_attempts: bool,
 }
 
 /// An actor's requests. The queue outlives the actor's restarts.

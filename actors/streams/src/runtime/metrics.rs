@@ -69,6 +69,11 @@ const OF_TASKS: &[TaskMetric] = &[
         "Attempts of calls that failed or timed out.",
         |task| Some(task.counters.failed_attempts.into()),
     ),
+    (
+        "interrupted_attempts_total",
+        "Attempts of calls during which their host died or lost the task.",
+        |task| Some(task.counters.interrupted_attempts.into()),
+    ),
 ];
 
 /// The application's id is a valid topic name, so it needs no escaping as a label.

@@ -1,5 +1,6 @@
 //! Durable actors on the driver: atomic commands, request ids, timers, invalid input and the stored format.
 
+mod call_keys;
 mod calls;
 mod releases;
 
@@ -31,6 +32,8 @@ enum Step {
     Read(String),
     Set(String, String),
     Fetch(String),
+    /// Cancels the calls with an argument, or all.
+    Abort(Option<String>),
     SendNan,
     Number(f64),
 }
@@ -61,6 +64,8 @@ impl DurableActor for Note {
                 Panic => panic!("boom"),
                 Read(name) => self.0 += effects.header(&name).unwrap_or("-"),
                 Set(name, value) => effects.set_header(&name, value),
+                Abort(None) => effects.cancel_calls(&calls::FETCH),
+                Abort(Some(argument)) => effects.cancel_call(&calls::FETCH, argument),
                 Fetch(argument) => effects.call(&calls::FETCH, argument),
             }
         }
@@ -467,7 +472,7 @@ fn rows_keep_their_format_and_a_command_that_is_read_again_is_skipped() {
     let mut stores = MemoryStores::default();
     let expected = [
         r"a=.......\x01\xa1x",
-        r".......\x05\x80...\x01at=",
+        r".......\x05\x80...\x01at=\x91\x92\xc4\x08odeon-id\xc4$3a46f064-5d34-464a-8934-c1de64592850",
         r"\x80...\x01at=.......\x05[]",
         r".......\x03\x80...\x01ai=",
         r#"\x80...\x01ai=.......\x03{\"ok\":\"x\"}"#,

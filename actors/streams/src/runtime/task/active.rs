@@ -14,6 +14,7 @@ use super::follower::Follower;
 use super::processing::{Goal, Processing, Wait};
 use super::{Role, Stored, positions, role};
 use crate::durable::activity::{Search, Work};
+use crate::durable::pending_calls::CallPhase;
 use crate::durable::wire::key_text;
 use crate::engine::{Engine, Watermark};
 use crate::runtime::committer::{Link, Outcome, Request, is_about_a_record};
@@ -25,6 +26,8 @@ use crate::{Error, TaskId};
 
 /// A turn that takes this long is reported.
 const STALL: Duration = Duration::from_secs(30);
+/// How often a task that is to stop checks whether the running attempts have ended.
+const DRAIN_CHECK: Duration = Duration::from_millis(20);
 
 struct Active<'a> {
     stored: &'a Stored,
@@ -38,7 +41,7 @@ struct Active<'a> {
     in_flight: usize,
     feed: Feed,
     watermarks: watch::Receiver<Watermark>,
-    attempts: Attempts,
+    attempts: &'a mut Attempts,
     /// Gets what durable actors did in a bundle that was rejected.
     rejected: &'a mut Work,
 }
@@ -46,6 +49,7 @@ struct Active<'a> {
 /// Runs the task. If the brokers reject a record of durable actors, it starts again to find and fail that one command.
 pub(super) async fn run(stored: &Stored, id: TaskId, ownership: u64) -> Result<(), Error> {
     let mut search = Search::default();
+    let mut attempts = Attempts::new(&stored.instance, id, ownership);
     loop {
         let mut rejected = Work::default();
         match Box::pin(run_once(
@@ -53,6 +57,7 @@ pub(super) async fn run(stored: &Stored, id: TaskId, ownership: u64) -> Result<(
             (id, ownership),
             search.clone(),
             &mut rejected,
+            &mut attempts,
         ))
         .await
         {
@@ -73,6 +78,7 @@ async fn run_once(
     (id, ownership): (TaskId, u64),
     search: Search,
     rejected: &mut Work,
+    attempts: &mut Attempts,
 ) -> Result<(), Error> {
     let instance = &stored.instance;
     let (mut processing, feed) = tokio::select! {
@@ -84,6 +90,7 @@ async fn run_once(
         (report.status.phase, report.status.lag) = (Phase::Running, None)
     });
     processing.engine.actors().search = search;
+    attempts.attach(processing.engine.actors());
     let (link, outcomes) = Link::new(id, ownership);
     let mut active = Active {
         stored,
@@ -95,7 +102,7 @@ async fn run_once(
         in_flight: 0,
         feed,
         watermarks: instance.watermarks[&id].subscribe(),
-        attempts: Attempts::new(),
+        attempts,
         rejected,
     };
     let is_lost = instance.until_assignment(|assignment| {
@@ -193,9 +200,24 @@ impl Active<'_> {
         ownership: u64,
     ) -> Result<(), Error> {
         let (instance, id) = (self.instance, self.id);
-        let (mut commit_at, mut is_finishing) = (None, false);
+        let (mut commit_at, mut drain_until) = (None, None);
         loop {
-            is_finishing |= role(&instance.assignment.borrow(), id) != Role::Active(ownership);
+            let phase = &mut processing.engine.actors().calls.phase;
+            if drain_until.is_none()
+                && role(&instance.assignment.borrow(), id) != Role::Active(ownership)
+            {
+                drain_until = Some(
+                    self.now()
+                        .saturating_add(instance.config().stop_timeout / 3),
+                );
+                *phase = CallPhase::Draining;
+            }
+            if drain_until.is_some_and(|end| self.now() >= end || !self.attempts.is_draining()) {
+                self.attempts.drop_all();
+                *phase = CallPhase::Stopped;
+            }
+            let is_finishing = *phase == CallPhase::Stopped;
+            let until_check = (*phase == CallPhase::Draining).then_some(DRAIN_CHECK);
             let goal = match commit_at {
                 _ if is_finishing => Goal::Finish,
                 Some(at) if at <= self.now() => Goal::Commit,
@@ -227,7 +249,7 @@ impl Active<'_> {
             let until_commit = commit_at
                 .filter(|_| goal == Goal::Process)
                 .map(|at| at.saturating_sub(self.now()));
-            let pause = [until_wakeup, until_commit]
+            let pause = [until_wakeup, until_commit, until_check]
                 .into_iter()
                 .flatten()
                 .fold(instance.config().checkpoint_interval, Duration::min);
@@ -249,11 +271,12 @@ impl Active<'_> {
                     None
                 }
                 Ok(()) = watermarks.changed() => None,
-                () = role_changed, if !is_finishing => None,
+                () = role_changed, if drain_until.is_none() => None,
                 () = instance.sleep(pause) => None,
             };
             processing.receive(updates.unwrap_or_default());
-            processing.engine.actors().ended.extend(ended_attempt);
+            self.attempts
+                .deliver(ended_attempt, processing.engine.actors());
         }
     }
 
@@ -287,17 +310,14 @@ impl Active<'_> {
             };
             let ends = outcome.inspect_err(|_| self.rejected.clone_from(&bundle.actors));
             let ends = ends.map_err(Error::Rejected)?;
-            if goal != Goal::Finish {
-                self.attempts.start(self.instance, &bundle.actors.started);
-            }
+            self.attempts.apply(&bundle.actors);
             committed.push((bundle, ends));
         }
         let actors = processing.engine.actors();
-        actors
-            .ended
-            .extend(std::iter::from_fn(|| self.attempts.ended.try_recv().ok()));
+        self.attempts.deliver(None, actors);
         let current = Arc::clone(&actors.current);
         self.instance.report(self.id, |report| {
+            report.has_attempts = self.attempts.is_busy();
             for (bundle, _) in &committed {
                 report.status.counters.add(&bundle.counters);
                 if bundle.counters.processed > 0 {

@@ -489,25 +489,35 @@ fn rows_of_format_11_keep_their_layout_and_a_host_without_the_service_leaves_its
     let mut rows = partition.rows.clone();
     partition.run::<Meter<0>>([tells("a", json!("add"))]);
     rows.extend(partition.rows);
+    // The tests of calls have the rows of their progress.
+    rows.retain(|row| !row.starts_with(r"\x84"));
     let expected = [
         r"a=........\xc1...\x01\x01",
-        r".......\x05\x80...\x01at=\x91\x92\xc4\x0btraceparent\xc4\x01p",
-        r".......\x05\x80...\x01au=\x91\x92\xc4\x0btraceparent\xc4\x01p",
+        concat!(
+            r".......\x05\x80...\x01at=\x92\x92\xc4\x0btraceparent\xc4\x01p",
+            r"\x92\xc4\x08odeon-id\xc4$966d8b3b-dc6e-44eb-8ccc-873162b84f00"
+        ),
+        concat!(
+            r".......\x05\x80...\x01au=\x92\x92\xc4\x0btraceparent\xc4\x01p",
+            r"\x92\xc4\x08odeon-id\xc4$27595acf-03f9-4828-9a8b-785ec5b0ea05"
+        ),
         r#"\x80...\x01at=.......\x05\"add\""#,
         r#"\x80...\x01au=.......\x05\"add\""#,
         concat!(
-            r"\x82...\x01c...............\x02=\x87\xa5actor\xc4\x01a\xa8argument\xa17",
+            r"\x82...\x01c...............\x01=\x87\xa5actor\xc4\x01a\xa8argument\xa17",
             r"\xa7headers\x91\x92\xc4\x0btraceparent\xc4\x01p",
-            r"\xafidempotency_key\xd9$00000000-0000-0000-7808-a30000000001",
+            r"\xafidempotency_key\xd9$2d8998a8-1579-435b-9ae9-f9d8191c04a5",
             r"\xacrequested_at.\xa8failures.\xaalast_error\xa0"
         ),
-        r"\x83=\x83\xa8sequence\x02\xa4held.\xa5calls\x01",
+        r"\x83=\x83\xa8sequence\x01\xa4held.\xa5calls\x01",
         concat!(
-            r#"\x81...\x01a.......\x03=\x84\xa7command\xc4\x05\"add\""#,
-            r"\xa7headers\x91\x92\xc4\nodeon-hold\xc4.\xa5timer\xc0\xa6reason\xd9Y",
+            r#"\x81...\x01a.......\x02=\x84\xa7command\xc4\x05\"add\""#,
+            r"\xa7headers\x92\x92\xc4\nodeon-hold\xc4.",
+            r"\x92\xc4\x08odeon-id\xc4$3663e44e-0847-4e59-94fc-1e20c395e6d6",
+            r"\xa5timer\xc0\xa6reason\xd9Y",
             "this host cannot read the state of actor a: it has version 1, and this host has version 0"
         ),
-        r"\x83=\x83\xa8sequence\x03\xa4held\x01\xa5calls\x01",
+        r"\x83=\x83\xa8sequence\x02\xa4held\x01\xa5calls\x01",
     ];
     assert_eq!(rows, expected);
     assert_eq!(
