@@ -1,6 +1,8 @@
 //! Cancels calls for their handler, and retries or cancels them for an operator.
 
 use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::call::CallError;
@@ -8,7 +10,7 @@ use super::call_queue::{ActorId, NEVER};
 use super::operator::{Actors, Command};
 use super::pending_calls::StoredCall;
 use super::rows::{self, CALLS, CallRow};
-use crate::engine::program::{Flow, failed};
+use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::Task;
 
 /// What an operator requests for a call.
@@ -39,7 +41,29 @@ pub(super) struct Cancellation {
     pub(super) after: usize,
     pub(super) service: usize,
     /// Selects the calls with this argument.
-    pub(super) argument: Option<Value>,
+    pub(super) argument: Option<Argument>,
+}
+
+/// An argument as this release reads it. Another release may have stored the same one with more or fewer fields.
+pub(super) struct Argument {
+    value: Value,
+    read: fn(&str) -> serde_json::Result<Value>,
+}
+
+impl Argument {
+    pub(super) fn new<In: Serialize + DeserializeOwned>(json: &str) -> Flow<Self> {
+        let read = |json: &str| {
+            serde_json::from_slice(&serde_json::to_vec(&serde_json::from_str::<In>(json)?)?)
+        };
+        Ok(Self {
+            value: read(json).map_err(failed)?,
+            read,
+        })
+    }
+
+    fn matches(&self, stored: &str) -> bool {
+        catch(|| (self.read)(stored).map_err(failed)).is_ok_and(|value| value == self.value)
+    }
 }
 
 impl Actors {
@@ -65,9 +89,7 @@ impl Actors {
         let id = ActorId::of(actor);
         for row in task.actors.calls.queues[request.service].calls_of(id) {
             let call = self.queued_call(request.service, (id, row), task)?;
-            let is_equal = |argument: &Value| {
-                serde_json::from_str::<Value>(&call.row.argument).is_ok_and(|own| own == *argument)
-            };
+            let is_equal = |argument: &Argument| argument.matches(&call.row.argument);
             if call.row.actor.0 == actor && request.argument.as_ref().is_none_or(is_equal) {
                 self.cancel_call(call, "its actor", task)?;
             }
@@ -172,5 +194,32 @@ fn dequeue(call: &StoredCall, task: &mut Task<'_>) {
             .started
             .retain(|started| started.row != call.key);
         activity.work.cancelled.push(call.key.clone());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_argument_matches_what_an_older_or_a_newer_release_has_stored_for_it() {
+        #[derive(Serialize, serde::Deserialize)]
+        struct Charge {
+            cents: u8,
+            note: Option<u8>,
+        }
+        let argument = Argument::new::<Charge>(r#"{"cents":1,"note":null}"#)
+            .ok()
+            .unwrap();
+        let stored = [
+            r#"{"cents":1}"#,
+            r#"{"cents":1,"new":2}"#,
+            r#"{"cents":2}"#,
+            "1",
+        ];
+        assert_eq!(
+            stored.map(|json| argument.matches(json)),
+            [true, true, false, false]
+        );
     }
 }

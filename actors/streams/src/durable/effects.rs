@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::call::{Call, Service};
-use super::call_control::Cancellation;
+use super::call_control::{Argument, Cancellation};
 use super::identity::{EffectIds, with_id};
 use super::operator::{Actors, Command};
 use super::rows::{self, CallRow, StoredHeaders};
@@ -203,33 +203,29 @@ impl<'a, A: DurableActor> Effects<'a, A> {
         self.add(|this| this.cancel(call, None));
     }
 
-    /// Like [`cancel_calls`](Self::cancel_calls), for the calls whose stored argument equals this one as JSON.
-    pub fn cancel_call<In: Serialize + 'static, Out: 'static>(
-        &mut self,
-        call: &Call<A, In, Out>,
-        argument: In,
-    ) {
+    /// Like [`cancel_calls`](Self::cancel_calls), for the calls whose argument, as this release reads it, has the same
+    /// JSON as this one.
+    pub fn cancel_call<In, Out: 'static>(&mut self, call: &Call<A, In, Out>, argument: In)
+    where
+        In: Serialize + serde::de::DeserializeOwned + 'static,
+    {
         self.add(|this| {
-            this.cancel(
-                call,
-                Some(&serde_json::to_string(&argument).map_err(failed)?),
-            )
+            let json = serde_json::to_string(&argument).map_err(failed)?;
+            this.bytes += json.len();
+            this.cancel(call, Some(Argument::new::<In>(&json)?))
         });
     }
 
     fn cancel<In: 'static, Out: 'static>(
         &mut self,
         call: &Call<A, In, Out>,
-        argument: Option<&str>,
+        argument: Option<Argument>,
     ) -> Flow {
-        self.bytes += size_of::<Cancellation>() + argument.map_or(0, str::len);
+        self.bytes += size_of::<Cancellation>();
         self.changes.cancellations.push(Cancellation {
             after: self.changes.calls.len(),
             service: Service::find::<In, Out>(&self.actors.services, call.name).map_err(failed)?,
-            argument: argument
-                .map(serde_json::from_str)
-                .transpose()
-                .map_err(failed)?,
+            argument,
         });
         Ok(())
     }
