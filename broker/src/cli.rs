@@ -107,7 +107,7 @@ enum Command {
     /// List, describe and abort transactions, and find those that hang.
     #[command(subcommand)]
     Transaction(transaction::TransactionCommand),
-    /// Show a durable actor by its key, or skip a command that it holds.
+    /// Show durable actors, retry or cancel their calls, or skip a held command.
     #[command(subcommand)]
     Actor(actor::ActorCommand),
     /// Add, list and remove users who log in with SCRAM.

@@ -91,7 +91,7 @@ scenario("on a phone, every page fits the width, and every control has a name", 
   await cluster.addFileSink("writer", { topics: "orders" });
   const topic = ["", "/partitions", "/consumers", "/configs"].map((tab) => `/topics/orders${tab}`);
   const connector = ["", "/config", "/dead-letters"].map((tab) => `/connectors/writer${tab}`);
-  const lists = ["/topics", "/groups", "/connectors", "/plugins", "/users", "/acls", "/actors"];
+  const lists = ["/topics", "/groups", "/connectors", "/plugins", "/users", "/acls", "/actors", "/calls"];
   const others = ["/", "/nodes/1", "/groups/billing", "/plugins/FileSource", "/acls/explain"];
   for (const path of [...topic, ...connector, ...lists, ...others]) {
     assert.ok((await page.goto(path)).ok(), path);

@@ -94,7 +94,7 @@ scenario("an ordinary user lands on the topics, and is offered only pages that a
   await logIn(page, ALICE, "/");
   assert.equal(page.url(), `${cluster.url()}/topics`);
   const sections = page.getByRole("navigation", { name: "Sections" }).getByRole("link");
-  assert.deepEqual(await sections.allInnerTexts(), ["Topics", "Groups", "Connectors", "Security"]);
+  assert.deepEqual(await sections.allInnerTexts(), ["Topics", "Groups", "Calls", "Connectors", "Security"]);
   for (const url of await sections.evaluateAll((links) => links.map((link) => link.href))) {
     await page.goto(url);
     assert.doesNotMatch(await page.content(), /Not allowed/, url);

@@ -15,6 +15,7 @@ use odeon_kernel::{Rng, SharedClock};
 use odeon_streams::{BigEndian, Config, Phase, Plan, Text, Topic, Topology};
 use odeon_tests::cluster::{ClusterBuilder, TestCluster};
 
+mod attempts;
 mod bank;
 mod faults;
 mod inputs;

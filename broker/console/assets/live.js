@@ -89,8 +89,8 @@ function search(form, event) {
   typing = setTimeout(() => {
     const url = new URL(location.href);
     url.searchParams.delete("page");
-    for (const input of form.querySelectorAll("input")) {
-      if (input.value && (input.type !== "checkbox" || input.checked)) url.searchParams.set(input.name, input.value);
+    for (const input of [...form.querySelectorAll("input"), ...form.querySelectorAll("select")]) {
+      if (input.value && !input.matches("[type=checkbox]:not(:checked)")) url.searchParams.set(input.name, input.value);
       else url.searchParams.delete(input.name);
     }
     history.replaceState(null, "", url);

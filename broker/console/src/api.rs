@@ -21,6 +21,7 @@ mod call;
 mod cluster;
 mod connectors;
 mod dead_letters;
+mod durable;
 mod error;
 mod groups;
 mod history;

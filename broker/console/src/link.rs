@@ -76,14 +76,23 @@ impl Link {
 
     /// A client whose requests all take this way.
     pub(crate) async fn client(self: &Arc<Self>) -> Result<Client, ClientError> {
+        let timeout = match self.is_change {
+            true => CHANGE_TIMEOUT,
+            false => QUERY_RETRY_TIME,
+        };
+        self.client_with_timeout(timeout).await
+    }
+
+    /// The same, with the time for which it retries.
+    pub(crate) async fn client_with_timeout(
+        self: &Arc<Self>,
+        api_timeout: Duration,
+    ) -> Result<Client, ClientError> {
         Box::pin(Client::with_config(ClientConfig {
             client_id: CLIENT_ID.to_owned(),
             transport: Some(Arc::new(Route(self.clone()))),
             request_timeout: CHANGE_TIMEOUT,
-            api_timeout: match self.is_change {
-                true => CHANGE_TIMEOUT,
-                false => QUERY_RETRY_TIME,
-            },
+            api_timeout,
             unknown_topic_timeout: Duration::ZERO,
             clock: self.gateway.node.clock.clone(),
             ..ClientConfig::new(vec![home_address()])

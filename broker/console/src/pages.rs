@@ -45,6 +45,8 @@ const PAGES: &[(&str, &str)] = &[
     ),
     ("/plugins", "plugins.html"),
     ("/plugins/{name}", "plugin.html"),
+    ("/calls", "call_types.html"),
+    ("/calls/{name}", "calls.html"),
     ("/users", "security/users.html"),
     ("/acls", "security/acls.html"),
     ("/acls/explain", "security/explain.html"),

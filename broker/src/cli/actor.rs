@@ -1,16 +1,20 @@
 //! `odeon actor`: show a durable actor, and skip a command that it holds.
 
+mod calls;
+
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::{Args, Subcommand, ValueEnum};
 use odeon_streams::BoxError;
-use odeon_streams::inspect::Actor;
+use odeon_streams::inspect::{Action, Actor};
 use serde_json::{Value, json};
 
 use super::{ClusterArgs, Failure, output};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ActorCommand {
+    /// List the pending calls and held commands of all actors of a type, problems first. No host has to run.
+    List(calls::ListArgs),
     /// Show the committed state, timers, held commands and pending calls of an actor. No host has to run.
     Show(ActorArgs),
     /// Make an actor's first held command a dead letter, so that its later commands continue. Without --execute, only
@@ -21,6 +25,18 @@ pub(super) enum ActorCommand {
         /// Skip the command.
         #[arg(long)]
         execute: bool,
+    },
+    /// Attempt pending calls now, instead of after their delay. Without --execute, only shows the calls.
+    Retry(calls::ChangeArgs),
+    /// End pending calls. Each actor gets `OutcomeUnknown` if an attempt may have started, and otherwise `Rejected`.
+    /// Without --execute, only shows the calls.
+    Cancel {
+        /// If the host does not declare a call or cannot read its argument, make that a dead letter. The actor then
+        /// gets no result.
+        #[arg(long)]
+        discard: bool,
+        #[command(flatten)]
+        calls: calls::ChangeArgs,
     },
 }
 
@@ -84,7 +100,24 @@ impl KeyType {
 }
 
 pub(super) async fn run(command: ActorCommand) -> Result<(), Failure> {
-    let (ActorCommand::Show(args) | ActorCommand::Skip { actor: args, .. }) = &command;
+    match command {
+        ActorCommand::List(args) => Box::pin(calls::list(args)).await,
+        ActorCommand::Show(args) => Box::pin(show_or_skip(args, None)).await,
+        ActorCommand::Skip { actor, execute } => Box::pin(show_or_skip(actor, Some(execute))).await,
+        ActorCommand::Retry(args) => Box::pin(calls::change(args, Action::Retry)).await,
+        ActorCommand::Cancel { discard, calls } => {
+            let action = if discard {
+                Action::Discard
+            } else {
+                Action::Cancel
+            };
+            Box::pin(calls::change(calls, action)).await
+        }
+    }
+}
+
+/// `skip` has the value of `--execute`, if a command is to be skipped.
+async fn show_or_skip(args: ActorArgs, skip: Option<bool>) -> Result<(), Failure> {
     let key = args.key_type.encode(&args.key)?;
     let client = args.cluster.connect().await?;
     let failed =
@@ -97,7 +130,7 @@ pub(super) async fn run(command: ActorCommand) -> Result<(), Failure> {
     let found = Box::pin(actor.read()).await.map_err(failed)?;
     spinner.finish_and_clear();
 
-    let ActorCommand::Skip { execute, .. } = command else {
+    let Some(execute) = skip else {
         return if args.json {
             output::json(&found)
         } else {
@@ -143,25 +176,32 @@ fn show(actor: &Value) -> Result<(), Failure> {
                 "name",
                 "argument",
                 "idempotency_key",
+                "state",
                 "due",
                 "failures",
-                "last_error",
+                "interruptions",
+                "reason",
             ],
         ),
     ] {
-        let mut rows = actor[list].as_array().cloned().unwrap_or_default();
-        for due in rows.iter_mut().filter_map(|row| row.get_mut("due")) {
-            // The formatter handles no year after 9999.
-            if let Some(ms) = due.as_u64().filter(|ms| *ms < 253_402_300_800_000) {
-                *due = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms))
-                    .to_string()
-                    .into();
-            }
-        }
+        let rows = with_dates(actor[list].as_array().cloned().unwrap_or_default());
         output::line(&format!("\n{title}: {}", rows.len()))?;
         if !rows.is_empty() {
             output::objects(false, fields, rows)?;
         }
     }
     Ok(())
+}
+
+/// Turns the field `due` of each row into a date.
+fn with_dates(mut rows: Vec<Value>) -> Vec<Value> {
+    for due in rows.iter_mut().filter_map(|row| row.get_mut("due")) {
+        // The formatter handles no year after 9999.
+        if let Some(ms) = due.as_u64().filter(|ms| *ms < 253_402_300_800_000) {
+            *due = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(ms))
+                .to_string()
+                .into();
+        }
+    }
+    rows
 }

@@ -24,7 +24,7 @@ enum Command {
     Add(u32),
 }
 
-const COUNT: Call<Till, u8, ()> = Call::new("count", |_, _| Command::Open);
+const COUNT: Call<Till, u8, ()> = Call::new("count", |_, _| Command::Add(1000)).backoff(DAY, DAY);
 
 impl DurableActor for Till {
     type Key = u64;
@@ -132,6 +132,13 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
             .ok("actor show tills 0x0000000000000007 --key-type hex", "")
             .contains("unknown variant `Audit`")
     );
+    let list = |options: &str| shell.json(&format!("actor list {options} --json"));
+    until("both calls fail", || list("")[0]["failing"] == 2);
+    let first = list("tills --limit 1");
+    assert!(
+        first["total"] == 4 && first["items"][0]["content"] == r#""Audit""#,
+        "{first}"
+    );
     shell.ok("actor skip tills 7 --key-type u64 --execute", "");
     until("the actor continues", || show()["state"]["coins"]["2"] == 3);
     assert!(
@@ -144,5 +151,23 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
             .fails("actor show tills x --key-type u64", 2)
             .contains("--key-type")
     );
+
+    shell.fails("actor cancel tills --execute", 2);
+    assert!(
+        shell
+            .ok("actor cancel tills --all", "")
+            .contains("would cancel 2 calls")
+    );
+    shell.ok("actor retry tills --key 7 --key-type u64 --execute", "");
+    until("the call was retried", || {
+        show()["calls"][0]["failures"] == 2
+    });
+    let id = actor["calls"][0]["idempotency_key"].as_str().unwrap();
+    let cancel = format!("actor cancel tills --id {id} --execute");
+    shell.ok(&cancel, "");
+    until("the actor has a result", || {
+        show()["state"]["coins"]["2"] == 1003 && list("tills")["total"] == 1
+    });
+    assert!(shell.fails(&cancel, 1).contains("no pending call"));
     host.stop().await.unwrap();
 }

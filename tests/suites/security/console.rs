@@ -7,6 +7,7 @@ use super::http::{Http, when_healthy};
 use super::pki::until;
 
 mod access;
+mod calls;
 mod connectors;
 mod groups;
 mod records;

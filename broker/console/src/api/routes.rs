@@ -1,10 +1,11 @@
 //! From a method and a path to a handler.
 
 use futures_util::future::{FutureExt, LocalBoxFuture};
+use odeon_streams::inspect::Action;
 
 use super::{
-    ApiError, Call, Outcome, acls, cluster, connectors, dead_letters, groups, plugins, produce,
-    records, rights, schemas, session, topics, users,
+    ApiError, Call, Outcome, acls, cluster, connectors, dead_letters, durable, groups, plugins,
+    produce, records, rights, schemas, session, topics, users,
 };
 use crate::bodies::{MAX_PARSED_BYTES, parsed_bytes};
 
@@ -109,6 +110,12 @@ fn find<'a>(
         ("GET", ["plugins"]) => ("", plugins::list(call).boxed_local()),
         ("GET", ["plugins", name]) => ("", plugins::describe(call, name).boxed_local()),
         ("POST", ["plugins", name, "validate"]) => ("", plugins::validate(call, name).boxed_local()),
+
+        ("GET", ["calls"]) => (LIST, durable::types(call).boxed_local()),
+        ("GET", ["calls", name]) => ("key call id state limit", durable::list(call, name).boxed_local()),
+        ("POST", ["calls", name, "retry"]) => ("", durable::change(call, name, Action::Retry).boxed_local()),
+        ("POST", ["calls", name, "cancel"]) => ("", durable::change(call, name, Action::Cancel).boxed_local()),
+        ("POST", ["calls", name, "discard"]) => ("", durable::change(call, name, Action::Discard).boxed_local()),
 
         ("GET", ["users"]) => (LIST, users::list(call).boxed_local()),
         ("PUT", ["users", name]) => ("", users::set_password(call, name).boxed_local()),

@@ -13,6 +13,8 @@ macro_rules! files {
 pub(super) const TEMPLATES: &[(&str, &str)] = files! {
     "templates":
     "actors.html",
+    "call_types.html",
+    "calls.html",
     "connector/config.html",
     "connector/dead_letters.html",
     "connector/layout.html",

@@ -37,6 +37,9 @@ fn changes() -> Vec<(&'static str, &'static str, Value)> {
             "/plugins/FileStreamSink/validate",
             json!({"name": "c", "config": {}}),
         ),
+        ("POST", "/calls/orders/retry", json!({"id": "1"})),
+        ("POST", "/calls/orders/cancel", json!({"id": "1"})),
+        ("POST", "/calls/orders/discard", json!({"id": "1"})),
         ("PUT", "/users/mallory", json!({"password": "p"})),
         ("DELETE", "/users/alice", Value::Null),
         ("POST", "/acls", acls.clone()),
@@ -87,7 +90,7 @@ async fn a_user_has_the_rights_and_quotas_of_kafka_clients_on_every_node() {
             "{path}"
         );
     }
-    let hidden = "overview nodes nodes/1 actors topics/orders topics/orders/partitions topics/orders/configs \
+    let hidden = "overview nodes nodes/1 actors topics/orders topics/orders/partitions topics/orders/configs calls/orders \
                   topics/orders/records topics/unknown groups/billing groups/billing/offsets connectors/c \
                   connectors/c/dead-letters users acls acls/explain?principal=a&operation=alter&resource_type=cluster";
     for path in hidden.split(' ').map(|path| format!("/{path}")) {
