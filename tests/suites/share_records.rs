@@ -21,6 +21,7 @@ use odeon_tests::{ClusterBuilder, ClusterClient, TestCluster};
 
 use crate::gateway::samples::share_records::{acknowledge, fetch};
 
+mod backoff;
 mod dead_letters;
 mod deliveries;
 mod sessions;

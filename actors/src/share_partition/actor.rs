@@ -13,14 +13,14 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{TaskGuard, Waiter, Watch};
+use odeon_kernel::{Stall, TaskGuard, Waiter, Watch};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::GroupConfig;
 use odeon_model::{ErrorCode, Offset};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
-use super::attempts::{Attempts, DEAD_LETTERS, STORING};
+use super::attempts::{Attempts, STORING};
 use super::load::{LEASE, has_other_brokers, load};
 use super::member::{ShareView, UNLOADED, not_leader};
 use super::registry::Registration;
@@ -32,13 +32,14 @@ use crate::controller::Refusal;
 use crate::coordinators::{Alarm, Now};
 use crate::group::share::StateVersion;
 
+mod failed_records;
+
 /// How long an actor with unfinished records outlives its last member. In-flight batches are not stored, and a
 /// consumer that restarts should get the same ones.
 const LINGER_MS: i64 = 5_000;
 /// The most dead letters in one append.
 const MAX_DEAD_LETTERS: usize = 1_000;
 const MAX_STORE_BACKOFF: Duration = Duration::from_millis(500);
-const MAX_DEAD_LETTER_BACKOFF: Duration = Duration::from_secs(5);
 
 pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, Refusal>>;
 
@@ -87,6 +88,8 @@ pub(super) struct State {
     /// The requests that wait for the next call.
     queued: Vec<Pending>,
     archiving: Attempts,
+    /// While retries fill the partition's limit: the stall, and when it is next updated.
+    retrying: Option<(Stall, i64)>,
     alarm: Alarm,
     unused_since_ms: Option<i64>,
     _watcher: TaskGuard<()>,
@@ -121,6 +124,7 @@ impl Actor for SharePartition {
             covered: Vec::new(),
             queued: Vec::new(),
             archiving: Attempts::default(),
+            retrying: None,
             alarm: Alarm::default(),
             unused_since_ms: None,
         })
@@ -136,6 +140,7 @@ impl Actor for SharePartition {
             let now_ms = Now::of(&state.registration.shares.node.clock).monotonic_ms;
             state.refresh(now_ms);
             state.receive(message, now_ms);
+            state.report_retries(now_ms);
             state.call_coordinator(now_ms);
             state.schedule(now_ms);
         }
@@ -147,13 +152,15 @@ impl Actor for SharePartition {
 }
 
 impl State {
-    /// Applies changed settings, and releases expired locks.
+    /// Applies changed settings, releases expired locks, and ends waits.
     fn refresh(&mut self, now_ms: i64) {
         if self.image.has_changed() {
             self.config = self.registration.config(&self.image.see());
         }
         if let Some(deliveries) = &mut self.deliveries {
-            let expired = deliveries.release(|_, until_ms| until_ms <= now_ms, &self.config);
+            let expired =
+                deliveries.release(|_, until_ms| until_ms <= now_ms, now_ms, &self.config);
+            deliveries.end_waits(now_ms, &self.config);
             self.registration.shares.expired.fetch_add(expired, Relaxed);
         }
     }
@@ -182,7 +189,7 @@ impl State {
             }
             Message::Release(member, reply) => {
                 if let Some(deliveries) = &mut self.deliveries {
-                    deliveries.release(|owner, _| owner == member, &self.config);
+                    deliveries.release(|owner, _| owner == member, now_ms, &self.config);
                 }
                 return self.reply(reply, Ok(()));
             }
@@ -249,6 +256,8 @@ impl State {
         let (view, state) = (&self.registration.view, self.deliveries.as_ref());
         view.locked
             .store(state.map_or(0, Deliveries::locked), Relaxed);
+        view.waiting
+            .store(state.map_or(0, Deliveries::waiting), Relaxed);
         view.archiving
             .store(state.map_or(0, Deliveries::archiving), Relaxed);
         let next = state.map(|state| state.next_offset(&self.config).unwrap_or(Offset::MAX));
@@ -372,47 +381,6 @@ impl State {
         }
     }
 
-    fn write_dead_letters(&mut self, mut letters: Vec<DeadLetter>) {
-        if letters.is_empty() {
-            return;
-        }
-        let (shares, view) = (
-            self.registration.shares.clone(),
-            self.registration.view.clone(),
-        );
-        let config = self.config.clone();
-        self.archiving
-            .start(&self.registration, MAX_DEAD_LETTER_BACKOFF, async move {
-                let written = shares.dead_letters.write(&view, &config, &letters).await;
-                Message::Archived(written.map(|count| {
-                    letters.truncate(count);
-                    letters
-                }))
-            });
-    }
-
-    fn archive(&mut self, result: Result<Vec<DeadLetter>, String>) {
-        match &result {
-            Ok(_) => self.archiving.succeed(),
-            Err(error) => self
-                .archiving
-                .fail(&self.registration, &DEAD_LETTERS, error),
-        }
-        let view = &self.registration.view;
-        match (result, &mut self.deliveries) {
-            (Ok(letters), Some(deliveries)) => deliveries.archive(&letters),
-            // The first warning comes after about a second, and then one every five minutes.
-            (Err(error), _) if self.archiving.failures % 60 == 8 => tracing::warn!(
-                group = &*view.key.group,
-                topic = &*view.log.topic,
-                partition = view.log.partition,
-                error,
-                "failed to write a share group's dead letters; they count as lag until a retry succeeds"
-            ),
-            _ => {}
-        }
-    }
-
     /// Sets the alarm for the next expiry, or closes the view if the actor is no longer needed.
     fn schedule(&mut self, now_ms: i64) {
         let (view, state) = (self.registration.view.clone(), self.deliveries.as_ref());
@@ -427,6 +395,8 @@ impl State {
             }
             at_ms = Some(stop_ms);
         }
+        let report_ms = self.retrying.as_ref().map(|(_, due_ms)| *due_ms);
+        let at_ms = at_ms.into_iter().chain(report_ms).min();
         self.alarm
             .set(&self.registration.shares.node.clock, at_ms, move || {
                 view.send(Message::Check)

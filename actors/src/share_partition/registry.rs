@@ -32,6 +32,8 @@ pub struct ShareStatistics {
     pub partitions: usize,
     /// Records that members hold now.
     pub locked: i64,
+    /// Records in the backoff after a failed delivery.
+    pub waiting: i64,
     /// Records that wait to be written to a dead letter topic.
     pub pending_dead_letters: i64,
     /// Dead letters written since the node started.
@@ -137,6 +139,10 @@ impl SharePartitions {
         ShareStatistics {
             partitions: running.len(),
             locked: running.values().map(|view| view.locked.load(Relaxed)).sum(),
+            waiting: running
+                .values()
+                .map(|view| view.waiting.load(Relaxed))
+                .sum(),
             pending_dead_letters: running
                 .values()
                 .map(|view| view.archiving.load(Relaxed))

@@ -3,7 +3,8 @@
 //! ```text
 //! Available --acquire--> Locked --accept--------------------------------> finished
 //!     ^                   |  `---reject, last release--> Archiving ----------^
-//!     `--release, expiry--'
+//!     |            release, expiry
+//!     `---- Waiting <-----'
 //! ```
 //!
 //! Invariants:
@@ -17,9 +18,11 @@ use odeon_model::config::GroupConfig;
 use odeon_model::{ErrorCode, Offset};
 
 use crate::controller::Refusal;
-use crate::group::share::{DeliveryState, MAX_STATE_RANGES, ShareState, StateRange};
+use crate::group::share::MAX_STATE_RANGES;
 
 mod acquire;
+mod backoff;
+mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -65,6 +68,10 @@ enum Status {
     Available,
     Locked {
         owner: Owner,
+        until_ms: i64,
+    },
+    /// In the backoff after a failed delivery.
+    Waiting {
         until_ms: i64,
     },
     Archiving {
@@ -121,10 +128,16 @@ impl Span {
     }
 
     /// Ends a delivery that did not succeed.
-    fn fail(&mut self, is_rejected: bool, config: &GroupConfig, dropped: &mut Dropped) {
+    fn fail(
+        &mut self,
+        is_rejected: bool,
+        now_ms: i64,
+        config: &GroupConfig,
+        dropped: &mut Dropped,
+    ) {
         self.status =
             if !is_rejected && i64::from(self.deliveries) < config.share_delivery_count_limit {
-                Status::Available
+                backoff::after_failure(self.deliveries, now_ms, config)
             } else if config.dead_letter_topic.is_some() {
                 Status::Archiving { is_rejected }
             } else {
@@ -152,72 +165,6 @@ pub(super) struct Deliveries {
 }
 
 impl Deliveries {
-    /// Restores a stored state.
-    pub(super) fn restore(start: Offset, ranges: &[StateRange], config: &GroupConfig) -> Self {
-        let mut state = Self {
-            spans: Vec::new(),
-            end: start,
-            is_dirty: false,
-            dropped: None,
-        };
-        for range in ranges {
-            if state.end < range.first {
-                state.spans.push(Span::new(state.end, range.first));
-            }
-            state.end = range.last + 1;
-            let deliveries = range.delivery_count;
-            let status = match range.state {
-                DeliveryState::Available => Status::Available,
-                // The cause is not stored.
-                DeliveryState::Archiving => Status::Archiving {
-                    is_rejected: i64::from(deliveries) < config.share_delivery_count_limit,
-                },
-                DeliveryState::Acknowledged | DeliveryState::Archived => continue,
-            };
-            state.spans.push(Span {
-                status,
-                deliveries,
-                ..Span::new(range.first, state.end)
-            });
-        }
-        state
-    }
-
-    /// The state to store. A delivery in progress is not counted, so that failovers cannot exhaust a record.
-    pub(super) fn snapshot(&self) -> ShareState {
-        let mut ranges = Vec::new();
-        let mut push = |first, end: Offset, state, delivery_count| {
-            if first < end && (state, delivery_count) != (DeliveryState::Available, 0) {
-                ranges.push(StateRange {
-                    first,
-                    last: end - 1,
-                    state,
-                    delivery_count,
-                });
-            }
-        };
-        let mut next = self.start();
-        for span in &self.spans {
-            let state = match span.status {
-                Status::Archiving { .. } => DeliveryState::Archiving,
-                _ => DeliveryState::Available,
-            };
-            push(next, span.start, DeliveryState::Archived, 0);
-            push(
-                span.start,
-                span.end,
-                state,
-                span.deliveries - i16::from(span.lock().is_some()),
-            );
-            next = span.end;
-        }
-        push(next, self.end, DeliveryState::Archived, 0);
-        ShareState {
-            start_offset: Some(self.start()),
-            ranges,
-        }
-    }
-
     /// Forgets the offsets from `log_end` on, which new records will get. Returns whether there were any.
     pub(super) fn truncate(&mut self, log_end: Offset) -> bool {
         if self.end <= log_end {
@@ -256,8 +203,8 @@ impl Deliveries {
             for span in self.isolate(offsets) {
                 match kind {
                     AcknowledgeType::Accept => span.status = Status::Finished,
-                    AcknowledgeType::Release => span.fail(false, config, &mut dropped),
-                    AcknowledgeType::Reject => span.fail(true, config, &mut dropped),
+                    AcknowledgeType::Release => span.fail(false, now_ms, config, &mut dropped),
+                    AcknowledgeType::Reject => span.fail(true, now_ms, config, &mut dropped),
                     AcknowledgeType::Renew => span.status = Status::Locked { owner, until_ms },
                     AcknowledgeType::GiveBack => {
                         span.status = Status::Available;
@@ -276,6 +223,7 @@ impl Deliveries {
     pub(super) fn release(
         &mut self,
         selects: impl Fn(Owner, i64) -> bool,
+        now_ms: i64,
         config: &GroupConfig,
     ) -> i64 {
         let mut released = 0;
@@ -284,7 +232,7 @@ impl Deliveries {
                 .lock()
                 .is_some_and(|(owner, until_ms)| selects(owner, until_ms))
             {
-                span.fail(false, config, &mut self.dropped);
+                span.fail(false, now_ms, config, &mut self.dropped);
                 released += span.len();
             }
         }
@@ -324,12 +272,14 @@ impl Deliveries {
         self.compact();
     }
 
-    /// When the next lock expires.
+    /// When the next lock or wait ends.
     pub(super) fn next_expiry_ms(&self) -> Option<i64> {
         self.spans
             .iter()
-            .filter_map(Span::lock)
-            .map(|(_, until_ms)| until_ms)
+            .filter_map(|span| match span.status {
+                Status::Locked { until_ms, .. } | Status::Waiting { until_ms } => Some(until_ms),
+                _ => None,
+            })
             .min()
     }
 

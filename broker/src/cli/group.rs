@@ -199,8 +199,16 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
     let status = admin.group_status(&args.group).await?;
     let (group, progress) = (&status.group, progress(&admin, &status).await?);
+    let retries = match status.share_lags {
+        Some(_) => config::retries(&admin, &args.group).await?,
+        None => None,
+    };
     if args.json {
-        return output::json(&to_json(&status, &progress));
+        let mut described = to_json(&status, &progress);
+        if let Some((_, span_ms)) = retries {
+            described["retry_span_ms"] = span_ms.into();
+        }
+        return output::json(&described);
     }
     let (kind, offset) = match status.share_lags {
         Some(_) => ("share group, ", "START"),
@@ -217,6 +225,12 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
         "{}: {kind}{}, {members}, assignor {assignor}",
         group.group_id, group.state
     )))?;
+    if let Some((deliveries, span_ms)) = retries {
+        let seconds = span_ms as f64 / 1000.0;
+        output::line(&format!(
+            "  A failing record gets {deliveries} deliveries, with {seconds} s of backoff in all."
+        ))?;
+    }
     if count > 0 {
         let rows: Vec<_> = group
             .members

@@ -17,6 +17,13 @@ fn each_run_takes_only_the_records_that_it_prints() {
         1
     );
     assert_eq!(shell.ok("consume jobs --queue g -n 2", ""), "2\n3\n");
+    assert!(shell.json("group describe g --json")["retry_span_ms"].is_null());
+    shell.ok("group config g --set odeon.share.retry.backoff.ms=10000 --set share.delivery.count.limit=10", "");
+    assert!(
+        shell
+            .ok("group describe g", "")
+            .contains("10 deliveries, with 1510 s")
+    );
     assert!(
         shell
             .fails("consume jobs --queue g --from beginning", 2)

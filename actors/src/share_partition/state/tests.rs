@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::AcknowledgeType::{Accept, GiveBack, Reject, Release, Renew};
 use super::*;
+use crate::group::share::ShareState;
 
 /// A state machine with its log.
 struct Queue {
@@ -189,6 +190,7 @@ enum Step {
     Acknowledge(Owner, usize, i64, AcknowledgeType),
     Close(Owner),
     Wait(i64),
+    SetBackoff(i64),
     DeleteRecords(i64),
     WriteDeadLetters,
     Failover,
@@ -203,6 +205,7 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(owner, nth, len, kind)| Step::Acknowledge(owner, nth, len, kind)),
         2 => (0..3u64).prop_map(Step::Close),
         2 => (0..30_000i64).prop_map(Step::Wait),
+        2 => (0..3i64).prop_map(|n| Step::SetBackoff(n * 7_001)),
         1 => (0..4i64).prop_map(Step::DeleteRecords),
         1 => Just(Step::WriteDeadLetters),
         1 => Just(Step::Failover),
@@ -216,14 +219,24 @@ struct Record {
     is_dead_letter: bool,
     lock: Option<(Owner, i64)>,
     deliveries: i16,
+    /// The end of its backoff, without rounding.
+    due_ms: Option<i64>,
 }
 
 impl Record {
-    fn unlock(&mut self, kind: AcknowledgeType) {
+    fn backoff_end_ms(&self, queue: &Queue) -> Option<i64> {
+        let wait_ms = (queue.config.share_retry_backoff_ms << self.deliveries) / 2;
+        (wait_ms > 0).then_some(queue.now_ms + wait_ms.min(40_000))
+    }
+
+    fn unlock(&mut self, kind: AcknowledgeType, queue: &Queue) {
         self.is_dead_letter = kind == Reject || kind == Release && self.deliveries == 5;
         self.deliveries -= i16::from(kind == GiveBack);
         self.lock = None;
         self.is_open = matches!(kind, Release | GiveBack) && !self.is_dead_letter;
+        self.due_ms = self
+            .backoff_end_ms(queue)
+            .filter(|_| self.is_open && kind == Release);
     }
 }
 
@@ -246,6 +259,7 @@ impl Model {
                     record.is_open && record.lock.is_none() && count == record.deliveries + 1,
                     "{record:?}"
                 );
+                assert!(record.due_ms.take() <= Some(self.queue.now_ms));
                 (record.lock, record.deliveries) =
                     (Some((owner, self.queue.now_ms + 30_000)), count);
             }
@@ -278,19 +292,21 @@ impl Model {
         for record in records.iter_mut().filter(|_| is_valid) {
             match kind {
                 Renew => record.lock = Some((owner, self.queue.now_ms + 30_000)),
-                _ => record.unlock(kind),
+                _ => record.unlock(kind, &self.queue),
             }
         }
     }
 
     fn release(&mut self, selects: impl Fn(Owner, i64) -> bool) {
-        self.queue.state.release(&selects, &self.queue.config);
+        self.queue
+            .state
+            .release(&selects, self.queue.now_ms, &self.queue.config);
         for record in &mut self.records {
             if record
                 .lock
                 .is_some_and(|(owner, until_ms)| selects(owner, until_ms))
             {
-                record.unlock(Release);
+                record.unlock(Release, &self.queue);
             }
         }
     }
@@ -304,6 +320,12 @@ impl Model {
                 self.queue.now_ms += ms;
                 let now_ms = self.queue.now_ms;
                 self.release(|_, until_ms| until_ms <= now_ms);
+            }
+            Step::SetBackoff(ms) => {
+                self.queue.config.share_retry_backoff_ms = ms;
+                for record in &mut self.records {
+                    record.due_ms = record.due_ms.min(record.backoff_end_ms(&self.queue));
+                }
             }
             Step::DeleteRecords(count) => {
                 self.queue.log.start = self.queue.log.end.min(self.queue.log.start + count)
@@ -326,9 +348,21 @@ impl Model {
                     Deliveries::restore(start, &self.stored.ranges, &self.queue.config);
                 for record in &mut self.records {
                     record.deliveries -= i16::from(record.lock.take().is_some());
+                    record.due_ms = None;
                 }
             }
         }
+        let now_ms = self.queue.now_ms;
+        self.queue.state.end_waits(now_ms, &self.queue.config);
+        let due_after = |ms| {
+            self.records
+                .iter()
+                .filter(|one| one.due_ms > Some(ms))
+                .count() as i64
+        };
+        assert!(
+            (due_after(now_ms)..=due_after(now_ms - 100)).contains(&self.queue.state.waiting())
+        );
         if std::mem::take(&mut self.queue.state.is_dirty) {
             self.stored = self.queue.state.snapshot();
             assert!(self.stored.is_valid(), "{:?}", self.stored);
@@ -350,10 +384,11 @@ proptest! {
         }
         let mut queue = Queue::new(&batches, records.len() as i64);
         queue.config.share_partition_max_record_locks = max_locks;
+        queue.config.share_retry_backoff_max_ms = 40_000;
         // Acknowledgements may reach past the end of the log.
         records.extend([Record::default(); 5]);
         let mut model = Model { stored: queue.state.snapshot(), queue, records };
-        for step in steps.into_iter().chain([Step::Wait(30_000), Step::WriteDeadLetters]) {
+        for step in steps.into_iter().chain([Step::Wait(30_000), Step::Wait(40_100), Step::WriteDeadLetters]) {
             model.apply(step);
         }
         while let count @ 1.. = model.fetch(0, 7, true, None).len() {

@@ -21,6 +21,11 @@ pub(super) fn write(out: &mut Exposition, gateway: &GatewayState) {
         "Records that members of share groups hold.",
         totals.locked as f64,
     );
+    out.gauge(
+        "odeon_share_waiting_records",
+        "Records that wait for the retry backoff of their share group.",
+        totals.waiting as f64,
+    );
     let types = ["accept", "release", "reject", "renew"]
         .into_iter()
         .zip(totals.acknowledged);

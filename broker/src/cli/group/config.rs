@@ -1,7 +1,9 @@
 //! `odeon group config`: shows and changes the settings of a group.
 
 use clap::Args;
-use odeon_client::{ConfigChange, ConfigResource, ConfigSource};
+use odeon_client::{Admin, ConfigChange, ConfigResource, ConfigSource};
+use odeon_model::ErrorCode;
+use odeon_model::config::GroupConfig;
 use serde_json::json;
 
 use crate::cli::topic::parse_pair;
@@ -61,4 +63,45 @@ pub(super) async fn run(args: ConfigArgs) -> Result<(), Failure> {
         ]
     });
     output::table(&["KEY", "VALUE", "SOURCE"], &rows.collect::<Vec<_>>())
+}
+
+/// Returns a share group's delivery limit, and the milliseconds of all waits between those deliveries. Returns `None`
+/// if the group has no backoff, or the user may not read its settings.
+pub(super) async fn retries(admin: &Admin, group: &str) -> Result<Option<(i64, i64)>, Failure> {
+    let configs = match admin
+        .describe_configs(&ConfigResource::Group(group.to_owned()))
+        .await
+    {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => return Ok(None),
+        configs => configs?,
+    };
+    let mut config = GroupConfig::default();
+    for (name, setting) in [
+        (
+            "share.delivery.count.limit",
+            &mut config.share_delivery_count_limit,
+        ),
+        (
+            GroupConfig::RETRY_BACKOFF,
+            &mut config.share_retry_backoff_ms,
+        ),
+        (
+            GroupConfig::RETRY_BACKOFF_MAX,
+            &mut config.share_retry_backoff_max_ms,
+        ),
+    ] {
+        if let Some(text) = configs
+            .iter()
+            .find(|one| one.name == name)
+            .and_then(|one| one.value.as_deref())
+        {
+            let invalid = |_| Failure::new(format!("the group's {name} is not a number"));
+            *setting = text.trim().parse::<i32>().map_err(invalid)?.into();
+        }
+    }
+    let limit = config.share_delivery_count_limit;
+    let span_ms: i64 = (1..limit)
+        .map(|failed| config.share_retry_wait_ms(failed))
+        .sum();
+    Ok((span_ms > 0).then_some((limit, span_ms)))
 }
