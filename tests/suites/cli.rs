@@ -17,6 +17,7 @@ mod consume_queue;
 mod losses;
 mod mirror;
 mod profiles;
+mod redrive;
 mod restore;
 mod scale_out;
 mod schemas;

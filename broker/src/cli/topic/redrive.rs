@@ -1,9 +1,11 @@
 //! `odeon topic redrive`: sends dead letters again, each at most once.
 //!
-//! The transaction that sends a letter also records it in the compacted topic `TOPIC-redriven`. A group's offsets would
-//! not do: they expire, and cannot mark single letters.
+//! The transaction that sends a letter also writes its mark. A first pass over the letters finds their targets and
+//! keys, so that the second one replaces no newer value in a compacted topic.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -16,11 +18,17 @@ use odeon_model::ErrorCode;
 use serde_json::{Value, json};
 
 use crate::cli::actor::KeyType;
+use crate::cli::printable::printable;
 use crate::cli::{ClusterArgs, Failure, output};
 
-const STREAMS: &str = "__streams.errors.";
-/// The prefixes of the headers that durable actors and Streams, typed consumers and pools, and queues add.
-const PREFIXES: [&str; 3] = [STREAMS, "__consumer.errors.", "__dlq.errors."];
+mod letter;
+mod marks;
+mod target;
+
+use letter::{field, restore};
+use marks::Marks;
+use target::Target;
+
 /// The most letters that are listed.
 const MAX_LISTED: usize = 100;
 
@@ -50,6 +58,12 @@ pub(in crate::cli) struct RedriveArgs {
     /// Also send the commands of durable actors whose caller was told that they had no effect.
     #[arg(long)]
     answered: bool,
+    /// Also send letters that replace another value of their key in a compacted topic.
+    #[arg(long)]
+    overwrite: bool,
+    /// Leave out the letters that their target rejects, and send the others [default: stop at the first].
+    #[arg(long)]
+    skip_rejected: bool,
     /// Send the letters.
     #[arg(long)]
     execute: bool,
@@ -60,82 +74,21 @@ pub(in crate::cli) struct RedriveArgs {
     cluster: ClusterArgs,
 }
 
-fn header<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a str> {
-    str::from_utf8(letter.header(name)?).ok()
+async fn find_topic(client: &Client, name: &str) -> Result<Option<Arc<Topic>>, ClientError> {
+    match client.topic(name, false).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(None),
+        topic => topic.map(Some),
+    }
 }
 
-/// The prefix of the headers that the letter's last writer added.
-fn writer(letter: &ConsumedRecord) -> Option<&'static str> {
-    let mut names = letter.headers.iter().rev().map(|header| &header.key);
-    names.find_map(|name| {
-        PREFIXES
-            .into_iter()
-            .find(|prefix| name.starts_with(prefix.as_bytes()))
-    })
-}
-
-/// Returns the record to send for a letter, or why there is none.
-fn restore(letter: &ConsumedRecord, args: &RedriveArgs) -> Result<Record, &'static str> {
-    let prefix = writer(letter).ok_or("not a dead letter")?;
-    let own = |name: &str| header(letter, &format!("{prefix}{name}"));
-    if letter.key.is_none() && letter.value.is_none() {
-        return Err("without a key or a value");
-    }
-    if header(letter, "odeon-call").is_some() {
-        return Err("the argument of a call");
-    }
-    let actors = args
-        .name
-        .strip_suffix("-dead-letters")
-        .filter(|_| prefix == STREAMS);
-    let commands = actors.map(|name| format!("{name}-commands"));
-    // The dead letter of a timer or of a held command names no topic.
-    let source = own("topic").or(commands.as_deref());
-    let is_command = source.is_some() && source == commands.as_deref();
-    if is_command && header(letter, "reply-to").is_some() && !args.answered {
-        return Err("answered to a caller (see --answered)");
-    }
-    let mut record = Record::to(
-        args.to
-            .as_deref()
-            .or(source)
-            .ok_or("without a topic (see --to)")?,
-    );
-    if let Some(partition) = own("partition")
-        .filter(|_| args.to.is_none())
-        .and_then(|text| text.parse().ok())
-    {
-        record = record.partition(partition);
-    }
-    if prefix == STREAMS && !is_command {
-        // The letter has the event time.
-        record = record.timestamp_ms(letter.timestamp_ms);
-    }
-    // An actor would ignore a command whose failure it remembers under the request id.
-    let is_id_used = header(letter, "odeon-retriable").is_none();
-    let is_stale = |name: &[u8]| {
-        PREFIXES
-            .iter()
-            .any(|prefix| name.starts_with(prefix.as_bytes()))
-            || is_command
-                && (name == b"reply-to"
-                    || name == b"odeon-retriable"
-                    || name == b"request-id" && is_id_used)
-    };
-    record.headers = letter
-        .headers
-        .iter()
-        .filter(|header| !is_stale(&header.key))
-        .cloned()
-        .collect();
-    (record.key, record.value) = (letter.key.clone(), letter.value.clone());
-    Ok(record)
+fn partitions(topic: &Topic) -> Vec<TopicPartition> {
+    (0..topic.partitions.len() as i32)
+        .map(|index| TopicPartition::new(topic.name.clone(), index))
+        .collect()
 }
 
 async fn read(client: &Client, topic: &Topic) -> Result<(StateReader, Ends), ClientError> {
-    let all = (0..topic.partitions.len() as i32)
-        .map(|index| TopicPartition::new(topic.name.clone(), index));
-    let ends = ends(client, &Vec::from_iter(all)).await?;
+    let ends = ends(client, &partitions(topic)).await?;
     let wait = Duration::from_millis(10);
     Ok((
         StateReader::new(
@@ -147,37 +100,6 @@ async fn read(client: &Client, topic: &Topic) -> Result<(StateReader, Ends), Cli
         ),
         ends,
     ))
-}
-
-/// The partitions and offsets of the letters that were sent. A key is `TOPIC-ID:PARTITION:OFFSET`.
-async fn read_sent(
-    client: &Client,
-    letters: &Topic,
-    marks: &str,
-) -> Result<BTreeSet<(i32, i64)>, Failure> {
-    let mut sent = BTreeSet::new();
-    let marks = match client.topic(marks, false).await {
-        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => return Ok(sent),
-        marks => marks?,
-    };
-    let parse = |record: &ConsumedRecord| {
-        let (id, rest) = str::from_utf8(record.key.as_ref()?).ok()?.split_once(':')?;
-        let (partition, offset) = rest.split_once(':')?;
-        Some(
-            (id == letters.id.to_string())
-                .then_some((partition.parse().ok()?, offset.parse().ok()?)),
-        )
-    };
-    let (mut reader, _) = read(client, &marks).await?;
-    while !reader.is_at_end() {
-        for (_, mark) in reader
-            .poll(|record| parse(record).ok_or_else(|| "its key is invalid".to_owned()))
-            .await?
-        {
-            sent.extend(mark.map_err(Failure::new)?);
-        }
-    }
-    Ok(sent)
 }
 
 /// Creates the topic of the marks, and fences another run for the same letters.
@@ -221,6 +143,44 @@ async fn send(
     transaction.commit().await
 }
 
+/// Whether nothing was committed, because a target does not take a record.
+fn is_rejection(error: &ClientError) -> bool {
+    use ErrorCode::{
+        InvalidRecord, InvalidTimestamp, MessageTooLarge, PolicyViolation, RecordListTooLarge,
+        TopicAuthorizationFailed,
+    };
+    let ClientError::TransactionAborted { cause: Some(cause) } = error else {
+        return false;
+    };
+    let codes = [
+        InvalidRecord,
+        InvalidTimestamp,
+        MessageTooLarge,
+        PolicyViolation,
+        RecordListTooLarge,
+        TopicAuthorizationFailed,
+    ];
+    matches!(**cause, ClientError::RecordTooLarge { .. })
+        || cause.code().is_some_and(|code| codes.contains(&code))
+}
+
+/// A letter, and the record to send for it.
+type Restored = (ConsumedRecord, Record);
+
+/// One run of the command.
+struct Redrive {
+    args: RedriveArgs,
+    client: Client,
+    /// The encoded `--key`.
+    key: Option<Vec<u8>>,
+    /// `None` without `--execute`.
+    producer: Option<TransactionalProducer>,
+    marks: Marks,
+    count: usize,
+    listed: Vec<Value>,
+    left: BTreeMap<&'static str, u64>,
+}
+
 pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
     let key = args
         .key
@@ -234,49 +194,185 @@ pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
     if args.execute {
         producer = Some(open_producer(&client, &marks).await?);
     }
-    let sent = read_sent(&client, &topic, &marks).await?;
-    let (mut count, mut listed, mut left) = (0, Vec::new(), BTreeMap::<&str, u64>::new());
-    // A letter that fails again is written after these ends, so that it is not sent in a loop.
-    let (mut reader, ends) = read(&client, &topic).await?;
-    while !reader.is_at_end() {
-        let mut records = Vec::new();
-        for (letter, _) in reader.poll(|_| Ok(())).await? {
-            let at = (letter.partition.partition, letter.offset);
-            let is_selected = key
-                .as_deref()
-                .is_none_or(|key| letter.key.as_deref() == Some(key))
-                && (args.offsets.is_empty() || args.offsets.contains(&letter.offset));
-            if !is_selected || letter.offset >= ends[&letter.partition] {
-                continue;
-            }
-            let restored = if sent.contains(&at) {
-                Err("sent before")
-            } else {
-                restore(&letter, &args)
-            };
-            match restored {
-                Ok(record) => {
-                    listed.extend((listed.len() < MAX_LISTED).then(|| describe(&letter, &record)));
-                    let mark = Record::to(&*marks).key(format!("{}:{}:{}", topic.id, at.0, at.1));
-                    records.extend([mark.value(record.topic.to_string()), record]);
+    let marks = Box::pin(Marks::load(&client, &topic, &marks)).await?;
+    let mut run = Redrive {
+        args,
+        client,
+        key,
+        producer,
+        marks,
+        count: 0,
+        listed: Vec::new(),
+        left: BTreeMap::new(),
+    };
+    let (targets, ends) = Box::pin(run.find_targets(&topic)).await?;
+    let result = Box::pin(run.send_all(&topic, targets, &ends)).await;
+    match run.producer {
+        Some(producer) => {
+            let hint = format!(
+                "{} letters were sent; running the command again sends none twice",
+                run.count
+            );
+            result.map_err(|failure| failure.also_hint(&hint))?;
+            producer.close().await?;
+        }
+        None => result?,
+    }
+    report(&run.args, run.count, run.listed, &run.left)
+}
+
+impl Redrive {
+    /// Returns `None` for a letter that is not selected. One that fails again is written after `ends`, so it is not
+    /// sent in a loop.
+    fn select(&self, letter: &ConsumedRecord, ends: &Ends) -> Option<Result<Record, &'static str>> {
+        let is_selected = self
+            .key
+            .as_deref()
+            .is_none_or(|key| letter.key.as_deref() == Some(key))
+            && (self.args.offsets.is_empty() || self.args.offsets.contains(&letter.offset))
+            && letter.offset < ends[&letter.partition];
+        is_selected.then(|| match self.marks.target_of(letter) {
+            Some(_) => Err("sent before"),
+            None => restore(letter, &self.args),
+        })
+    }
+
+    async fn find_targets(
+        &mut self,
+        topic: &Topic,
+    ) -> Result<(BTreeMap<Arc<str>, Target>, Ends), Failure> {
+        let mut targets = BTreeMap::new();
+        let (mut reader, ends) = read(&self.client, topic).await?;
+        while !reader.is_at_end() {
+            for (letter, _) in reader.poll(|_| Ok(())).await? {
+                // The marks of release 0.1.2 do not name their records.
+                if let Some(target) = self.marks.target_of(&letter) {
+                    self.marks.claim_record(&letter, &target);
                 }
-                Err(reason) => *left.entry(reason).or_default() += 1,
+                let Some(Ok(record)) = self.select(&letter, &ends) else {
+                    continue;
+                };
+                let target = match targets.entry(record.topic.clone()) {
+                    Entry::Occupied(entry) => entry.into_mut(),
+                    Entry::Vacant(entry) => entry.insert(
+                        Target::open(&self.client, &record.topic, self.args.overwrite).await?,
+                    ),
+                };
+                if !self.args.overwrite {
+                    target.protect(&record);
+                }
             }
         }
-        let letters = records.len() / 2;
-        if let Some(producer) = producer.as_mut().filter(|_| letters > 0) {
-            let hint =
-                format!("{count} letters were sent; running the command again sends none twice");
-            send(&client, producer, records)
-                .await
-                .map_err(|error| Failure::from(error).also_hint(&hint))?;
+        Ok((targets, ends))
+    }
+
+    async fn send_all(
+        &mut self,
+        topic: &Topic,
+        mut targets: BTreeMap<Arc<str>, Target>,
+        ends: &Ends,
+    ) -> Result<(), Failure> {
+        let (mut reader, _) = read(&self.client, topic).await?;
+        while !reader.is_at_end() {
+            let mut by_target = BTreeMap::<Arc<str>, Vec<Restored>>::new();
+            for (letter, _) in reader.poll(|_| Ok(())).await? {
+                match self.select(&letter, ends) {
+                    Some(Ok(record)) => by_target
+                        .entry(record.topic.clone())
+                        .or_default()
+                        .push((letter, record)),
+                    Some(Err(reason)) => self.leave_out(reason),
+                    None => {}
+                }
+            }
+            for (name, letters) in by_target {
+                let changed =
+                    || Failure::new("the dead letter topic was truncated while it was read");
+                Box::pin(self.send_to(targets.get_mut(&name).ok_or_else(changed)?, letters))
+                    .await?;
+            }
         }
-        count += letters;
+        Ok(())
     }
-    if let Some(producer) = producer {
-        producer.close().await?;
+
+    /// Readers of uncommitted records also get those of an aborted transaction, so a doubtful letter goes alone.
+    async fn send_to(
+        &mut self,
+        target: &mut Target,
+        letters: Vec<Restored>,
+    ) -> Result<(), Failure> {
+        Box::pin(target.catch_up(&self.client)).await?;
+        let mut batch = Vec::new();
+        for (letter, record) in letters {
+            if !target.claim_key(&letter, &record.topic) {
+                self.leave_out(
+                    "its key may have a newer value in the compacted target (see --overwrite)",
+                );
+            } else if !self.marks.claim_record(&letter, &record.topic) {
+                self.leave_out("another letter has the same record");
+            } else if let Some(reason) = target.rejection(&record) {
+                self.send_batch(&std::mem::take(&mut batch)).await?;
+                self.reject(&(letter, record), reason)?;
+            } else if target.may_be_too_large(&record) {
+                self.send_batch(&std::mem::take(&mut batch)).await?;
+                self.send_batch(&[(letter, record)]).await?;
+            } else {
+                batch.push((letter, record));
+            }
+        }
+        self.send_batch(&batch).await
     }
-    report(&args, count, listed, &left)
+
+    /// Sends letters in one transaction, or one at a time if that is rejected.
+    async fn send_batch(&mut self, letters: &[Restored]) -> Result<(), Failure> {
+        if letters.len() > 1 {
+            match self.commit(letters).await {
+                Err(error) if is_rejection(&error) => {}
+                result => return Ok(result?),
+            }
+        }
+        for letter in letters {
+            match self.commit(std::slice::from_ref(letter)).await {
+                Err(error) if is_rejection(&error) => self.reject(letter, &error.to_string())?,
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit(&mut self, letters: &[Restored]) -> Result<(), ClientError> {
+        if let Some(producer) = &mut self.producer {
+            let mut records = Vec::new();
+            for (letter, record) in letters {
+                records.extend([self.marks.mark(letter, &record.topic), record.clone()]);
+            }
+            Box::pin(send(&self.client, producer, records)).await?;
+        }
+        self.count += letters.len();
+        let listed = letters.iter().take(MAX_LISTED - self.listed.len());
+        self.listed
+            .extend(listed.map(|(letter, record)| describe(letter, record)));
+        Ok(())
+    }
+
+    fn reject(&mut self, (letter, record): &Restored, reason: &str) -> Result<(), Failure> {
+        let message = format!(
+            "{} rejects the letter at offset {} of {}: {reason}",
+            record.topic, letter.offset, letter.partition
+        );
+        if self.args.execute && !self.args.skip_rejected {
+            return Err(
+                Failure::new(message).hint("Add --skip-rejected to send the other letters.")
+            );
+        }
+        output::note(&printable(&message));
+        self.leave_out("rejected by the target (see --skip-rejected)");
+        Ok(())
+    }
+
+    fn leave_out(&mut self, reason: &'static str) {
+        *self.left.entry(reason).or_default() += 1;
+    }
 }
 
 fn describe(letter: &ConsumedRecord, record: &Record) -> Value {
@@ -286,7 +382,7 @@ fn describe(letter: &ConsumedRecord, record: &Record) -> Value {
         "offset": letter.offset,
         "key": letter.key.as_deref().map(start),
         "to": &*record.topic,
-        "error": writer(letter).and_then(|prefix| header(letter, &format!("{prefix}message"))),
+        "error": field(letter, "message"),
     })
 }
 
