@@ -15,9 +15,11 @@ use odeon_tests::cluster::TestTopic;
 use odeon_tests::records::batch;
 use odeon_tests::{ClusterBuilder, TestCluster};
 
+mod clones;
 mod deletion;
 mod history;
 mod reading;
+mod remedies;
 mod uploading;
 
 const TOPIC: &str = "orders";

@@ -1,7 +1,8 @@
 //! Archiver: uploads, expires and deletes remote segments.
 //!
 //! - **Supervised by** `Tiering`; permanent. A restart loads and fences all manifests again.
-//! - **Owns** a [`Worker`] for each tiered partition that this node leads, the store check, and the deletion of topics.
+//! - **Owns** a [`Worker`] for each tiered partition that this node leads, the store check, the heartbeats, and the
+//!   deletion of topics.
 //! - **Receives** only its own ticks, at which it compares its workers with the routing table, and wakes those whose
 //!   logs have changed. An idle partition causes no request to the store.
 
@@ -19,7 +20,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use super::handle::Published;
 use super::throttle::Throttle;
 use super::worker::Worker;
-use super::{RemoteStorage, deletion, store_check};
+use super::{RemoteStorage, deletion, heartbeats, store_check};
 use crate::partition::{PartitionView, Route};
 use crate::tiering::TieringContext;
 
@@ -57,8 +58,8 @@ impl Context {
 pub(super) struct ArchiverState {
     context: Arc<Context>,
     workers: BTreeMap<(TopicId, PartitionId), Running>,
-    /// The timer, the store check and the deletion of topics. They end only by a panic.
-    tasks: [TaskGuard<()>; 3],
+    /// The timer, the store check, the heartbeats and the deletion of topics. They end only by a panic.
+    tasks: [TaskGuard<()>; 4],
 }
 
 #[derive(Debug)]
@@ -74,6 +75,7 @@ struct Running {
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Inputs {
     is_checked: bool,
+    may_delete: bool,
     log_start: Offset,
     /// The end of the closed segments below the last stable offset.
     stable_end: Option<Offset>,
@@ -148,6 +150,7 @@ impl ArchiverState {
                 .map(|one| one.base_offset);
             let inputs = Inputs {
                 is_checked,
+                may_delete: storage.may_delete(view.topic_id) == Ok(true),
                 log_start: view.log_start_offset(),
                 stable_end: bases.rfind(|base| *base <= stable),
                 metadata_index: (view.partition == 0).then_some(metadata_index),
@@ -186,6 +189,7 @@ impl Actor for Archiver {
         lock(&storage.0.partitions).clear();
         let tasks = [
             TaskGuard::spawn(store_check::run(node.clone(), storage.clone())),
+            TaskGuard::spawn(heartbeats::run(node.clone(), storage.clone())),
             TaskGuard::spawn(deletion::run(node.clone(), storage.clone())),
             TaskGuard::spawn(send_ticks(node.clone(), myself)),
         ];

@@ -92,8 +92,8 @@ impl RemotePartition {
         let bytes = self.store.get(&key, 0..MANIFEST_BYTES_MAX).await?;
         Manifest::decode(&bytes).map_err(|reason| {
             TieringError::Other(format!(
-                "cannot read {key} in remote storage: {reason}; put it back, or delete it to give up the records that \
-                 it keeps"
+                "cannot read {key} in remote storage: {reason}; put it back, or delete all objects under \
+                 {}/{BRANCHES} to give up the records that take-overs have set aside", self.directory
             ))
         })
     }

@@ -122,9 +122,7 @@ impl RemotePartition {
             |reason: &str| TieringError::Other(format!("cannot write manifest {key}: {reason}"));
         manifest.validate().map_err(invalid)?;
         if bytes.len() as u64 > MANIFEST_BYTES_MAX {
-            return Err(invalid(
-                "it exceeds 32 MiB; raise segment.bytes or lower the retention",
-            ));
+            return Err(invalid("its list of segments exceeds 32 MiB"));
         }
         match self.store.create(&key, bytes).await {
             Err(StoreError::AlreadyExists(_)) => return Err(TieringError::Conflict(key)),

@@ -21,7 +21,8 @@ const CONCURRENT_TOPICS: usize = 8;
 
 static DELETING: StallKind = StallKind {
     symptom: "cannot delete a topic's objects from tiered storage",
-    remedy: "Repair the store, or allow the node to list and delete objects. The node retries by itself.",
+    remedy: "Repair the store, or allow the node to list and delete objects. The node retries by itself. \
+             To restart nodes with new keys, add `--ignore stalled` to the health check.",
 };
 
 /// Performs the recorded deletions, indefinitely.
@@ -81,13 +82,23 @@ async fn complete(
     let (topic_id, owner) = topic;
     storage.checked()?;
     let deleted = async {
+        if !storage.may_delete(topic_id)? {
+            let first = RemotePartition::new(storage.store().clone(), topic_id, 0);
+            let manifest = first.load_or_rebuild().await?;
+            return manifest
+                .check_writer(owner, LeaderEpoch::MAX)
+                .map(|()| false);
+        }
         delete_topic(storage.store(), topic_id, owner).await?;
         // The second pass finds what the topic's last leaders had in flight.
         node.clock.sleep(PAUSE).await;
-        delete_topic(storage.store(), topic_id, owner).await
+        delete_topic(storage.store(), topic_id, owner)
+            .await
+            .map(|()| true)
     };
     match deleted.await {
-        Ok(()) => tracing::info!(%topic_id, "deleted a topic from remote storage"),
+        Ok(false) => return Ok(()),
+        Ok(true) => tracing::info!(%topic_id, "deleted a topic from remote storage"),
         Err(TieringError::OtherOwner(_)) => {
             tracing::warn!(%topic_id, "kept a deleted topic in remote storage: another cluster has restored it");
         }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::peers::Heartbeat;
 use super::span::Span;
 use super::{Block, Manifest, RemoteSegment, SegmentMeta, TopicFile, envelope};
 
@@ -18,6 +19,9 @@ pub fn fuzz_objects(data: &[u8]) {
     if let Ok(manifest) = Manifest::decode(&framed(b"ODMF\x01")) {
         assert!(manifest.segments_from(manifest.next_offset()).is_empty());
         assert_eq!(Manifest::decode(&manifest.encode()), Ok(manifest));
+    }
+    if let Ok(heartbeat) = Heartbeat::decode(&framed(b"ODHB\x01")) {
+        assert_eq!(Heartbeat::decode(&heartbeat.encode()), Ok(heartbeat));
     }
     let segment = RemoteSegment {
         end_offset: 100,

@@ -13,6 +13,7 @@ use odeon_model::{LeaderEpoch, Offset, PartitionId, TieredStats, TopicId};
 
 use super::archiver::Archiver;
 use super::cache::{Cache, RemoteCache};
+use super::heartbeats::Ownership;
 use super::waiting::Waits;
 use super::{Manifest, RemotePartition, SharedStore, TieringError};
 use crate::partition::PartitionView;
@@ -41,6 +42,7 @@ pub(super) struct Shared {
     pub(super) partitions: Mutex<BTreeMap<(TopicId, PartitionId), Published>>,
     pub(super) cache: Mutex<Weak<Cache>>,
     pub(super) waits: Waits,
+    pub(super) ownership: Mutex<Ownership>,
 }
 
 /// What is known about the remote part of a partition that this node leads.
@@ -127,6 +129,7 @@ impl RemoteStorage {
             partitions: Mutex::default(),
             cache: Mutex::default(),
             waits: Mutex::default(),
+            ownership: Mutex::default(),
         }))
     }
 

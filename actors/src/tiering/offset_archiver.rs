@@ -22,7 +22,8 @@ use crate::tiering::TieringContext;
 
 static SAVING: StallKind = StallKind {
     symptom: "cannot save committed offsets to tiered storage, so a restore would have older ones",
-    remedy: "Repair the store or the access to it. The node retries by itself.",
+    remedy: "Repair the store or the access to it. The node retries by itself. \
+             To restart nodes with new keys, add `--ignore stalled` to the health check.",
 };
 
 /// The checksum of each object of one coordinator, by key. It is `None` if the last write has an unknown outcome.

@@ -3,4 +3,5 @@
 mod commit;
 mod formats;
 mod history;
+mod peers;
 mod plan;

@@ -155,9 +155,23 @@ impl Worker {
         let (Some(current), Some(log)) = (opened?, log?) else {
             return Ok(false);
         };
-        let (start, now_ms) = (log.log_start, context.node.clock.now_ms());
-        let due = plan::uploads(&log, current.next_offset().max(start), now_ms);
         let view = &self.route.view;
+        // Another cluster adopts the manifest's log start, so raising it is already a deletion.
+        let expires = match log.log_start > current.log_start {
+            true => context.storage.may_delete(view.topic_id),
+            false => Ok(false),
+        };
+        let start = if expires == Ok(true) {
+            log.log_start
+        } else {
+            current.log_start
+        };
+        let from = current.next_offset().max(start);
+        // A manifest has no gaps, so the records after expired ones that it lacks wait too.
+        let due = match from >= log.log_start {
+            true => plan::uploads(&log, from, context.node.clock.now_ms()),
+            false => &[],
+        };
         let topic_file =
             (view.partition == 0).then(|| TopicFile::describe(&context.node, view.topic_id));
         let topic_file = topic_file
@@ -165,10 +179,10 @@ impl Worker {
             .filter(|file| self.topic_file.as_ref() != Some(file));
         if start <= current.log_start && due.is_empty() && topic_file.is_none() {
             self.sweep(&current).await?;
-            return Ok(false);
+            return expires.map(|_| false);
         }
         let mut next = Manifest::clone(&current);
-        next.log_start = start.max(current.log_start);
+        next.log_start = start;
         next.segments.retain(|one| one.end_offset > start);
         // What was uploaded or expired before a failure is still committed.
         let uploaded = self.upload_all(due, &mut next).await;
@@ -253,7 +267,8 @@ impl Worker {
 
     /// Deletes the objects that `manifest` does not list: expired segments and failed uploads.
     async fn sweep(&mut self, manifest: &Manifest) -> Result<(), TieringError> {
-        if !std::mem::take(&mut self.needs_sweep) {
+        let may_delete = self.context.storage.may_delete(self.route.view.topic_id) == Ok(true);
+        if !may_delete || !std::mem::take(&mut self.needs_sweep) {
             return Ok(());
         }
         let _permit = self.context.manifest_permit().await;

@@ -6,7 +6,11 @@ use odeon_actors::tiering::restore::{RestoreOptions, restore};
 use super::{Tiered, down, nodes, simulate};
 
 impl Tiered {
-    async fn take_over(&self) {
+    pub(super) async fn take_over(&self) {
+        self.try_take_over().await.unwrap();
+    }
+
+    pub(super) async fn try_take_over(&self) -> Result<(), String> {
         let node = self.cluster.with_node(1, |node| node.handle().clone());
         let node = node.unwrap();
         let options = RestoreOptions {
@@ -19,7 +23,10 @@ impl Tiered {
             node.tiering_context(),
             node.tiering.as_ref().unwrap().store(),
         );
-        Box::pin(restore(&context, store, &options)).await.unwrap();
+        Box::pin(restore(&context, store, &options))
+            .await
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 }
 

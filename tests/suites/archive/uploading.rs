@@ -34,11 +34,9 @@ fn a_paused_leader_and_other_segment_boundaries_leave_no_gap_or_leak() {
                 stalled_suffix: Some(stalled),
                 ..StoreFaults::default()
             });
-            let requests = store.requests();
             orders.produce(7..13).await;
-            orders
-                .until("the upload starts", || store.requests() > requests)
-                .await;
+            // The upload starts, and stalls.
+            orders.pass(1).await;
             cluster.isolate(old);
             orders
                 .until("another node leads", || {
@@ -127,7 +125,8 @@ fn an_idle_partition_makes_no_requests_and_the_topic_file_follows_the_settings()
         orders.produce(0..7).await;
         orders.set("max.message.bytes", "999").await;
         orders.settle().await;
-        cluster.clock().sleep(Duration::from_secs(1)).await;
+        // The first sweep follows the first exchange of heartbeats.
+        orders.pass(3).await;
         let file = TopicFile::load(cluster.store(1), orders.id)
             .await
             .unwrap()
@@ -142,7 +141,9 @@ fn an_idle_partition_makes_no_requests_and_the_topic_file_follows_the_settings()
         );
         let requests = cluster.store(1).requests();
         cluster.clock().sleep(Duration::from_secs(5)).await;
-        assert_eq!(cluster.store(1).requests(), requests);
+        // The broker writes and lists the heartbeats once a second.
+        let added = cluster.store(1).requests() - requests;
+        assert!(added <= 2 * 5, "{added}");
     });
 }
 

@@ -19,6 +19,8 @@ use tokio::runtime::Runtime;
 
 use super::{Shell, until};
 
+mod remedies;
+
 const FIXTURE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/suites/upgrade/format-9/bucket.tar.gz"

@@ -283,9 +283,7 @@ impl Registry {
         };
         let (own, bytes) = blocking.run(encode).await;
         if bytes.len() > MAX_BYTES {
-            return Err(format!(
-                "they exceed {MAX_BYTES} bytes; delete some permanently"
-            ));
+            return Err(format!("they exceed {MAX_BYTES} bytes"));
         }
         progress.saved_bytes = bytes.len();
         let key = |name: &str| format!("{ROOT}/{registry}/{name}");

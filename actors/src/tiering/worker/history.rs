@@ -70,6 +70,9 @@ impl Worker {
         if own.segments != newest.segments {
             let log_end = view.reader.view().log_end();
             self.remote.set_aside(&newest, &own, log_end).await?;
+        } else if !own.segments.is_empty() {
+            // No branch keeps the earlier log start, so only a round may raise it.
+            own.log_start = own.log_start.min(newest.log_start);
         }
         (own.number, own.owner, own.leader_epoch) = (newest.number, writer, view.leader_epoch);
         for segment in own
@@ -189,8 +192,7 @@ impl Worker {
                 tracing::warn!(
                     partition = %view.reader.partition(),
                     segments = manifest.segments.len(),
-                    "a partition has many remote segments, and each upload rewrites their list; \
-                     raise segment.bytes or odeon.remote.roll.ms"
+                    "a partition has many remote segments, and each upload rewrites their list"
                 );
             }
             published.uploaded_end = manifest.tiered_end().or(published.uploaded_end);

@@ -276,7 +276,7 @@ async fn until_served(
             let failure = Failure::new(format!(
                 "the topic exists, but {partition} is not served up to offset {end}"
             ));
-            return Err(failure.hint("Check its leader's log, and run the command again."));
+            return Err(failure.hint("Its leader's log has the cause."));
         }
         clock.sleep(POLL_INTERVAL).await;
     }

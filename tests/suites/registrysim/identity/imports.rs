@@ -108,3 +108,26 @@ fn a_recovered_cluster_reports_ambiguous_ids_and_missing_copies_until_the_store_
         early.until(|| early.failure().is_empty()).await;
     });
 }
+
+#[test]
+fn schemas_are_saved_again_once_too_many_unreadable_copies_are_deleted() {
+    with_store(async |world| {
+        let (original, _) = world.original().await;
+        let own = world.keys("schemas/").remove(0);
+        let (directory, name) = own.rsplit_once('/').unwrap();
+        for number in 0..16 {
+            let key = format!("{directory}/{number:08x}{}", &name[8..]);
+            world.bucket.objects().insert(key, "corrupt".into());
+        }
+        original.add("later", 2).await;
+        original
+            .until(|| original.failure().contains("delete those"))
+            .await;
+        world
+            .bucket
+            .objects()
+            .retain(|_, bytes| &bytes[..] != b"corrupt");
+        original.until(|| original.failure().is_empty()).await;
+        assert_eq!(world.saved(), ["first later"]);
+    });
+}

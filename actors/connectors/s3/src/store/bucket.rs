@@ -69,7 +69,7 @@ impl Bucket {
         (is_versioned && !self.has_reported_versioning.swap(true, Ordering::Relaxed)).then_some(
             "the bucket of tiered storage has versioning, so deleted segments and replaced manifests stay readable \
              and take space, unless a lifecycle rule expires noncurrent versions (NoncurrentVersionExpiration) and \
-             delete markers (ExpiredObjectDeleteMarker); add such a rule if the bucket has none",
+             delete markers (ExpiredObjectDeleteMarker)",
         )
     }
 

@@ -273,7 +273,14 @@ async fn compete(sites: [Site; 2]) -> Site {
     }
     let kept = world.rng.below(2) as usize;
     sites[1 - kept].end();
-    sites[kept].clone()
+    // A node that has started beside a running twin deletes nothing until its restart.
+    let site = sites[kept].clone();
+    for id in site.cluster.ids() {
+        site.cluster.stop(id).await;
+        site.boot().await;
+        site.until_in_sync().await;
+    }
+    site
 }
 
 async fn until_one_reports(sites: &[Site; 2]) {
