@@ -34,6 +34,8 @@ pub(super) enum ConnectorCommand {
     Restart(RestartArgs),
     /// Read tables of a change data capture connector again, while it keeps streaming (an incremental snapshot).
     Snapshot(SnapshotArgs),
+    /// End a change data capture connector's reports of topics that may lack deletes.
+    Acknowledge(AcknowledgeArgs),
     /// Delete a connector. Its offsets stay, and a new connector of the same name resumes from them.
     Delete(NameArgs),
     /// Show a connector's committed offsets.
@@ -99,6 +101,15 @@ pub(super) struct SnapshotArgs {
 }
 
 #[derive(Debug, Args)]
+pub(super) struct AcknowledgeArgs {
+    #[command(flatten)]
+    connector: NameArgs,
+    /// The tables, as SCHEMA.TABLE or DATABASE.TABLE, or as regular expressions for such names. Default: all.
+    #[arg(value_name = "TABLE")]
+    tables: Vec<String>,
+}
+
+#[derive(Debug, Args)]
 pub(super) struct ResetArgs {
     #[command(flatten)]
     connector: NameArgs,
@@ -151,6 +162,12 @@ fn execute(command: ConnectorCommand) -> Result<(), Failure> {
             change(&args.connector, "POST", &route, "restarting")
         }
         ConnectorCommand::Snapshot(args) => snapshot(&args),
+        ConnectorCommand::Acknowledge(AcknowledgeArgs { connector, tables }) => signal(
+            &connector,
+            "acknowledge-problems",
+            &tables,
+            "accepted the acknowledgement",
+        ),
         ConnectorCommand::ResetOffsets(args) => reset_offsets(&args),
     }
 }
@@ -180,30 +197,40 @@ fn change(args: &NameArgs, method: &str, route: &str, verb: &str) -> Result<(), 
 
 /// Sends Debezium's signal that starts or stops an incremental snapshot.
 fn snapshot(args: &SnapshotArgs) -> Result<(), Failure> {
-    let (api, name) = (Api::new(&args.connector.api)?, &args.connector.name);
-    let signal = json!({
-        "type": if args.stop { "stop-snapshot" } else { "execute-snapshot" },
-        "data": {"type": "incremental", "data-collections": args.tables},
-    });
+    let (kind, outcome) = match args.stop {
+        true => ("stop-snapshot", "stopped the snapshot"),
+        false => (
+            "execute-snapshot",
+            "started the snapshot; `odeon connector describe` shows its progress",
+        ),
+    };
+    signal(&args.connector, kind, &args.tables, outcome)
+}
+
+/// Sends a signal about tables, and prints `outcome` if the connector accepts it.
+fn signal(
+    connector: &NameArgs,
+    kind: &str,
+    tables: &[String],
+    outcome: &str,
+) -> Result<(), Failure> {
+    let (api, name) = (Api::new(&connector.api)?, &connector.name);
+    let signal = json!({"type": kind, "data": {"type": "incremental", "data-collections": tables}});
     if api.get(&format!("/odeon{}", path(name)))?["signals"].is_null() {
         let failure =
             Failure::new("this worker runs Odeon 0.1.0, which has no incremental snapshots");
         return Err(failure.hint("Upgrade all workers first."));
     }
     let sent = api.send("POST", &format!("{}/signals", path(name)), Some(&signal))?;
-    let text = match (sent["state"] == "queued", args.stop) {
-        (true, _) => {
+    let text = match sent["state"] == "queued" {
+        true => {
             "is busy or not running, so the request is queued; `odeon connector describe` shows its outcome"
         }
-        (false, true) => "stopped the snapshot",
-        (false, false) => "started the snapshot; `odeon connector describe` shows its progress",
+        false => outcome,
     };
-    let result = json!({"connector": name, "result": sent["state"], "id": sent["id"], "tables": args.tables});
-    output::result(
-        args.connector.json,
-        &result,
-        &format!("connector {name} {text}"),
-    )
+    let result =
+        json!({"connector": name, "result": sent["state"], "id": sent["id"], "tables": tables});
+    output::result(connector.json, &result, &format!("connector {name} {text}"))
 }
 
 fn plugins(args: &PluginsArgs) -> Result<(), Failure> {

@@ -41,10 +41,14 @@ enum Phase {
     IncrementalSnapshot,
     /// Checks that no later event has spoiled a copy.
     Recheck,
+    /// The source crashes before this phase, and its volume is copied.
+    BackedUp,
+    /// That copy is put back before this phase.
+    Restored,
 }
 
 /// The copies are compared before the incremental snapshot too, since that would repair an earlier fault.
-const PHASES: [Phase; 12] = [
+const PHASES: [Phase; 14] = [
     Phase::Populate,
     Phase::Snapshot,
     Phase::Killed,
@@ -57,6 +61,8 @@ const PHASES: [Phase; 12] = [
     Phase::Killed,
     Phase::CatchUp,
     Phase::Recheck,
+    Phase::BackedUp,
+    Phase::Restored,
 ];
 
 /// What the seeds that passed have exercised. A kill or a statement is in a snapshot if it is between two of its rows.
@@ -70,18 +76,20 @@ struct Coverage {
     ddl_in_initial: usize,
     kills_in_incremental: usize,
     ddl_in_incremental: usize,
+    keyless_tables: usize,
+    rebuilds: usize,
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn postgres_events_replay_to_the_tables() {
-    check(&postgres().await, seeds(), |_| None).await;
+    check(&mut [postgres().await], seeds(), |_| None).await;
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn mysql_events_replay_to_the_tables() {
-    check(&mysql().await, seeds(), |_| None).await;
+    check(&mut [mysql().await], seeds(), |_| None).await;
 }
 
 #[tokio::test]
@@ -99,17 +107,16 @@ async fn mysql_copies_equal_the_tables() {
 /// Any twelve consecutive seeds have each of the three targets with each of the four formats.
 async fn check_copies(source: usize) {
     let mariadb = async { SourceDatabase::MySql(MySql::start(Flavor::MariaDb).await) };
-    let databases: [_; 3] = tokio::join!(postgres(), mysql(), mariadb).into();
-    check(&databases[source], seeds(), |seed| {
-        Some(&databases[seed as usize % 3])
-    })
-    .await;
+    let mut databases: [_; 3] = tokio::join!(postgres(), mysql(), mariadb).into();
+    databases.swap(0, source);
+    check(&mut databases, seeds(), |seed| Some(seed as usize % 3)).await;
 }
 
 pub(crate) async fn postgres() -> SourceDatabase {
     let settings = [
         "max_replication_slots=40",
         "max_wal_senders=40",
+        "max_connections=200",
         "max_prepared_transactions=20",
         "jit=off",
         "autovacuum=off",
@@ -133,32 +140,33 @@ pub(crate) async fn mysql() -> SourceDatabase {
     SourceDatabase::MySql(MySql::start_with(Flavor::MySql, &options, None).await)
 }
 
-/// `target` gives the database to which the SQL sink copies a seed's tables. Without one, the test replays the events.
-pub(crate) async fn check<'a>(
-    database: &SourceDatabase,
+/// The first database is the source. `target` gives the one to which the SQL sink copies a seed's tables. Without
+/// one, the test replays the events.
+pub(crate) async fn check(
+    databases: &mut [SourceDatabase],
     seeds: Range<u64>,
-    target: impl Fn(u64) -> Option<&'a SourceDatabase>,
+    target: impl Fn(u64) -> Option<usize>,
 ) {
-    let dialect = match database {
+    let dialect = match databases[0] {
         SourceDatabase::Postgres(_) => Dialect::Postgres,
         SourceDatabase::MySql(_) => Dialect::MySql,
     };
-    database.sql(&dialect.fixture("sql")).await;
+    databases[0].sql(&dialect.fixture("sql")).await;
     let (seeds, mut failed, mut coverage) =
         (Vec::from_iter(seeds), Vec::new(), Coverage::default());
     for group in seeds.chunk_by(|a, b| a / GROUP_SIZE == b / GROUP_SIZE) {
         if dialect == Dialect::MySql {
             let metadata = ["MINIMAL", "FULL"][(group[0] / GROUP_SIZE % 2) as usize];
-            database
+            databases[0]
                 .sql(&format!("SET GLOBAL binlog_row_metadata = {metadata}"))
                 .await;
         }
-        failed.extend(run_group(dialect, database, group, &target, &mut coverage).await);
+        failed.extend(run_group(dialect, databases, group, &target, &mut coverage).await);
         println!(
             "{dialect:?} up to seed {}: failed {failed:?}, {coverage:?}",
             group[group.len() - 1]
         );
-        clean_up(dialect, database, group).await;
+        clean_up(dialect, &databases[0], group).await;
     }
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
     let in_snapshots = [
@@ -175,20 +183,32 @@ pub(crate) async fn check<'a>(
 }
 
 /// Returns the seeds that failed.
-async fn run_group<'a>(
+async fn run_group(
     dialect: Dialect,
-    database: &SourceDatabase,
+    databases: &mut [SourceDatabase],
     seeds: &[u64],
-    target: impl Fn(u64) -> Option<&'a SourceDatabase>,
+    target: impl Fn(u64) -> Option<usize>,
     coverage: &mut Coverage,
 ) -> Vec<u64> {
     let (mut odeon, mut trials, mut failed) = (start_node().await, Vec::new(), Vec::new());
     for seed in seeds {
-        trials.push(Trial::new(*seed, dialect, database, target(*seed), &odeon).await);
+        let target = target(*seed).map(|index| &databases[index]);
+        trials.push(Trial::new(*seed, dialect, &databases[0], target, &odeon).await);
     }
     for phase in PHASES {
-        if phase == Phase::Killed {
-            odeon.nodes[0].kill();
+        match phase {
+            Phase::Killed => odeon.nodes[0].kill(),
+            Phase::BackedUp if seeds.iter().any(|seed| target(*seed).is_none()) => break,
+            Phase::BackedUp => databases[0].copy_volume("data", "backup").await,
+            Phase::Restored => databases[0].copy_volume("backup", "data").await,
+            _ => {}
+        }
+        if matches!(phase, Phase::BackedUp | Phase::Restored) {
+            for trial in &mut trials {
+                trial
+                    .reconnect(&databases[0], &databases[target(trial.seed).unwrap()])
+                    .await;
+            }
         }
         let runs = trials
             .iter_mut()

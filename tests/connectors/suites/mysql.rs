@@ -4,6 +4,7 @@ mod binlog;
 mod definitions;
 mod incremental;
 mod positions;
+mod remedies;
 mod schema;
 mod setup;
 mod snapshot;

@@ -5,7 +5,10 @@ mod events;
 mod failover;
 mod incremental;
 mod migrations;
+mod problems;
 mod publications;
+mod remedies;
+mod restores;
 mod setup;
 mod slots;
 mod snapshots;
@@ -141,6 +144,31 @@ fn all_tables(changes: Value) -> Value {
         changes,
         json!({"publication.autocreate.mode": "all_tables"}),
     )
+}
+
+/// `changes`, for a task that one table's problem stops.
+fn strict(changes: Value) -> Value {
+    merged(
+        changes,
+        json!({"event.processing.failure.handling.mode": "fail"}),
+    )
+}
+
+/// Runs the statements that a message advises.
+async fn run_advice(database: &Postgres, message: &str) {
+    for statement in printed_commands(message) {
+        database.sql(statement).await;
+    }
+}
+
+/// Waits until the events from number `first` on replay to a table, as they would in a copy that was emptied there.
+async fn converges_from(first: usize, database: &Postgres, odeon: &Odeon, name: &str) {
+    let expected = table(database, name, &["id"]).await;
+    odeon
+        .consume_until(&format!("pg.public.{name}"), |events| {
+            events.len() > first && replay(&events[first..]) == expected
+        })
+        .await;
 }
 
 #[track_caller]

@@ -13,8 +13,8 @@ use crate::{generated, mqtt, s3};
 /// Replays the events of the first two seeds, and copies the others within the same server.
 async fn check(database: SourceDatabase, seeds: Range<u64>) {
     let first_copied = seeds.start + 2;
-    generated::check(&database, seeds, |seed| {
-        (seed >= first_copied).then_some(&database)
+    generated::check(&mut [database], seeds, |seed| {
+        (seed >= first_copied).then_some(0)
     })
     .await;
 }

@@ -138,13 +138,23 @@ impl Emitter {
             let value = task.properties().get(&format!("value.converter.{key}"));
             value.is_some_and(|value| value.trim().eq_ignore_ascii_case(expected))
         };
+        // A converter's keys have an effect only beside its class, and each class ignores the other's key.
+        let keeps_nulls = task
+            .properties()
+            .get("value.converter")
+            .is_some_and(|class| {
+                let class = class.trim().to_lowercase();
+                match class.trim_end_matches("converter").ends_with("json") {
+                    true => converter_has("replace.null.with.default", "false"),
+                    false => converter_has("ignore.default.for.nullables", "true"),
+                }
+            });
         Self {
             source: Arc::new(Schema::structure(fields).named(name).version(1)),
             prefix: settings.topic_prefix.as_str().into(),
             headers: context.map(header).collect(),
             losses: Losses::new(task),
-            replaces_nulls: !converter_has("replace.null.with.default", "false")
-                && !converter_has("ignore.default.for.nullables", "true"),
+            replaces_nulls: !keeps_nulls,
             next_heartbeat: Duration::ZERO,
             transactions: None,
             task: task.clone(),

@@ -22,7 +22,7 @@ use odeon_connect::{Result, TaskContext, Value};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use crate::{Change, Chunk, Settings, Table, TableId, signal, stored};
+use crate::{Change, Chunk, Problems, Settings, Table, TableId, signal, stored};
 
 /// The key of the queue in an offset.
 const KEY: &str = "incremental_snapshots";
@@ -85,6 +85,7 @@ struct Queue {
 pub struct Incremental {
     settings: Settings,
     task: TaskContext,
+    problems: Problems,
     queue: Queue,
     /// A chunk of the first job, and the cursor after it unless the table ends there.
     held: Option<(Chunk, Option<Vec<String>>)>,
@@ -110,7 +111,7 @@ impl Incremental {
             tracing::warn!(
                 connector = task.connector(),
                 ?tables,
-                "Debezium's unfinished incremental snapshot is not continued; send its signal again"
+                "Debezium's unfinished incremental snapshot is not continued"
             );
         }
         for key in &settings.signals.disabled_keys {
@@ -123,6 +124,7 @@ impl Incremental {
         let mut incremental = Self {
             settings: settings.clone(),
             task: task.clone(),
+            problems: Problems::load(&settings.topic_prefix, task)?,
             queue,
             held: None,
             limit: settings.chunk_size,
@@ -133,6 +135,11 @@ impl Incremental {
             incremental.changed();
         }
         Ok(incremental)
+    }
+
+    /// The task's problems, which include the snapshots that wait.
+    pub fn problems(&self) -> &Problems {
+        &self.problems
     }
 
     /// Whether no snapshot is queued.
@@ -149,7 +156,7 @@ impl Incremental {
 
     /// Whether the state has changed since the last call, so that an offset should be stored.
     pub fn take_changed(&mut self) -> bool {
-        std::mem::take(&mut self.has_changed)
+        std::mem::take(&mut self.has_changed) || self.problems.has_changes()
     }
 
     /// The chunk to read, unless there is none, the snapshots are paused, or a chunk is held.
@@ -206,6 +213,7 @@ impl Incremental {
         let (chunk, next) = self.held.take()?;
         let mut job = self.queue.jobs.pop_front()?;
         job.rows += chunk.rows.len() as u64;
+        self.problems.retain_postponed(|table| *table != job.table);
         let (id, rows, is_log_due) = (job.table.clone(), job.rows, self.is_log_due());
         let (connector, table) = (self.task.connector(), id.to_string());
         if let Some(after) = next {
@@ -266,10 +274,10 @@ impl Incremental {
             return;
         };
         let table = job.table.to_string();
+        let text = format!("the incremental snapshot of {table} is waiting: {reason}");
+        self.problems.postpone(job.table.clone(), text.clone());
         self.queue.jobs.push_back(job);
-        self.task.set_progress(format!(
-            "the incremental snapshot of {table} is waiting: {reason}"
-        ));
+        self.task.set_progress(text);
         if self.is_log_due() {
             let connector = self.task.connector();
             tracing::warn!(
@@ -292,6 +300,8 @@ impl Incremental {
 
     fn changed(&mut self) {
         self.has_changed = true;
+        self.problems
+            .retain_postponed(|table| self.is_queued(table));
         let Queue { paused, jobs } = &mut self.queue;
         *paused &= !jobs.is_empty();
         let state = if *paused { " (paused)" } else { "" };

@@ -11,6 +11,7 @@
 //! | marks and resumes a snapshot | [`SnapshotMarker`], [`SnapshotPosition`] |
 //! | reads tables again while it streams, on a signal or to repair a topic | [`Incremental`], [`Chunk`] |
 //! | counts values that a default setting changes | [`Losses`] |
+//! | reports a table that it cannot capture, and continues with the others | [`Problems`] |
 
 mod chunk;
 mod config;
@@ -21,6 +22,7 @@ pub mod logical;
 mod losses;
 mod modes;
 mod names;
+mod problems;
 mod settings;
 mod signal;
 mod snapshot;
@@ -40,6 +42,7 @@ pub use filter::NameFilter;
 pub use incremental::{ChunkRequest, Incremental, Rows};
 pub use losses::{Loss, Losses};
 pub use modes::{BinaryMode, DecimalFormat, DecimalMode};
+pub use problems::Problems;
 pub use settings::{Flavor, Settings};
 pub use snapshot::{SnapshotMark, SnapshotMarker, SnapshotPosition};
 pub use table::{Column, Table, TableId};

@@ -41,13 +41,15 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// The name of the counter, what happens, and how to avoid it.
+    /// The name of the counter, what happens, and how to avoid it if a setting or a statement does.
     fn describe(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::NullReplaced => (
                 "nulls_replaced_by_default",
                 "the converter writes the column's default for a NULL",
-                "set value.converter.replace.null.with.default=false, or with a schema registry \
+                "set value.converter=JsonConverter and value.converter.replace.null.with.default=false here and in \
+                 each sink, and replace.null.with.default=false in a SqlSink and in transforms. With a schema \
+                 registry, name its class in value.converter instead, and set \
                  value.converter.ignore.default.for.nullables=true",
             ),
             Self::UnsignedWrapped => (
@@ -68,42 +70,42 @@ impl Loss {
             Self::TimeDropped => (
                 "times_dropped",
                 "a date or time that its type cannot hold is written as null, or as the epoch in a required column",
-                "choose a time.precision.mode with a wider range",
+                "",
             ),
             Self::ArrayFlattened => (
                 "arrays_flattened",
                 "an array with several dimensions is written with one",
-                "store it as JSON, or exclude the column",
+                "",
             ),
             Self::UnchangedDropped => (
                 "unchanged_values_dropped",
                 "a large value that an update did not change is written as null, because its type has no placeholder",
-                "run ALTER TABLE ... REPLICA IDENTITY FULL",
+                "give the table, or each of its partitions, REPLICA IDENTITY FULL",
             ),
             Self::PartitionRemoved => (
                 "partitions_removed",
                 "a partition was truncated, detached or dropped, and no event removes its rows",
-                "delete its rows first",
+                "",
             ),
             Self::ParentUnknown => (
                 "dropped_tables_unidentified",
                 "a table was dropped or detached while the connector lagged, so a captured table may lack its changes",
-                "remove partitions and partitioned tables only after the connector has caught up",
+                "",
             ),
             Self::NameUnknown => (
                 "renames_not_in_log",
                 "a partitioned table was renamed while the connector lagged, so a later name's topic may lack deletes",
-                "rename partitioned tables only after the connector has caught up",
+                "",
             ),
             Self::KeyUnknown => (
                 "keys_not_in_log",
                 "a key was replaced while the connector lagged, so earlier changes get the last known key",
-                "change keys only after the connector has caught up",
+                "",
             ),
             Self::ReplacedUnpublished => (
                 "tables_replaced_unpublished",
                 "a table took a captured name before it was published, so rows that were deleted meanwhile remain",
-                "add such a table to the publication before the swap",
+                "",
             ),
             Self::TruncateSkipped => (
                 "truncates_skipped",
@@ -113,7 +115,7 @@ impl Loss {
             Self::BitLengthDropped => (
                 "bit_lengths_dropped",
                 "a varbit value is written without its length, so 1 and 01 are the same value or key",
-                "create a new connector, which writes the digits as text",
+                "",
             ),
             Self::IntervalFlattened => (
                 "intervals_flattened",
@@ -123,7 +125,7 @@ impl Loss {
             Self::KeyIncomplete => (
                 "incomplete_keys",
                 "a delete has a wrong key, because the key's columns are not in the table's replica identity",
-                "run ALTER TABLE ... REPLICA IDENTITY FULL",
+                "give the table, or each of its partitions, REPLICA IDENTITY FULL",
             ),
         }
     }
@@ -145,12 +147,17 @@ impl Losses {
     pub fn count(&self, loss: Loss, table: &str, column: &str) {
         let (counter, effect, remedy) = loss.describe();
         if self.task.count_event(counter, 1) == 1 {
+            let joint = if remedy.is_empty() {
+                ""
+            } else {
+                "; to avoid it, "
+            };
             tracing::warn!(
                 connector = self.task.connector(),
                 table = ?table,
                 column = ?column,
                 counter,
-                "change events differ from the database: {effect}; to avoid it, {remedy}"
+                "change events differ from the database: {effect}{joint}{remedy}"
             );
         }
     }

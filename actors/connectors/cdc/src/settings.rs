@@ -297,8 +297,8 @@ impl Settings {
             return Ok(());
         };
         Err(ConnectError::fatal(format!(
-            "the tables {:?}.{:?} and {:?}.{:?} would share the topic {topic}; exclude one of them, or give them \
-             different topics with another topic.delimiter or topic.naming.strategy={}",
+            "the tables {:?}.{:?} and {:?}.{:?} would share the topic {topic}; exclude one of them, or set \
+             topic.naming.strategy={}",
             own[0],
             own[1],
             other[0],

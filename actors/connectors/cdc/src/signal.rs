@@ -24,6 +24,8 @@ pub(crate) enum Action {
     PauseSnapshot,
     ResumeSnapshot,
     Log,
+    /// Not in Debezium.
+    AcknowledgeProblems,
 }
 
 /// A signal's `data`. Unknown fields are rejected, because a misspelt filter would read the whole table.

@@ -28,6 +28,6 @@ pub fn json_text<T: DeserializeOwned>(offset: &Json, key: &str) -> Result<Option
 pub fn unreadable(key: &str, reason: impl Display) -> ConnectError {
     ConnectError::fatal(format!(
         "the field {key:?} of the stored position cannot be read: {reason}; \
-         stop the connector and alter or reset its offsets"
+         stop the connector and reset its offsets"
     ))
 }

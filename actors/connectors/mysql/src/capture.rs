@@ -46,7 +46,7 @@ pub(crate) struct Capture {
 impl Capture {
     pub(crate) fn new(
         options: Options,
-        server: Server,
+        mut server: Server,
         task: &TaskContext,
         batches: mpsc::Sender<SourceBatch>,
     ) -> Result<Self> {
@@ -59,9 +59,13 @@ impl Capture {
             .position(&State::partition(prefix))
             .map(State::read)
             .transpose()?;
+        let incremental = Incremental::new(settings, task, task.position(&settings.partition()))?;
+        let problems = incremental.problems();
+        problems.retain(|table| options.captures(&TableName::new(&table.namespace, &table.table)));
+        server.problems = Some((task.clone(), problems.clone()));
         Ok(Self {
             definitions: Definitions::load(task.positions(), prefix)?,
-            incremental: Incremental::new(settings, task, task.position(&settings.partition()))?,
+            incremental,
             state: stored_state.clone().unwrap_or_default(),
             stored_state,
             list_change: None,
@@ -121,7 +125,8 @@ impl Capture {
             );
             if mode != SnapshotMode::WhenNeeded {
                 return Err(ConnectError::fatal(format!(
-                    "{problem}. To continue with a new snapshot, set snapshot.mode=when_needed or reset the offsets"
+                    "{problem}. To continue with a new snapshot, set snapshot.mode=when_needed. A snapshot removes no \
+                     rows, so empty the copies first"
                 )));
             }
             // A second gap in one run is reported, so that the restart's backoff separates the snapshots.
@@ -129,11 +134,7 @@ impl Capture {
                 return Err(ConnectError::retriable(problem));
             }
             self.task.count_event("snapshots_after_gaps", 1);
-            tracing::warn!(
-                connector = self.task.connector(),
-                problem,
-                "MySQL connector takes a new snapshot; rows deleted since its position produce no events"
-            );
+            self.incremental.problems().mark_incomplete(None, &problem);
             client = self.connect().await?;
             checkpoint = snapshot::take(&mut self, &mut client).await?;
         }
@@ -350,6 +351,7 @@ impl Capture {
             self.stored_state = Some(self.state.clone());
         }
         self.incremental.write(&mut offset);
+        self.incremental.problems().store(&mut self.events.batch);
         self.events.batch.set_position(settings.partition(), offset);
         self.send().await
     }

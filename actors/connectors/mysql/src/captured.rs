@@ -59,12 +59,16 @@ impl CapturedTable {
         )?;
         let mut columns = Vec::new();
         for (index, (column, converter)) in table.columns.iter().zip(converters).enumerate() {
-            let converter = events.uses(index).then_some(converter).transpose().map_err(|what| {
-                ConnectError::fatal(format!(
-                    "the column {name}.{} has {what}, which is not supported; add it to column.exclude.list",
-                    column.name
-                ))
-            })?;
+            let converter = events
+                .uses(index)
+                .then_some(converter)
+                .transpose()
+                .map_err(|what| {
+                    ConnectError::fatal(format!(
+                        "the column {name}.{} has {what}, which is not supported",
+                        column.name
+                    ))
+                })?;
             columns.push((
                 column.name.clone(),
                 converter.map(|(converter, _)| converter),

@@ -105,16 +105,13 @@ pub(crate) struct Config {
     #[serde(default = "default_lock_timeout")]
     snapshot_lock_timeout_ms: u64,
     /// What happens to a change of a captured table that cannot be decoded: `fail` the task, `warn` and skip it, or
-    /// `skip` it (also `ignore`).
-    #[serde(default)]
-    event_processing_failure_handling_mode: FailureMode,
+    /// `skip` it (also `ignore`). Default: `warn` if the event's table is known, and else `fail`.
+    event_processing_failure_handling_mode: Option<FailureMode>,
     /// Another name of `event.processing.failure.handling.mode`.
-    #[serde(default)]
-    event_deserialization_failure_handling_mode: FailureMode,
+    event_deserialization_failure_handling_mode: Option<FailureMode>,
     /// What happens to changes of a table whose columns at that point of the binlog are unknown: `fail`, `warn` or
-    /// `skip`.
-    #[serde(default)]
-    inconsistent_schema_handling_mode: FailureMode,
+    /// `skip`. Default: as `event.processing.failure.handling.mode`.
+    inconsistent_schema_handling_mode: Option<FailureMode>,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize, JsonSchema)]
@@ -153,11 +150,10 @@ enum LockingMode {
 }
 
 #[derive(
-    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum FailureMode {
-    #[default]
     Fail,
     Warn,
     Skip,
@@ -191,8 +187,8 @@ pub(crate) struct Options {
     pub(crate) adjusts_years: bool,
     /// How long a snapshot waits for the global read lock, if it takes it.
     pub(crate) lock_seconds: Option<u64>,
-    pub(crate) on_bad_event: FailureMode,
-    pub(crate) on_unknown_columns: FailureMode,
+    pub(crate) on_bad_event: Option<FailureMode>,
+    pub(crate) on_unknown_columns: Option<FailureMode>,
 }
 
 impl Config {

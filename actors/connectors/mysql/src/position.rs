@@ -103,6 +103,8 @@ pub(crate) struct Checkpoint {
     pub(crate) server: Option<String>,
     /// When that file was created, in seconds since the epoch. A reset or a restore of the server reuses its name.
     pub(crate) file_created: Option<u32>,
+    /// Why the server's binlog does not continue this position, once a task has found that.
+    pub(crate) gap: Option<String>,
 }
 
 impl Checkpoint {
@@ -115,6 +117,8 @@ impl Checkpoint {
             },
             server: stored::field(offset, "server_identity")?,
             file_created: stored::field(offset, "file_created")?,
+            // It does not apply once an operator has changed the position.
+            gap: stored::field(offset, "gap")?.filter(|_| has_definitions(offset)),
         })
     }
 
@@ -130,6 +134,9 @@ impl Checkpoint {
         }
         if let Some(created) = self.file_created {
             offset["file_created"] = created.into();
+        }
+        if let Some(gap) = &self.gap {
+            offset["gap"] = gap.as_str().into();
         }
         offset
     }
@@ -179,6 +186,15 @@ mod tests {
         assert!(has_definitions(&own));
         own["pos"] = 4.into();
         assert!(!has_definitions(&own));
+    }
+
+    #[test]
+    fn a_gap_of_format_14_lasts_until_the_position_is_changed() {
+        let mut offset = json!({"file": "b.1", "pos": 90, "gap": "restored"});
+        offset[DEFINITIONS] = fingerprint(&offset).into();
+        assert_eq!(Checkpoint::read(&offset).unwrap().to_json(), offset);
+        offset["pos"] = 4.into();
+        assert_eq!(Checkpoint::read(&offset).unwrap().gap, None);
     }
 
     #[test]

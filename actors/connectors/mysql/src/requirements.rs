@@ -89,7 +89,10 @@ async fn collect(
         )
     };
 
+    // A locked table must not delay the validation.
+    client.query("SET SESSION lock_wait_timeout = 1").await?;
     let catalog = Server::catalog(&mut client, options).await?;
+    catalog.check_supported()?;
     let captured: Vec<_> = catalog
         .tables
         .keys()
@@ -140,7 +143,7 @@ async fn collect(
     };
     if let Some(name) = captured.iter().find(|name| !is_logged(&name.database)) {
         let message = format!(
-            "the binlog leaves out the captured database {}: change binlog-do-db or binlog-ignore-db, or exclude it",
+            "the binlog leaves out the captured database {}, because of binlog-do-db or binlog-ignore-db",
             quote(&name.database)
         );
         problems.push(ConfigError::new(HOST, message));

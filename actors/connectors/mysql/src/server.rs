@@ -1,11 +1,14 @@
 //! Queries for the server's settings, its position and its catalog.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use odeon_connect::{ConnectError, Result};
+use odeon_connect::{ConnectError, Result, TaskContext};
+use odeon_connect_cdc::Problems;
 
 use crate::charset::Charsets;
 use crate::config::Options;
+use crate::connection::in_context;
 use crate::ddl::{self, Definition, Session, Statement};
 use crate::gtid::{Gtid, GtidSet};
 use crate::position::BinlogPosition;
@@ -21,6 +24,8 @@ pub(crate) struct Server {
     variables: BTreeMap<String, String>,
     pub(crate) is_mariadb: bool,
     pub(crate) charsets: Charsets,
+    /// Where a running task reports that it waits for a lock.
+    pub(crate) problems: Option<(TaskContext, Problems)>,
 }
 
 /// The tracked databases and their tables, as far as the account can see them.
@@ -30,6 +35,20 @@ pub(crate) struct Catalog {
     pub(crate) databases: BTreeMap<String, (String, String)>,
     /// With the estimated number of rows, and the creation time.
     pub(crate) tables: BTreeMap<TableName, (u64, String)>,
+    /// A captured table that is system-versioned. Such tables are not in `tables`.
+    versioned: Option<TableName>,
+}
+
+impl Catalog {
+    /// Fails if a snapshot would leave out a captured table.
+    pub(crate) fn check_supported(&self) -> Result<()> {
+        let Some(name) = &self.versioned else {
+            return Ok(());
+        };
+        Err(ConnectError::fatal(format!(
+            "the table {name} is system-versioned, which is not supported; exclude it"
+        )))
+    }
 }
 
 /// A table's `CREATE TABLE` statement, and what it defines.
@@ -265,13 +284,36 @@ impl Server {
                         (row.get(2).parse().unwrap_or(0), row.get(4).to_owned()),
                     );
                 } else if options.captures(&name) {
-                    return Err(ConnectError::fatal(format!(
-                        "the table {name} is system-versioned, which is not supported; add it to table.exclude.list"
-                    )));
+                    catalog.versioned = Some(name);
                 }
             }
         }
         Ok(catalog)
+    }
+
+    /// Runs a query that is slow only if its table is locked, and reports that wait.
+    async fn query_table(
+        &self,
+        client: &mut Client,
+        name: &TableName,
+        sql: &str,
+    ) -> Result<TextRow, Failure> {
+        const REPORTED_AFTER: Duration = Duration::from_secs(2);
+        let mut query = Box::pin(client.query_row(sql));
+        let Some((task, problems)) = &self.problems else {
+            return query.await;
+        };
+        if let Some(result) = task.within(REPORTED_AFTER, &mut query).await {
+            return result;
+        }
+        let wait = format!("waiting for the metadata lock on table {name}");
+        problems.set_wait(Some(wait.clone()));
+        let result = query.await;
+        problems.set_wait(None);
+        result.map_err(|failure| Failure {
+            error: in_context(wait, &failure.error),
+            ..failure
+        })
     }
 
     /// A table's current definition, or `None` if there is no such table.
@@ -280,8 +322,12 @@ impl Server {
         client: &mut Client,
         name: &TableName,
     ) -> Result<Option<Created>, Failure> {
-        let row = match client
-            .query_row(&format!("SHOW CREATE TABLE {}", name.quoted()))
+        let row = match self
+            .query_table(
+                client,
+                name,
+                &format!("SHOW CREATE TABLE {}", name.quoted()),
+            )
             .await
         {
             Err(failure) if failure.is_missing_table() => return Ok(None),
@@ -311,8 +357,12 @@ impl Server {
         client: &mut Client,
         name: &TableName,
     ) -> Result<Option<Table>, Failure> {
-        match client
-            .query(&format!("SELECT 1 FROM {} LIMIT 0", name.quoted()))
+        match self
+            .query_table(
+                client,
+                name,
+                &format!("SELECT 1 FROM {} LIMIT 0", name.quoted()),
+            )
             .await
         {
             Err(failure) if failure.is_missing_table() => Ok(None),

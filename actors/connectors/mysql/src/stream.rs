@@ -1,5 +1,6 @@
 //! Follows the binlog and turns its events into records.
 
+mod history;
 mod incremental;
 mod recovery;
 mod row_changes;
@@ -22,7 +23,7 @@ use crate::cell::MICROS;
 use crate::config::FailureMode;
 use crate::connection::in_context;
 use crate::lookahead::Lookahead;
-use crate::position::{BinlogPosition, Checkpoint};
+use crate::position::Checkpoint;
 use crate::protocol::Client;
 use crate::reader::lossy;
 use crate::table::TableName;
@@ -50,12 +51,20 @@ pub(crate) async fn follow(
     mut client: Client,
     start: &Checkpoint,
 ) -> Result<Gap> {
+    if let Some(reason) = &start.gap {
+        return Ok(Gap(reason.clone()));
+    }
     let mut start = start.clone();
     start
         .position
         .gtids
         .take_if(|_| !capture.server.has_gtids());
-    if let Some(gap) = foreign_position(capture, &mut client, &start).await? {
+    if let Some(gap) = history::foreign_position(capture, &mut client, &start).await? {
+        // Later writes and purges would hide the gap. At another server, the right one may come back.
+        if start.server.as_deref() == Some(capture.server.identity()) {
+            start.gap = Some(gap.0.clone());
+            capture.flush(start.to_json()).await?;
+        }
         return Ok(gap);
     }
     let (id, is_mariadb) = (capture.options.replica_id, capture.server.is_mariadb);
@@ -93,69 +102,6 @@ pub(crate) async fn follow(
                 &error,
             )
         })?;
-    }
-}
-
-/// Detects a position that the server would accept although it is not a point in its history.
-async fn foreign_position(
-    capture: &Capture,
-    client: &mut Client,
-    start: &Checkpoint,
-) -> Result<Option<Gap>> {
-    let server = &capture.server;
-    if Box::pin(is_file_replaced(capture, start)).await? {
-        let file = &start.position.file;
-        return Ok(Some(Gap(format!(
-            "its binlog was reset or restored, and {file} is now another file"
-        ))));
-    }
-    let Some(gtids) = &start.position.gtids else {
-        let other = start
-            .server
-            .as_ref()
-            .filter(|identity| *identity != server.identity());
-        return Ok(other.map(|other| {
-            Gap(format!(
-                "the position is from the server {other}, and has no GTIDs"
-            ))
-        }));
-    };
-    if server.is_mariadb {
-        return Ok(None);
-    }
-    // A transaction is sent to readers a moment before it counts as executed.
-    let mut executed = Default::default();
-    for _ in 0..10 {
-        executed = server.position(client).await?.gtids.unwrap_or_default();
-        if executed.includes(gtids) {
-            return Ok(None);
-        }
-        capture.task.clock().sleep(Duration::from_millis(300)).await;
-    }
-    Ok(Some(Gap(format!(
-        "it lacks transactions that the connector has read, and has only {executed}"
-    ))))
-}
-
-/// Whether the position's server has another file of the same name. Its offsets and GTIDs are then reused too.
-async fn is_file_replaced(capture: &Capture, start: &Checkpoint) -> Result<bool> {
-    let server = &capture.server;
-    let is_own = start.server.as_deref() == Some(server.identity());
-    let Some(created) = start.file_created.filter(|_| is_own) else {
-        return Ok(false);
-    };
-    let head = BinlogPosition::in_file(&start.position.file, 4);
-    let mut dump = Dump::request(capture.connect().await?, &head, 0, server.is_mariadb).await?;
-    loop {
-        match dump.next().await {
-            Ok(event) if event.header.code == FORMAT_DESCRIPTION => {
-                return Ok(event.header.seconds != created);
-            }
-            Ok(_) => {}
-            // The file has been purged, which the stream's own request shows if it matters.
-            Err(failure) if failure.code == Some(BINLOG_UNAVAILABLE) => return Ok(false),
-            Err(failure) => return Err(failure.into()),
-        }
     }
 }
 
@@ -223,9 +169,7 @@ impl<'a> Stream<'a> {
         }
         let event = match raw.parse() {
             Ok(event) => event,
-            Err(error) => self
-                .tolerate(self.capture.options.on_bad_event, error)
-                .map(|()| Event::Other)?,
+            Err(error) => self.tolerate(&error).map(|()| Event::Other)?,
         };
         // Debezium counts the events that it receives, and asks for annotations only with `include.query`.
         let is_counted = match event {
@@ -270,7 +214,7 @@ impl<'a> Stream<'a> {
                 let error = ConnectError::fatal(format!(
                     "the server reports that it has lost changes: {message}"
                 ));
-                self.tolerate(self.capture.options.on_bad_event, error)?;
+                self.tolerate(&error)?;
                 self.commit(raw)?;
             }
             event if event.is_about_rows() && !self.xa.defer(raw) => {
@@ -397,16 +341,35 @@ impl<'a> Stream<'a> {
         Ok(())
     }
 
-    /// Fails with `error`, unless `mode` lets the task skip the event.
-    fn tolerate(&self, mode: FailureMode, error: ConnectError) -> Result<()> {
-        if mode == FailureMode::Fail || !error.is_fatal() {
-            return Err(error);
-        }
+    /// Skips an event of an unknown table, if the configuration says so.
+    fn tolerate(&self, error: &ConnectError) -> Result<()> {
+        let mode = self.capture.options.on_bad_event;
+        Self::check_skippable(mode.or(Some(FailureMode::Fail)), error)?;
         self.capture.task.count_event("events_skipped", 1);
-        if mode == FailureMode::Warn {
-            self.warn("skipped a binlog event; its changes are lost", &error);
+        self.capture
+            .incremental
+            .problems()
+            .mark_incomplete(None, &error.to_string());
+        if mode == Some(FailureMode::Warn) {
+            self.warn("skipped a binlog event; its changes are lost", error);
         }
         Ok(())
+    }
+
+    /// Skips an event of one table, unless the configuration says otherwise.
+    fn skip(&mut self, table: &TableName, error: &ConnectError) -> Result<()> {
+        Self::check_skippable(self.capture.options.on_bad_event, error)?;
+        self.capture.incremental.skipped(table.id(), error)
+    }
+
+    fn check_skippable(mode: Option<FailureMode>, error: &ConnectError) -> Result<()> {
+        match mode {
+            _ if !error.is_fatal() => Err(error.clone()),
+            Some(FailureMode::Fail) => Err(ConnectError::fatal(format!(
+                "{error}. To continue, set event.processing.failure.handling.mode=warn"
+            ))),
+            _ => Ok(()),
+        }
     }
 
     fn warn(&self, event: &str, detail: &dyn fmt::Display) {

@@ -1,6 +1,6 @@
 //! Changes whose parent, name or key the log does not show, and that later DDL has removed from the catalog.
 //!
-//! Such a change stops the task if a topic could stay wrong. This module does no I/O.
+//! Such a change is reported if a topic could stay wrong. This module does no I/O.
 
 use std::collections::BTreeSet;
 
@@ -82,8 +82,7 @@ impl Ambiguity {
                 Loss::ParentUnknown,
                 format!(
                     "table {} was dropped or detached before its changes were read, and the log does not show whether \
-                     they belong to the captured table {table}. To write them to a topic of their own, add it to \
-                     table.include.list. To skip them",
+                     they belong to the captured table {table}",
                     part.quoted()
                 ),
             ),
@@ -91,7 +90,7 @@ impl Ambiguity {
                 Loss::NameUnknown,
                 format!(
                     "the partitioned table {table} was renamed before its changes were read, and the log does not show \
-                     which name it had at each. To write them to the topic of this name"
+                     which name it had at each"
                 ),
             ),
         };
@@ -107,7 +106,7 @@ pub(crate) fn report_key(reader: &Reader, table: &TableName, columns: &[ColumnIn
         .collect();
     let problem = format!(
         "the key of table {} was changed or dropped before its changes were read, and without the default replica \
-         identity the log does not show which key each had. To write them with the last known key, {key:?}",
+         identity the log does not show which key each had; the last known key is {key:?}",
         table.quoted()
     );
     stop_or_count(reader, Loss::KeyUnknown, table, &problem)
@@ -119,11 +118,14 @@ pub(crate) fn stop_or_count(
     table: &TableName,
     problem: &str,
 ) -> Result<()> {
-    if !reader.options.tolerates_ambiguity {
+    if reader.options.is_strict {
         return Err(ConnectError::fatal(format!(
-            "{problem}, set event.processing.failure.handling.mode=warn until the connector has caught up"
+            "{problem}. To continue, set event.processing.failure.handling.mode=warn"
         )));
     }
+    reader
+        .problems()
+        .mark_incomplete(Some(&table.id()), problem);
     reader.emitter.losses().count(loss, &table.to_string(), "");
     Ok(())
 }

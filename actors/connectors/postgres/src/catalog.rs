@@ -247,11 +247,12 @@ pub(crate) async fn columns_as(
 }
 
 /// The columns of a table, in order. There are none if the table has been dropped.
+/// `pg_get_expr` would lock the table if it got its OID.
 async fn columns(session: &mut Session, table: u32) -> Result<Vec<ColumnInfo>> {
     let sql = format!(
         "SELECT a.attnum AS number, a.attname AS name, a.atttypid::int8 AS type_oid, a.atttypmod AS modifier,
             a.attnotnull OR t.typnotnull AS is_required, a.attgenerated <> '' AS is_generated,
-            CASE WHEN a.attgenerated = '' THEN pg_get_expr(d.adbin, d.adrelid) END AS default,
+            CASE WHEN a.attgenerated = '' THEN pg_get_expr(d.adbin, 0) END AS default,
             (SELECT array_position((k.indkey::int2[])[0:k.indnkeyatts - 1], a.attnum)
                 FROM pg_class c, LATERAL ({KEY_INDEX}) k WHERE c.oid = {table}) AS key_place
         FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid

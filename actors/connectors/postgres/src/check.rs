@@ -1,13 +1,15 @@
 //! Validation against the server: what would keep the connector from working, and what fixes it.
 
+use std::collections::BTreeSet;
+
 use odeon_connect::{ConfigError, ConnectError, Result, TaskContext};
 use odeon_connect_cdc::SnapshotMode;
 
-use crate::catalog::{self, Server, list};
+use crate::catalog::{self, Server, TableInfo};
 use crate::config::Options;
 use crate::connection::{has_code, quote};
 use crate::layout::Layout;
-use crate::publication::{self, Unfit};
+use crate::publication::creation;
 use crate::session::{Mode, Session};
 use crate::slot::Slot;
 
@@ -35,7 +37,7 @@ pub(crate) fn server_errors(options: &Options, server: &Server) -> Vec<ConfigErr
     if options.streams() && server.wal_level != "logical" {
         let message = format!(
             "the server's wal_level is {}, but change data capture needs logical; \
-             run ALTER SYSTEM SET wal_level = logical and restart the server",
+             run `ALTER SYSTEM SET wal_level = logical` and restart the server",
             server.wal_level
         );
         errors.push(ConfigError::new("database.hostname", message));
@@ -63,57 +65,58 @@ async fn collect(
     }
     let user = quote(&options.connection.user);
     let layout = Layout::read(&mut session, options).await?;
+    let mut has_slot = false;
     if options.streams() {
         match connect(Mode::Replication).await {
             Ok(replication) => replication.close().await,
             Err(error) if has_code(&error, "42501") => {
                 let message = format!(
-                    "user {user} may not use replication; run ALTER ROLE {user} REPLICATION"
+                    "user {user} may not use replication; run `ALTER ROLE {user} REPLICATION`"
                 );
                 errors.push(ConfigError::new("database.user", message));
             }
             Err(error) => errors.push(connection_error(&error)),
         }
         let slot = Slot::read(&mut session, &options.slot).await?;
-        let has_slot = slot.is_some();
+        has_slot = slot.is_some();
         let problem = match slot {
             Some(slot) => slot.mismatch(options),
             None => (server.free_slots <= 0).then(|| {
-                "the server has no free replication slot; drop an unused one with pg_drop_replication_slot, \
-                 or raise max_replication_slots and restart the server"
+                "the server has no free replication slot; raise max_replication_slots and restart the server"
                     .to_owned()
             }),
         };
         errors.extend(problem.map(|message| ConfigError::new("slot.name", message)));
-        let existing = layout.publication.as_ref();
-        // In the default mode, a table that has appeared since must not prevent a change of other settings.
-        let is_running = options.autocreate.is_none() && existing.is_some() && has_slot;
-        let unfit = if is_running {
-            Unfit::LeaveOut
-        } else {
-            Unfit::Reject
-        };
-        errors.extend(publication::plan(options, &server, existing, &layout.tables, unfit).err());
+        if layout.publication.is_none() {
+            errors.extend(creation::statement(options, &server, &layout.tables).err());
+        }
     }
-    if options.common.snapshot_mode != SnapshotMode::NoData {
+    // A table that has appeared since the start must not prevent a change of other settings.
+    if options.common.snapshot_mode != SnapshotMode::NoData && !has_slot {
         let read = layout.snapshot_tables(options);
         let unreadable: Vec<_> = read
             .iter()
             .filter(|(table, _)| layout.readable(table).is_none())
-            .map(|(table, _)| &table.name)
+            .map(|(table, _)| *table)
             .collect();
-        if let Some(first) = unreadable.first() {
-            let message = format!(
-                "user {user} cannot read every table of the snapshot; run GRANT USAGE ON SCHEMA {} TO {user} \
-                 and GRANT SELECT ON {} TO {user}",
-                quote(&first.schema),
-                list(unreadable.iter().copied())
-            );
+        if !unreadable.is_empty() {
+            let grant = grant(options, &unreadable);
+            let message =
+                format!("user {user} cannot read every table of the snapshot; run `{grant}`");
             errors.push(ConfigError::new("database.user", message));
         }
     }
     session.close().await;
     Ok(())
+}
+
+/// The statements that let the connector's user read these tables.
+pub(crate) fn grant(options: &Options, tables: &[&TableInfo]) -> String {
+    let user = quote(&options.connection.user);
+    let schemas = BTreeSet::from_iter(tables.iter().map(|table| quote(&table.name.schema)));
+    let schemas = Vec::from_iter(schemas).join(", ");
+    let tables = Vec::from_iter(tables.iter().map(|table| table.name.quoted())).join(", ");
+    format!("GRANT USAGE ON SCHEMA {schemas} TO {user}; GRANT SELECT ON {tables} TO {user}")
 }
 
 /// Files an error under the key that most likely causes it.

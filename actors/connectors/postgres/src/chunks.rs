@@ -144,7 +144,7 @@ fn follow_rename(reader: &mut Reader, layout: &Layout, name: &TableId) {
 }
 
 /// The tables whose rows the request asks for.
-fn members<'a>(layout: &'a Layout, request: &ChunkRequest) -> Vec<&'a TableInfo> {
+pub(crate) fn members<'a>(layout: &'a Layout, request: &ChunkRequest) -> Vec<&'a TableInfo> {
     let oid = |term: &str| term.strip_prefix(ONLY_TABLE)?.parse::<u32>().ok();
     let only: Option<Vec<_>> = request
         .condition
@@ -188,7 +188,7 @@ async fn receive(
     }
     if count == limit && last_key.is_none() {
         return Err(ConnectError::retriable(
-            "every row of a chunk is too large to read; raise incremental.snapshot.chunk.size",
+            "every row of a chunk is too large to read",
         ));
     }
     chunk.table = Arc::clone(&scan.captured.events);

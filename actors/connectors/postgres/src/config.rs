@@ -78,10 +78,9 @@ pub(crate) struct Config {
     /// because changes may be missing. `trust_slot` and `trust_greater_lsn` continue from the slot.
     #[serde(default)]
     offset_mismatch_strategy: MismatchStrategy,
-    /// What happens if the log does not show a change, or its table's parent, name or key: `fail` the task, or `warn`
-    /// and continue (also `skip` and `ignore`).
-    #[serde(default)]
-    event_processing_failure_handling_mode: FailureMode,
+    /// What happens if changes of one table cannot be captured. By default the task reports the table and continues,
+    /// as with `warn`, `skip` and `ignore`. `fail` stops the task.
+    event_processing_failure_handling_mode: Option<FailureMode>,
     /// The publication that selects the tables whose changes the server sends.
     #[serde(default = "default_publication")]
     #[schemars(length(min = 1))]
@@ -137,10 +136,9 @@ enum MismatchStrategy {
     TrustGreaterLsn,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum FailureMode {
-    #[default]
     Fail,
     Warn,
     Skip,
@@ -185,7 +183,8 @@ pub(crate) struct Options {
     pub(crate) trusts_slot: bool,
     pub(crate) publication: String,
     pub(crate) autocreate: Option<Autocreate>,
-    pub(crate) tolerates_ambiguity: bool,
+    /// Whether one table's problem stops the task.
+    pub(crate) is_strict: bool,
     pub(crate) via_partition_root: bool,
     pub(crate) intervals: IntervalMode,
     pub(crate) hstores: HstoreMode,
@@ -249,7 +248,7 @@ impl Config {
             ),
             publication: publication.clone(),
             autocreate: self.publication_autocreate_mode,
-            tolerates_ambiguity: self.event_processing_failure_handling_mode != FailureMode::Fail,
+            is_strict: self.event_processing_failure_handling_mode == Some(FailureMode::Fail),
             via_partition_root: self.publish_via_partition_root,
             intervals: self.interval_handling_mode,
             hstores: self.hstore_handling_mode,

@@ -35,7 +35,7 @@ impl History {
         let file = match session.query(&format!("TIMELINE_HISTORY {id}")).await {
             // A server that was restored without the file knows only its present timeline.
             Err(error) if has_code(&error, "58P01") => {
-                while session.next_row().await?.is_some() {}
+                session.drain().await?;
                 None
             }
             rows => rows?.concat().pop(),

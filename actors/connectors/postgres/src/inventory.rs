@@ -10,7 +10,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_connect::{Position, Result, SourceBatch, json};
-use odeon_connect_cdc::stored;
+use odeon_connect_cdc::{Problems, stored};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -81,6 +81,8 @@ pub(crate) struct Inventory {
     other_parts: BTreeSet<u32>,
     /// The pages that the next batch must store.
     changed: BTreeSet<u32>,
+    /// The tables that have given up the name of a topic since [`Self::report_vacated`].
+    vacated: Vec<(TableName, u32)>,
     /// Whether a state waits for [`Self::review`].
     pub(crate) needs_review: bool,
 }
@@ -143,9 +145,38 @@ impl Inventory {
         let is_change = self.tables.get(&oid) != Some(&entry);
         if is_change {
             self.changed.insert(oid / PAGE_OIDS);
+            self.vacate(oid, entry.as_ref().map(|entry| &entry.name));
             self.tables.insert(oid, entry);
         }
         is_change
+    }
+
+    fn vacate(&mut self, oid: u32, new_name: Option<&TableName>) {
+        let has_events = |entry: &&Entry| !(entry.is_new && entry.state == State::Unpublished);
+        if let Some(old) = self.get(oid).filter(has_events)
+            && old.root == oid
+            && new_name != Some(&old.name)
+        {
+            let name = old.name.clone();
+            self.vacated.push((name, oid));
+        }
+    }
+
+    pub(crate) fn report_vacated(&mut self, problems: &Problems) {
+        for (name, oid) in self.vacated.drain(..) {
+            problems.vacate(name.id(), Some(oid));
+        }
+    }
+
+    /// Whether a streamed table has left the publication, if only for a time, when it gets this entry.
+    pub(crate) fn is_interrupted(&self, oid: u32, entry: &Entry) -> bool {
+        self.get(oid).is_some_and(|known| {
+            let has_returned = known.membership.is_some() && known.membership != entry.membership;
+            known.state == State::Complete
+                && known.name == entry.name
+                && !entry.is_partitioned
+                && (entry.state == State::Unpublished || has_returned)
+        })
     }
 
     /// Whether a table had a parent that is not captured, at the last review.
@@ -176,6 +207,7 @@ impl Inventory {
 
     pub(crate) fn remove(&mut self, oids: &[u32]) {
         for oid in oids {
+            self.vacate(*oid, None);
             self.tables.remove(oid);
             self.changed.insert(oid / PAGE_OIDS);
         }
@@ -190,6 +222,10 @@ impl Inventory {
                 layout
                     .root(table)
                     .map(|root| match !table.is_partitioned && is_unread(table) {
+                        _ if layout.is_deferred(table) => Entry {
+                            is_new: true,
+                            ..Entry::new(layout, table, root, State::Unpublished)
+                        },
                         true => Entry {
                             version: Some(table.version),
                             ..Entry::new(layout, table, root, State::Missing)

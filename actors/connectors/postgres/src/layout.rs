@@ -21,15 +21,12 @@ pub(crate) struct Layout {
 
 impl Layout {
     pub(crate) async fn read(session: &mut Session, options: &Options) -> Result<Self> {
+        let tables = catalog::tables(session, None).await?;
         let publication = match options.streams() {
-            true => Publication::read(session, &options.publication).await?,
+            true => Publication::read(session, options, &tables).await?,
             false => None,
         };
-        Ok(Self::new(
-            options,
-            catalog::tables(session, None).await?,
-            publication,
-        ))
+        Ok(Self::new(options, tables, publication))
     }
 
     pub(crate) fn new(
@@ -92,6 +89,15 @@ impl Layout {
         self.publication
             .as_ref()
             .is_some_and(|publication| publication.entry(table).is_some())
+    }
+
+    /// Whether a table is read only once the connector has published it, so that its topic has no stale rows.
+    pub(crate) fn is_deferred(&self, table: &TableInfo) -> bool {
+        self.publication.as_ref().is_some_and(|own| own.is_extended)
+            && table.is_logged
+            && !table.is_partitioned
+            && (table.is_partition || self.roots.get(&table.oid) == Some(&table.oid))
+            && !self.is_published(table)
     }
 
     /// Changes when a table leaves its parent or the publication and returns, so that its topic may have a gap.

@@ -5,7 +5,7 @@
 //! | The connector, and the background task that reads for it | `source`, `reader`, `snapshot`, `stream` |
 //! | Following DDL | `monitor`, `review`, `inventory`, `relations`, `keys`, `truncation`, `ambiguity`, `unpublished` |
 //! | Reading tables | `scan`, `chunks`, `visibility` |
-//! | The server's state | `catalog`, `layout`, `publication`, `slot`, `history`, `check` |
+//! | The server's state | `catalog`, `layout`, `publication`, `slot`, `history`, `witness`, `locks`, `check` |
 //! | The wire protocol, because `tokio-postgres` has no replication mode | `session` |
 //! | Pure decoding | `pgoutput`, `position`, `types`, `values`, `defaults`, `table` |
 //! | Connections for other connectors | [`connection`] |
@@ -25,6 +25,7 @@ mod history;
 mod inventory;
 mod keys;
 mod layout;
+mod locks;
 mod monitor;
 mod pgoutput;
 mod position;
@@ -46,6 +47,7 @@ mod types;
 mod unpublished;
 mod values;
 mod visibility;
+mod witness;
 
 #[doc(hidden)]
 pub use fuzz::decode_anything;

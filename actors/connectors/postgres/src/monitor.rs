@@ -10,7 +10,7 @@ use odeon_connect::{ConnectError, Result};
 use odeon_connect_cdc::ChunkRequest;
 use postgres_protocol::escape::escape_literal;
 
-use crate::chunks::Chunks;
+use crate::chunks::{self, Chunks};
 use crate::connection::code;
 use crate::layout::Layout;
 use crate::position::Lsn;
@@ -19,6 +19,7 @@ use crate::relations::Relations;
 use crate::review::{self, Review};
 use crate::session::Session;
 use crate::visibility::{self, View};
+use crate::{locks, unpublished};
 
 /// How often the catalog is checked, and how soon a chunk is retried.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -40,8 +41,8 @@ pub(crate) struct Monitor {
     pub(crate) layout: Arc<Layout>,
     fingerprint: String,
     reviewed: String,
-    /// [`review::status`] of the layout.
-    status: String,
+    /// Whether the publication may need a change for that layout.
+    must_publish: bool,
     review: Option<Review>,
     chunks: Chunks,
     signal: Option<odeon_connect::Signal>,
@@ -103,6 +104,11 @@ impl Monitor {
         match Box::pin(self.query(reader, &mut session)).await {
             Ok(()) => {
                 session.query("ROLLBACK").await?;
+                // This does not wait for the stream, since a table's changes are missed until it is published.
+                if self.must_publish && is_check_due {
+                    self.must_publish =
+                        Box::pin(unpublished::publish(reader, &mut session, &self.layout)).await?;
+                }
                 reader.keep_session(session);
             }
             // DDL holds a lock, or has just dropped a table or the publication. A chunk's own errors were reported.
@@ -138,7 +144,7 @@ impl Monitor {
             return Ok(());
         };
         if self.is_first_review {
-            // It may extend the publication, after which the table's snapshot needs another review.
+            // The publication may have been extended, after which the table's snapshot needs another review.
             self.check_early();
         }
         Box::pin(review.apply(reader, relations, &mut self.unconfirmed)).await
@@ -175,8 +181,7 @@ impl Monitor {
             Ok(true) => {}
             Ok(false) => self.fingerprint.clear(),
             Err(error) => {
-                chunk_failed(reader, &request, error)?;
-                while session.next_row().await?.is_some() {}
+                self.chunk_failed(reader, session, &request, error).await?;
                 self.next_chunk = reader.now() + INTERVAL;
             }
         }
@@ -196,14 +201,12 @@ impl Monitor {
         // The fingerprint does not cover the columns, which a review stores.
         if view.fingerprint != self.fingerprint || is_requested {
             let layout = Layout::read(session, &reader.options).await?;
-            review::warn(reader, &self.layout, &layout);
-            self.status = review::status(reader, &layout);
+            review::count_problems(reader, &self.layout, &layout);
+            self.must_publish = true;
             (self.layout, self.chunks) = (layout.into(), Chunks::default());
             self.fingerprint.clone_from(&view.fingerprint);
         }
-        if is_due && reader.options.streams() && reader.incremental.is_idle() {
-            reader.task.set_progress(&*self.status);
-        }
+
         if is_due {
             // The layout is read only after a change, so its time must not blind the monitor for long.
             let idle = query_time * IDLE_FACTOR + (reader.now() - view.taken);
@@ -247,17 +250,38 @@ impl Monitor {
                 .await;
         }
     }
-}
 
-/// A query that the server rejects does not stop the stream.
-fn chunk_failed(reader: &mut Reader, request: &ChunkRequest, error: ConnectError) -> Result<()> {
-    match code(&error) {
-        None => return Err(error),
-        // A missing privilege can be granted, but a condition stays invalid.
-        Some(code) if error.is_fatal() && code != "42501" && request.condition.is_some() => {
-            reader.incremental.abandon(&error.to_string());
+    /// A table that cannot be read does not stop the stream. The session is left in a transaction.
+    async fn chunk_failed(
+        &self,
+        reader: &mut Reader,
+        session: &mut Session,
+        request: &ChunkRequest,
+        error: ConnectError,
+    ) -> Result<()> {
+        let code = code(&error);
+        if code.is_none() && !reader.tolerates(&error) {
+            return Err(error);
         }
-        Some(_) => reader.incremental.postpone(&error.to_string()),
+        session.drain().await?;
+        match code.as_deref() {
+            Some("55P03") => {
+                session.query("ROLLBACK AND CHAIN").await?;
+                let tables = Vec::from_iter(
+                    chunks::members(&self.layout, request)
+                        .iter()
+                        .map(|table| table.oid),
+                );
+                reader
+                    .incremental
+                    .postpone(&locks::held(session, &tables).await?);
+            }
+            // A missing privilege can be granted, but a condition stays invalid.
+            Some(code) if error.is_fatal() && code != "42501" && request.condition.is_some() => {
+                reader.incremental.abandon(&error.to_string());
+            }
+            _ => reader.incremental.postpone(&error.to_string()),
+        }
+        Ok(())
     }
-    Ok(())
 }

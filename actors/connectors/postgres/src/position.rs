@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::history::Timeline;
+use crate::witness::Witness;
 
 /// A position in the write-ahead log. It is displayed and deserialized in PostgreSQL's form, `16/B374D848`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -69,6 +70,10 @@ pub(crate) struct Position {
     pub(crate) owner: Option<String>,
     /// Whether the stored inventory belongs to this position. It does not if Debezium or release 0.1.0 wrote that.
     pub(crate) has_inventory: bool,
+    /// A position from Debezium, an operator or a format before 14 has none.
+    pub(crate) witness: Option<Witness>,
+    /// Why the server's log does not continue this position, once a task has found that.
+    pub(crate) gap: Option<String>,
 }
 
 impl Position {
@@ -92,7 +97,7 @@ impl Position {
         }
         let Some(lsn) = number("lsn").or(number("lsn_commit")).map(Lsn) else {
             return Err(ConnectError::fatal(
-                "the stored position has no number under \"lsn\"; stop the connector and alter or reset its offsets",
+                "the stored position has no number under \"lsn\"; stop the connector and reset its offsets",
             ));
         };
         let is_change = match stored::field::<String>(offset, "messageType")?.as_deref() {
@@ -104,8 +109,13 @@ impl Position {
             lsn,
             ordinal: number("lsn_events_processed").unwrap_or(1),
         };
+        let commit = number("lsn_commit").map_or(lsn, Lsn);
+        // Neither applies once an operator has changed the LSN.
+        let is_own = number("checked_lsn") == Some(commit.0);
         Ok(Self {
-            commit: number("lsn_commit").map_or(lsn, Lsn),
+            commit,
+            witness: stored::json_text(offset, "witness")?.filter(|_| is_own),
+            gap: stored::field(offset, "gap")?.filter(|_| is_own),
             change: number("txId").filter(|_| is_change).map(change),
             snapshot: SnapshotPosition::parse(offset)?,
             seen: Lsn(stored::field(offset, "lsn_seen")?.unwrap_or(0)),
@@ -140,6 +150,13 @@ impl Position {
         }
         if self.has_inventory {
             offset["tables_stored"] = true.into();
+        }
+        let witness = self.witness.as_ref().map(|own| json!(own).to_string());
+        for (key, text) in [("witness", &witness), ("gap", &self.gap)] {
+            if let Some(text) = text {
+                offset[key] = text.as_str().into();
+                offset["checked_lsn"] = self.commit.0.into();
+            }
         }
         offset
     }

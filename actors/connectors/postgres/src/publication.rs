@@ -1,30 +1,22 @@
-//! The publication: what it has, what it lacks, and the statement that creates or extends it.
+//! The publication: what it has, what it lacks, and which tables it harms.
+
+pub(crate) mod creation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odeon_connect::{ConfigError, ConnectError, Result};
+use odeon_connect::{ConnectError, Result};
 use postgres_protocol::escape::escape_literal;
 use serde::Deserialize;
 
-use crate::catalog::{Server, TableInfo, TableName, captured_as, list};
+use crate::catalog::{Server, TableInfo, TableName, captured_as};
 use crate::config::{Autocreate, Options};
-use crate::connection::{has_code, quote};
+use crate::connection::has_code;
 use crate::session::Session;
-
-const MODE_KEY: &str = "publication.autocreate.mode";
 
 /// From this version on, generated columns can be published, and a replica identity may have only those that are.
 const GENERATED_VERSION: u32 = 180_000;
 /// Marks a publication that the default mode has created. It is stored there, so it must not change.
 const COMMENT: &str = "Odeon adds the captured tables to this publication";
-
-/// What happens to a captured table that cannot be published, or whose updates would then fail.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Unfit {
-    Reject,
-    /// A connector that has started still publishes the other tables, so that the server keeps their changes.
-    LeaveOut,
-}
 
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Publication {
@@ -34,6 +26,12 @@ pub(crate) struct Publication {
     has_generated: bool,
     /// Whether it has [`COMMENT`].
     pub(crate) is_marked: bool,
+    /// Whether the connector adds the captured tables to it.
+    #[serde(skip)]
+    pub(crate) is_extended: bool,
+    is_via_root: bool,
+    /// Whether the server can publish schemas, column lists and row filters.
+    has_filters: bool,
     /// For each table that was added by name, the OID that the addition got.
     pub(crate) additions: BTreeMap<u32, u32>,
     /// The tables under whose names changes are sent: partitions, or with `publish_via_partition_root` their roots.
@@ -51,32 +49,122 @@ pub(crate) struct Published {
 }
 
 impl Publication {
-    pub(crate) async fn read(session: &mut Session, name: &str) -> Result<Option<Self>> {
-        let name = escape_literal(name);
+    /// It avoids `pg_publication_tables`, which waits for the lock of every table.
+    pub(crate) async fn read(
+        session: &mut Session,
+        options: &Options,
+        tables: &[TableInfo],
+    ) -> Result<Option<Self>> {
+        let name = escape_literal(&options.publication);
         let sql = format!(
-            "SELECT puballtables AS has_all_tables, pubupdate OR pubdelete AS has_updates,
+            "SELECT puballtables AS has_all_tables, pubupdate OR pubdelete AS has_updates, pubviaroot AS is_via_root,
+                current_setting('server_version_num')::int >= 150000 AS has_filters,
                 coalesce(to_jsonb(p) ->> 'pubgencols' = 's', false) AS has_generated,
                 coalesce(obj_description(p.oid, 'pg_publication') = '{COMMENT}', false) AS is_marked,
                 (SELECT coalesce(json_object_agg(prrelid, r.oid::int8), '{{}}') FROM pg_publication_rel r
                     WHERE prpubid = p.oid) AS additions
             FROM pg_publication p WHERE pubname = {name}"
         );
-        let Some(publication) = session.select::<Self>(&sql).await?.pop() else {
+        let Some(mut publication) = session.select::<Self>(&sql).await?.pop() else {
             return Ok(None);
         };
-        let sql = format!(
-            "SELECT schemaname AS schema, tablename AS name, to_jsonb(t) -> 'attnames' AS columns,
-                to_jsonb(t) -> 'rowfilter' AS row_filter
-            FROM pg_publication_tables t WHERE pubname = {name}"
-        );
-        let tables: Vec<Published> = session.select(&sql).await?;
-        Ok(Some(Self {
-            tables: tables
+        publication.is_extended = !publication.has_all_tables
+            && options
+                .autocreate
+                .map_or(publication.is_marked, |mode| mode == Autocreate::Filtered);
+        let (mut schemas, mut filtered) = (Vec::new(), BTreeMap::new());
+        if publication.has_filters {
+            let sql = format!(
+                "SELECT nspname FROM pg_publication_namespace JOIN pg_publication p ON p.oid = pnpubid
+                JOIN pg_namespace n ON n.oid = pnnspid WHERE pubname = {name}"
+            );
+            schemas = session.query(&sql).await?.concat();
+            let sql = format!(
+                "SELECT nspname AS schema, relname AS name, pg_get_expr(prqual, prrelid) AS row_filter,
+                    (SELECT json_agg(attname) FROM pg_attribute WHERE attrelid = prrelid AND attnum = ANY (prattrs))
+                        AS columns
+                FROM pg_publication_rel JOIN pg_publication p ON p.oid = prpubid JOIN pg_class c ON c.oid = prrelid
+                JOIN pg_namespace n ON n.oid = relnamespace
+                WHERE pubname = {name} AND (prqual IS NOT NULL OR prattrs IS NOT NULL)"
+            );
+            let found: Vec<Published> = session.select(&sql).await?;
+            // The server ignores the filters of a table whose schema is published.
+            let found = found
                 .into_iter()
-                .map(|table| (table.name.clone(), table))
-                .collect(),
-            ..publication
-        }))
+                .filter(|table| !schemas.contains(&table.name.schema));
+            filtered.extend(found.map(|table| (table.name.clone(), table)));
+        }
+        for table in tables {
+            if publication.sends_as(table, &schemas) {
+                let whole = || Published {
+                    name: table.name.clone(),
+                    columns: None,
+                    row_filter: None,
+                };
+                let published = filtered.remove(&table.name).unwrap_or_else(whole);
+                publication.tables.insert(table.name.clone(), published);
+            }
+        }
+        Ok(Some(publication))
+    }
+
+    /// Whether the server sends changes under this table's name. `schemas` are those that are published whole.
+    fn sends_as(&self, table: &TableInfo, schemas: &[String]) -> bool {
+        let members = publishers(table)
+            .zip(table.lineage())
+            .filter(|(oid, name)| {
+                self.has_all_tables
+                    || self.additions.contains_key(*oid)
+                    || schemas.contains(&name.schema)
+            });
+        let top = members.last().filter(|_| table.is_logged);
+        top.is_some_and(|(top, _)| match self.is_via_root {
+            true => *top == table.oid,
+            false => !table.is_partitioned,
+        })
+    }
+
+    /// The tables that the connector should add.
+    pub(crate) fn to_add<'a>(
+        &self,
+        options: &Options,
+        server: &Server,
+        tables: &'a [TableInfo],
+    ) -> Vec<&'a TableInfo> {
+        let lacking = tables.iter().filter(|table| {
+            self.is_extended
+                && table.is_logged
+                && !table.is_partitioned
+                && self.entry(table).is_none()
+        });
+        let lacking = BTreeSet::from_iter(lacking.flat_map(publishers));
+        let mut added = candidates(options, server, tables, self.has_generated, |table| {
+            table.is_owned || server.is_superuser
+        });
+        added.retain(|table| lacking.contains(&table.oid));
+        added
+    }
+
+    /// The tables that the connector should remove from its own publication, so that their updates work again.
+    pub(crate) fn to_drop<'a>(
+        &self,
+        server: &Server,
+        tables: &'a [TableInfo],
+    ) -> Vec<&'a TableInfo> {
+        let harmed = self
+            .harmed(server, tables)
+            .into_iter()
+            .filter(|_| self.is_extended && self.is_marked);
+        let harmful = BTreeSet::from_iter(harmed.flat_map(publishers));
+        tables
+            .iter()
+            .filter(|table| harmful.contains(&table.oid) && self.additions.contains_key(&table.oid))
+            .collect()
+    }
+
+    /// Whether the application can still update a table that this publication has.
+    pub(crate) fn is_safe(&self, server: &Server, table: &TableInfo) -> bool {
+        !self.has_updates || can_update(server, table, self.has_generated)
     }
 
     /// The entry through which a table's changes are sent.
@@ -94,13 +182,13 @@ impl Publication {
         &self,
         server: &Server,
         tables: &'a [TableInfo],
-    ) -> Vec<&'a TableName> {
+    ) -> Vec<&'a TableInfo> {
         let published = tables
             .iter()
             .filter(|table| !table.is_partitioned && self.entry(table).is_some());
-        let harmed = published
-            .filter(|table| self.has_updates && !can_update(server, table, self.has_generated));
-        harmed.map(|table| &table.name).collect()
+        published
+            .filter(|table| !self.is_safe(server, table))
+            .collect()
     }
 
     /// The name under which the stream captures a table's rows, so that a snapshot can use the same.
@@ -135,11 +223,9 @@ impl Publication {
         options: &Options,
         server: &Server,
         tables: &'a [TableInfo],
-    ) -> Vec<&'a TableName> {
+    ) -> Vec<&'a TableInfo> {
         let is_added = |table: &TableInfo| {
-            mode(options, Some(self)) == Autocreate::Filtered
-                && table.is_logged
-                && is_fit(server, table, self.has_generated)
+            self.is_extended && table.is_logged && is_fit(server, table, self.has_generated)
         };
         let captured = tables
             .iter()
@@ -148,23 +234,13 @@ impl Publication {
             Some(_) => self.captured_as(options, table).is_none(),
             None => !is_added(table),
         });
-        missing.map(|table| &table.name).collect()
+        missing.collect()
     }
 }
 
-/// What the connector may do with the publication.
-fn mode(options: &Options, existing: Option<&Publication>) -> Autocreate {
-    match (options.autocreate, existing) {
-        (_, Some(existing)) if existing.has_all_tables => Autocreate::Disabled,
-        (Some(mode), _) => mode,
-        (None, Some(existing)) if !existing.is_marked => Autocreate::Disabled,
-        (None, _) => Autocreate::Filtered,
-    }
-}
-
-/// Whether a statement of [`plan`] failed because a table was dropped or renamed, or another connector was faster.
+/// Whether a statement failed because a table was dropped or renamed, or another connector was faster.
 pub(crate) fn is_outdated(error: &ConnectError) -> bool {
-    ["42710", "23505", "42P01", "3F000"]
+    ["42704", "42710", "23505", "42P01", "3F000"]
         .iter()
         .any(|code| has_code(error, code))
 }
@@ -182,217 +258,67 @@ fn can_update(server: &Server, table: &TableInfo, has_generated: bool) -> bool {
     table.has_identity && generated.is_none_or(|kind| kind == 's' && has_generated)
 }
 
-/// The end of `CREATE PUBLICATION`. Stored generated columns are published, since a table may need that at any time.
-fn parameters(options: &Options, server: &Server) -> String {
-    let mut text = format!(
-        " WITH (publish_via_partition_root = {}",
-        options.via_partition_root
-    );
-    if server.version >= GENERATED_VERSION {
-        text += ", publish_generated_columns = stored";
-    }
-    match options.autocreate {
-        Some(_) => format!("{text})"),
-        None => format!(
-            "{text}); COMMENT ON PUBLICATION {} IS '{COMMENT}'",
-            quote(&options.publication)
-        ),
-    }
-}
-
 fn is_captured(options: &Options, table: &TableInfo) -> bool {
     captured_as(options, table.lineage()).is_some()
 }
 
-/// The captured tables that a publication may name, by OID.
+/// The captured tables that a publication can name without harm to the application, among those that are allowed.
+/// A partitioned table stands for its partitions, including later ones.
 fn candidates<'a>(
     options: &Options,
     server: &Server,
     tables: &'a [TableInfo],
     has_generated: bool,
-    unfit: Unfit,
-) -> BTreeMap<u32, &'a TableInfo> {
-    let mut left_out = BTreeSet::new();
-    let captured = tables
-        .iter()
-        .filter(|table| table.is_logged && is_captured(options, table));
-    for table in captured.clone() {
-        // A child by `INHERITS` does not inherit a key. Unless the lists name it, it is left out.
-        let is_required = unfit == Unfit::Reject
-            && (table.is_partition || options.captures(&table.name.schema, &table.name.name));
-        let is_unfit = if table.is_partitioned {
+    is_allowed: impl Fn(&TableInfo) -> bool,
+) -> Vec<&'a TableInfo> {
+    let mut captured = Vec::from_iter(
+        tables
+            .iter()
+            .filter(|table| table.is_logged && is_captured(options, table)),
+    );
+    let mut kept = BTreeSet::from_iter(captured.iter().map(|table| table.oid));
+    for table in &captured {
+        let is_safe = match table.is_partitioned {
             // Its later partitions would be published without an identity.
-            options.autocreate.is_none() && !table.has_primary_key
-                || !is_required && !table.is_owned && !server.is_superuser
-        } else {
-            !is_required && !is_fit(server, table, has_generated)
+            true => options.autocreate.is_some() || table.has_primary_key,
+            false => can_update(server, table, has_generated),
         };
-        if is_unfit {
-            left_out.insert(table.oid);
-            left_out.extend(table.ancestor_oids.iter().filter(|_| table.is_partition));
+        if !is_safe || !is_allowed(table) {
+            publishers(table).for_each(|oid| _ = kept.remove(oid));
         }
     }
-    let kept = captured.filter(|table| !left_out.contains(&table.oid));
-    kept.map(|table| (table.oid, table)).collect()
+    captured.retain(|table| {
+        publishers(table)
+            .filter(|oid| kept.contains(*oid))
+            .eq([&table.oid])
+    });
+    captured
 }
 
-/// The statement that the publication needs, if any.
-///
-/// # Errors
-/// The statement would fail, or would break the application's own updates.
-pub(crate) fn plan(
-    options: &Options,
-    server: &Server,
-    existing: Option<&Publication>,
-    tables: &[TableInfo],
-    unfit: Unfit,
-) -> Result<Option<String>, ConfigError> {
-    let (name, mode) = (quote(&options.publication), mode(options, existing));
-    let has_generated = existing.is_none_or(|existing| existing.has_generated);
-    let candidates = candidates(options, server, tables, has_generated, unfit);
-    // The tables with rows that the statement starts to publish.
-    let mut added: Vec<_> = match (mode, existing) {
-        (Autocreate::Filtered, _) => candidates.values().copied().collect(),
-        (_, Some(_)) => return Ok(None),
-        (Autocreate::AllTables, None) => tables.iter().filter(|table| table.is_logged).collect(),
-        (_, None) => Vec::new(),
-    };
-    added.retain(|table| {
-        !table.is_partitioned && existing.is_none_or(|existing| existing.entry(table).is_none())
-    });
-    // A partitioned table stands for its partitions, including later ones.
-    let is_top = |table: &&TableInfo| {
-        !(table.is_partition
-            && table
-                .ancestor_oids
-                .iter()
-                .any(|oid| candidates.contains_key(oid)))
-    };
-    let has_added = |top: &&TableInfo| {
-        existing.is_none()
-            || added.iter().any(|table| {
-                table.oid == top.oid || table.is_partition && table.ancestor_oids.contains(&top.oid)
-            })
-    };
-    let tops: Vec<_> = candidates
-        .values()
-        .copied()
-        .filter(is_top)
-        .filter(has_added)
-        .collect();
-    let quoted = Vec::from_iter(
-        tops.iter()
+/// The table and the ancestors that would publish it, the nearest first. A parent by `INHERITS` does not.
+fn publishers(table: &TableInfo) -> impl Iterator<Item = &u32> {
+    std::iter::once(&table.oid).chain(table.ancestor_oids.iter().filter(|_| table.is_partition))
+}
+
+/// The tables as a publication names them. Without `ONLY`, it would get their children, which may lack a key.
+pub(crate) fn only(tables: &[&TableInfo]) -> String {
+    Vec::from_iter(
+        tables
+            .iter()
             .map(|table| format!("ONLY {}", table.name.quoted())),
     )
-    .join(", ");
-    let with = parameters(options, server);
-    let statement = match (mode, existing) {
-        (_, Some(_)) if tops.is_empty() => return Ok(None),
-        (_, Some(_)) => format!("ALTER PUBLICATION {name} ADD TABLE {quoted}"),
-        (Autocreate::AllTables, None) => format!("CREATE PUBLICATION {name} FOR ALL TABLES{with}"),
-        (Autocreate::Filtered, None) if !tops.is_empty() => {
-            format!("CREATE PUBLICATION {name} FOR TABLE {quoted}{with}")
-        }
-        (Autocreate::Filtered, None) if options.autocreate.is_some() => {
-            let message = format!(
-                "no table matches the include and exclude lists, so publication {name} would be empty"
-            );
-            return Err(ConfigError::new("table.include.list", message));
-        }
-        (Autocreate::Filtered | Autocreate::NoTables, None) => {
-            format!("CREATE PUBLICATION {name}{with}")
-        }
-        (Autocreate::Disabled, None) => {
-            let tables = list(tops.iter().map(|table| &table.name));
-            let message = format!(
-                "publication {name} does not exist and {MODE_KEY} is disabled; \
-                 run CREATE PUBLICATION {name} FOR TABLE {tables}"
-            );
-            return Err(ConfigError::new("publication.name", message));
-        }
-    };
-    check_identities(options, &added)?;
-    check_generated(options, server, &added, has_generated)?;
-    check_privileges(options, server, existing, &tops)?;
-    Ok(Some(statement))
+    .join(", ")
 }
 
-fn check_identities(options: &Options, added: &[&TableInfo]) -> Result<(), ConfigError> {
-    let keyless: Vec<_> = added
-        .iter()
-        .filter(|table| !table.has_identity)
-        .map(|table| &table.name)
-        .collect();
-    let Some(first) = keyless.first() else {
-        return Ok(());
-    };
-    let message = format!(
-        "publication {} was not changed or created, because every UPDATE and DELETE would then fail on these tables \
-         without a primary key: {}. Give each a key, or run ALTER TABLE {} REPLICA IDENTITY FULL, or leave them out \
-         with table.include.list, which needs a {MODE_KEY} other than all_tables",
-        quote(&options.publication),
-        list(keyless.iter().copied()),
-        first.quoted()
-    );
-    Err(ConfigError::new(MODE_KEY, message))
-}
-
-fn check_generated(
-    options: &Options,
-    server: &Server,
-    added: &[&TableInfo],
-    has_generated: bool,
-) -> Result<(), ConfigError> {
-    let harmed = list(
-        added
-            .iter()
-            .filter(|table| !can_update(server, table, has_generated))
-            .map(|table| &table.name),
-    );
-    if harmed.is_empty() {
-        return Ok(());
+/// Why the server rejects updates of a table once it is published, and the remedy.
+pub(crate) fn identity_problem(table: &TableInfo) -> String {
+    let alter = format!("ALTER TABLE {} REPLICA IDENTITY", table.name.quoted());
+    // The full identity would include the generated columns.
+    if table.generated_columns.is_empty() {
+        return format!("it has no primary key or other replica identity; run `{alter} FULL`");
     }
-    let name = quote(&options.publication);
-    let message = format!(
-        "publication {name} was not changed or created, because every UPDATE and DELETE would then fail on these \
-         tables, whose replica identity has a generated column: {harmed}. Give each a replica identity without one, \
-         or for stored columns run ALTER PUBLICATION {name} SET (publish_generated_columns = stored)"
-    );
-    Err(ConfigError::new(MODE_KEY, message))
-}
-
-fn check_privileges(
-    options: &Options,
-    server: &Server,
-    existing: Option<&Publication>,
-    tops: &[&TableInfo],
-) -> Result<(), ConfigError> {
-    let exists = existing.is_some();
-    let (name, user) = (quote(&options.publication), quote(&options.connection.user));
-    let foreign: Vec<_> = tops
-        .iter()
-        .filter(|table| !table.is_owned)
-        .map(|table| &table.name)
-        .collect();
-    let message = match mode(options, existing) {
-        _ if server.is_superuser => return Ok(()),
-        Autocreate::AllTables => format!(
-            "only a superuser can publish all tables; have one run CREATE PUBLICATION {name} FOR ALL TABLES, \
-             or set {MODE_KEY}=filtered"
-        ),
-        Autocreate::Filtered if !foreign.is_empty() => format!(
-            "user {user} can publish only the tables that it owns; have their owner run {} {}",
-            match exists {
-                true => format!("ALTER PUBLICATION {name} ADD TABLE"),
-                false => format!("CREATE PUBLICATION {name} FOR TABLE"),
-            },
-            list(foreign)
-        ),
-        _ if !exists && !server.can_create => format!(
-            "user {user} cannot create publication {name}; run GRANT CREATE ON DATABASE {} TO {user}",
-            quote(&options.database)
-        ),
-        _ => return Ok(()),
-    };
-    Err(ConfigError::new(MODE_KEY, message))
+    format!(
+        "it needs a replica identity without generated columns; give it such a primary key if it has none, and run \
+         `{alter} DEFAULT`"
+    )
 }

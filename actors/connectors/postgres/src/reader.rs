@@ -10,13 +10,15 @@ use std::time::Duration;
 use odeon_connect::data::{Field, Struct, Text};
 use odeon_connect::{ConnectError, Record, Result, Schema, SourceBatch, TaskContext, Value};
 use odeon_connect_cdc::{
-    Change, Emitter, Events, Incremental, Origin, Rows, SnapshotMark, SnapshotMode,
+    Change, Emitter, Events, Incremental, Origin, Problems, Rows, SnapshotMark, SnapshotMode,
     SnapshotPosition,
 };
 use tokio::sync::mpsc;
 
+use self::start::Start;
 use crate::catalog::{self, ColumnInfo, Server, TableName, TypeInfo};
 use crate::config::Options;
+use crate::connection::code;
 use crate::history::History;
 use crate::inventory::Inventory;
 use crate::layout::Layout;
@@ -27,20 +29,12 @@ use crate::session::{CATALOG_TIMEOUT, MAX_MESSAGE_BYTES, Mode, Session};
 use crate::table::CapturedTable;
 use crate::types::Types;
 use crate::visibility::precedes;
+use crate::witness::Witness;
 use crate::{check, slot, snapshot, stream};
 
 /// How often a task that does not stream checks for signals.
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
-
-/// Where a task starts.
-#[derive(Debug)]
-pub(crate) enum Start {
-    /// At the stored position, which may be inside a snapshot.
-    Stored,
-    /// At the present, or at the slot's position if there is a slot and no snapshot is taken.
-    New { slot: Option<Lsn> },
-}
 
 /// What the snapshot and the stream share.
 pub(crate) struct Reader {
@@ -97,6 +91,9 @@ impl Reader {
     ) -> Result<(Self, Session, Start)> {
         let stored = task.position(&options.common.partition());
         let incremental = Incremental::new(&options.common, task, stored)?;
+        incremental
+            .problems()
+            .retain(|table| options.captures(&table.namespace, &table.table));
         let inventory = Inventory::load(task.positions(), &options.common.topic_prefix)?;
         let stored = stored.map(Position::read).transpose()?;
         let owner = stored.as_ref().and_then(|position| position.owner.clone());
@@ -140,6 +137,11 @@ impl Reader {
             (None, false) => Start::New { slot: None },
         };
         reader.position = stored.unwrap_or_default();
+        let publication = &reader.options.publication;
+        reader
+            .position
+            .witness
+            .take_if(|witness| witness.publication != *publication);
         Ok((reader, session, start))
     }
 
@@ -149,11 +151,13 @@ impl Reader {
         let takes_snapshots = options.common.snapshot_mode != SnapshotMode::NoData;
         let is_owner_stored = self.position.owner.is_some();
         session.timeout = options.query_timeout;
-        match start {
+        session.problems = Some(self.problems().clone());
+        match Box::pin(self.verify(&mut session, start)).await? {
+            Start::Gap(cause) => return self.store_gap(cause).await,
             Start::Stored if takes_snapshots && self.position.snapshot.is_some() => {
                 drop(session.query(BEGIN).await?)
             }
-            Start::Stored => self.position.snapshot = None,
+            Start::Stored | Start::Unverified { .. } => self.position.snapshot = None,
             Start::New { slot } => {
                 self.position = Position {
                     commit: self.begin(&mut session, slot, takes_snapshots).await?,
@@ -180,6 +184,13 @@ impl Reader {
             self.position.has_inventory = true;
         }
         self.position.owner = Some(self.owner.clone());
+        if options.streams() && self.position.witness.is_none() {
+            self.position.witness = Some(Witness {
+                publication: options.publication.clone(),
+                since: self.position.commit.0,
+                transaction: None,
+            });
+        }
         self.flush().await?;
         // A successor recognises this task's session by the stored owner, so that is committed first.
         if !is_owner_stored {
@@ -216,7 +227,19 @@ impl Reader {
     /// Opens another session under the task's name.
     pub(crate) async fn connect(&self, mode: Mode) -> Result<Session> {
         let application = slot::application_name(&self.owner, self.task.connector());
-        Session::connect(&self.options.connection, &self.task, mode, &application).await
+        let mut session =
+            Session::connect(&self.options.connection, &self.task, mode, &application).await?;
+        session.problems = Some(self.problems().clone());
+        Ok(session)
+    }
+
+    pub(crate) fn problems(&self) -> &Problems {
+        self.incremental.problems()
+    }
+
+    /// Whether the task continues without a table whose columns or values cause this error.
+    pub(crate) fn tolerates(&self, error: &ConnectError) -> bool {
+        !self.options.is_strict && error.is_fatal() && code(error).is_none()
     }
 
     /// Takes the connection for queries, or opens one. The caller returns it unless a query failed.
@@ -271,6 +294,8 @@ impl Reader {
         let mut batch = std::mem::take(&mut self.events).batch;
         let mut offset = self.position.offset();
         self.incremental.write(&mut offset);
+        self.inventory.report_vacated(self.incremental.problems());
+        self.problems().store(&mut batch);
         self.inventory
             .store(&self.options.common.topic_prefix, &mut batch);
         batch.set_position(self.options.common.partition(), offset);

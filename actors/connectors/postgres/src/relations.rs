@@ -34,6 +34,8 @@ struct Route {
     /// The transaction that renames the parent, if the stream has not reached it.
     until: Option<u32>,
     ambiguity: Option<Ambiguity>,
+    /// Why the changes of a captured table are skipped.
+    failure: Option<(TableName, ConnectError)>,
 }
 
 /// The name that a table's events get, and the OID of the table that has this name.
@@ -85,19 +87,28 @@ impl Relations {
         self.routes.get_mut(&oid)?.table.as_mut()
     }
 
-    /// Fails if a change with this effect may belong in a topic that its route does not lead to.
+    /// Has the skipped tables described again, since DDL on another table may have removed the cause.
+    pub(crate) fn retry_failed(&mut self) {
+        self.routes.retain(|_, route| route.failure.is_none());
+    }
+
+    /// Reports a change that is skipped, or that may belong in a topic that its route does not lead to.
     pub(crate) fn check(
         &mut self,
-        reader: &Reader,
+        reader: &mut Reader,
         oid: u32,
         xid: u32,
         effect: Effect,
     ) -> Result<()> {
-        let ambiguity = self.routes.get_mut(&oid).and_then(|route| {
-            route
-                .ambiguity
-                .take_if(|ambiguity| ambiguity.affects(effect, xid, reader.is_backlog(xid)))
-        });
+        let Some(route) = self.routes.get_mut(&oid) else {
+            return Ok(());
+        };
+        if let Some((name, error)) = &route.failure {
+            reader.incremental.skipped(name.id(), error)?;
+        }
+        let ambiguity = route
+            .ambiguity
+            .take_if(|ambiguity| ambiguity.affects(effect, xid, reader.is_backlog(xid)));
         ambiguity.map_or(Ok(()), |ambiguity| ambiguity.report(reader))
     }
 
@@ -214,8 +225,11 @@ impl Relations {
             }
         }
         if let Some(target) = target {
-            route.table =
-                Some(describe(reader, session, layout, relation, info, target, xid).await?);
+            let name = target.0.clone();
+            match describe(reader, session, layout, relation, info, target, xid).await {
+                Err(error) if reader.tolerates(&error) => route.failure = Some((name, error)),
+                table => route.table = Some(table?),
+            }
         } else {
             reader.inventory.observe(oid, None);
         }

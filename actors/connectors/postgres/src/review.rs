@@ -1,19 +1,18 @@
-//! Acts on a changed catalog: queues snapshots of tables whose topics lack rows, extends a filtered publication, and
-//! reports tables that the publication lacks or harms.
+//! Acts on a changed catalog: queues snapshots of tables whose topics lack rows, and reports missed deletes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use odeon_connect::{ConnectError, Result};
+use odeon_connect::Result;
 use odeon_connect_cdc::{Loss, TableId};
 
 use crate::ambiguity;
-use crate::catalog::{TableInfo, TableName, list};
+use crate::catalog::{TableInfo, TableName};
 use crate::chunks::ONLY_TABLE;
-use crate::connection::has_code;
+use crate::config::Autocreate;
 use crate::inventory::{Entry, State};
 use crate::layout::Layout;
-use crate::publication::{self, Unfit};
+
 use crate::reader::Reader;
 use crate::relations::Relations;
 use crate::unpublished;
@@ -42,9 +41,9 @@ impl Review {
         if let Some(ambiguity) = ambiguity::unpublished_partition(&reader.inventory, layout) {
             ambiguity.report(reader)?;
         }
-        let is_extending = extend_publication(reader, layout).await?;
+
         let replacements = self.replacements(reader);
-        if !unpublished::check_replacements(reader, layout, &replacements, is_extending).await? {
+        if !unpublished::check_replacements(reader, layout, &replacements).await? {
             reader.inventory.needs_review = true;
             return Ok(());
         }
@@ -57,6 +56,13 @@ impl Review {
         reader.inventory.set_other_parts(layout);
         let (mut changed, mut repaired) = (self.dropped, Vec::new());
         for (oid, mut entry) in entries {
+            if let Some(entry) = &entry
+                && reader.inventory.is_interrupted(oid, entry)
+            {
+                reader
+                    .problems()
+                    .mark_incomplete(Some(&entry.name.id()), unpublished::INTERRUPTED);
+            }
             if let Some(entry) = entry.as_mut().filter(|entry| entry.state == State::Missing) {
                 match queue_snapshot(reader, oid, entry, &names) {
                     Ok(()) => {
@@ -72,6 +78,13 @@ impl Review {
             let is_partitioned = layout.table(oid).is_some_and(|table| table.is_partitioned);
             changed.extend((reader.inventory.set(oid, entry) || is_partitioned).then_some(oid));
         }
+        reader
+            .inventory
+            .report_vacated(reader.incremental.problems());
+        for (_, root) in layout.captured() {
+            reader.problems().occupy(&root.name.id(), Some(root.oid));
+        }
+        relations.retry_failed();
         // The stream lacks what an open transaction wrote before the table was published.
         if !repaired.is_empty()
             && layout
@@ -97,13 +110,8 @@ impl Review {
                 Some(root) => root.name != entry.name,
                 None => self.dropped.contains(&entry.root),
             };
-            // `pg_publication_tables` ignores a transaction's snapshot, so a table that was dropped while a layout was
-            // read seems unpublished in it.
-            let was_added = entry.membership.is_some_and(|[addition, _]| addition != 0);
-            has_left
-                && !entry.is_partitioned
-                && (was_added || entry.state != State::Unpublished)
-                && !entry.is_new
+
+            has_left && !entry.is_partitioned && entry.state != State::Unpublished && !entry.is_new
         });
         let vacated: BTreeSet<_> = vacated.map(|(_, entry)| &entry.name).collect();
         let captured = self.layout.captured();
@@ -140,8 +148,9 @@ fn queue_snapshot(reader: &mut Reader, oid: u32, entry: &Entry, names: &[TableId
         (false, false) => Some(format!("{ONLY_TABLE}{oid}")),
         _ => return Ok(()),
     };
-    // The default publication gets a new table late, so its first changes must come from a snapshot.
-    if entry.is_new && reader.options.autocreate.is_none() && !reader.incremental.repairs(&table) {
+    // The connector publishes a new table late, so its first changes must come from a snapshot.
+    let is_extended = matches!(reader.options.autocreate, None | Some(Autocreate::Filtered));
+    if entry.is_new && is_extended && !reader.incremental.repairs(&table) {
         return reader.incremental.read_new(table, condition);
     }
     match condition {
@@ -150,94 +159,27 @@ fn queue_snapshot(reader: &mut Reader, oid: u32, entry: &Entry, names: &[TableId
     }
 }
 
-/// Adds the captured tables that a filtered publication lacks, and returns whether there were any.
-async fn extend_publication(reader: &mut Reader, layout: &Layout) -> Result<bool> {
-    let plan = publication::plan(
-        &reader.options,
-        &reader.server,
-        layout.publication.as_ref(),
-        &layout.tables,
-        Unfit::LeaveOut,
-    );
-    if let Err(error) = &plan {
-        tracing::warn!(connector = reader.task.connector(), reason = ?error.message, "cannot extend the publication");
-    }
-    let Ok(Some(statement)) = plan else {
-        return Ok(false);
+/// Counts the problems that `layout` has and `previous` did not.
+pub(crate) fn count_problems(reader: &Reader, previous: &Layout, layout: &Layout) {
+    let find = |layout: &Layout| -> [BTreeSet<TableName>; 2] {
+        let (server, tables) = (&reader.server, &layout.tables);
+        let found = layout.publication.as_ref().map(|own| {
+            [
+                own.missing(&reader.options, server, tables),
+                own.harmed(server, tables),
+            ]
+        });
+        found
+            .unwrap_or_default()
+            .map(|tables| tables.iter().map(|table| table.name.clone()).collect())
     };
-    let mut session = reader.take_session().await?;
-    tracing::info!(
-        connector = reader.task.connector(),
-        ?statement,
-        "extending the publication"
-    );
-    let result = session
-        .query(&format!("SET LOCAL lock_timeout = 100; {statement}"))
-        .await;
-    // A vacuum or an index build holds the table, or the layout is out of date. The other tables continue to stream.
-    if result
-        .as_ref()
-        .is_err_and(|error| has_code(error, "55P03") || publication::is_outdated(error))
-    {
-        reader.inventory.needs_review = true;
-        session.close().await;
-        return Ok(true);
-    }
-    result.map_err(|error| {
-        ConnectError::retriable(format!("failed to extend the publication: {error}"))
-    })?;
-    reader.keep_session(session);
-    Ok(true)
-}
-
-/// The task's status while the server does not send the changes of captured tables, or else an empty text.
-pub(crate) fn status(reader: &Reader, layout: &Layout) -> String {
-    let publication = layout.publication.iter();
-    let tables = list(
-        publication.flat_map(|own| own.missing(&reader.options, &reader.server, &layout.tables)),
-    );
-    if tables.is_empty() {
-        return tables;
-    }
-    format!("not streamed, for lack of a replica identity or a place in the publication: {tables}")
-}
-
-/// Warns of the problems that `layout` has and `previous` did not.
-pub(crate) fn warn(reader: &Reader, previous: &Layout, layout: &Layout) {
-    let report = |counter, text: &str, find: &dyn Fn(&Layout) -> Vec<&TableName>| {
-        let known = BTreeSet::from_iter(find(previous));
-        let tables: BTreeSet<_> = find(layout)
-            .into_iter()
-            .filter(|name| !known.contains(name))
-            .collect();
-        if !tables.is_empty() {
-            reader.task.count_event(counter, 1);
-            let (connector, publication) = (reader.task.connector(), &reader.options.publication);
-            tracing::warn!(connector, ?publication, tables = ?list(tables), "{text}");
-        }
-    };
-    report(
+    let counters = [
         "starts_with_unpublished_tables",
-        "the changes of some captured tables are not streamed; each needs a primary key or another replica identity, \
-         and must be in the publication (ALTER PUBLICATION ... ADD TABLE)",
-        &|layout| {
-            layout
-                .publication
-                .iter()
-                .flat_map(|own| own.missing(&reader.options, &reader.server, &layout.tables))
-                .collect()
-        },
-    );
-    report(
         "published_tables_without_identity",
-        "PostgreSQL rejects UPDATE and DELETE on some published tables; give each a replica identity, and if that has \
-         a generated column, run ALTER PUBLICATION ... SET (publish_generated_columns = stored)",
-        &|layout| {
-            layout
-                .publication
-                .iter()
-                .flat_map(|own| own.harmed(&reader.server, &layout.tables))
-                .collect()
-        },
-    );
+    ];
+    for ((counter, known), tables) in counters.into_iter().zip(find(previous)).zip(find(layout)) {
+        if !tables.is_subset(&known) {
+            reader.task.count_event(counter, 1);
+        }
+    }
 }

@@ -310,7 +310,7 @@ pub(crate) async fn lock(
         .await
     {
         Err(error) if has_code(&error, "42P01") || has_code(&error, "3F000") => {
-            while session.next_row().await?.is_some() {}
+            session.drain().await?;
             return Ok(None);
         }
         result => result?,

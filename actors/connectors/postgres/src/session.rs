@@ -2,17 +2,21 @@
 //!
 //! Messages are slices of the read buffer, so a row's text reaches the converter without a copy.
 
+mod backend;
 mod frames;
 mod login;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use odeon_connect::{ConnectError, Result, TaskContext};
+use odeon_connect_cdc::Problems;
 use postgres_protocol::message::frontend;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use self::backend::Backend;
 pub(crate) use self::frames::{Frames, MAX_MESSAGE_BYTES, Message, Notice};
 use crate::connection::{self, Settings};
 use crate::pgoutput::{self, Cell};
@@ -39,6 +43,19 @@ pub(crate) struct Session {
     task: TaskContext,
     /// How long [`Self::next`] and [`Self::send`] wait for the server.
     pub(crate) timeout: Duration,
+    /// Where a long wait for a lock is reported. Without it, such a wait is an error.
+    pub(crate) problems: Option<Problems>,
+    backend: Option<Arc<Backend>>,
+    /// Whether the end of a query is still to be read.
+    is_busy: bool,
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(backend) = self.backend.as_ref().filter(|_| self.is_busy) {
+            drop(backend.cancel());
+        }
+    }
 }
 
 impl Session {
@@ -49,14 +66,26 @@ impl Session {
         mode: Mode,
         application: &str,
     ) -> Result<Self> {
-        let log_in = |socket| async move {
+        let log_in = |socket: tokio::net::TcpStream| async move {
+            let address = socket.peer_addr()?;
             let mut session = Self {
                 socket: login::negotiate_tls(socket, settings).await?,
                 frames: Frames::default(),
                 task: task.clone(),
                 timeout: CATALOG_TIMEOUT,
+                problems: None,
+                backend: None,
+                is_busy: false,
             };
-            login::log_in(&mut session, settings, mode, application).await?;
+            let key = login::log_in(&mut session, settings, mode, application).await?;
+            session.backend = key.map(|(pid, secret)| {
+                Arc::new(Backend {
+                    settings: settings.clone(),
+                    address,
+                    pid,
+                    secret,
+                })
+            });
             Ok(session)
         };
         settings.open(task, log_in).await
@@ -84,12 +113,33 @@ impl Session {
     pub(crate) async fn next(&mut self) -> Result<Message> {
         loop {
             if let Some(message) = self.buffered()? {
+                self.is_busy &= !matches!(message.tag, b'Z' | b'W');
                 return Ok(message);
             }
             let (task, limit) = (self.task.clone(), self.timeout);
-            let filled = task.within(limit, self.fill()).await;
+            let filled = task.within(limit, Box::pin(self.fill_watched(&task))).await;
             filled.ok_or_else(|| silent(limit))??;
         }
+    }
+
+    async fn fill_watched(&mut self, task: &TaskContext) -> Result<()> {
+        let Some(backend) = self.backend.clone().filter(|_| self.is_busy) else {
+            return self.fill().await;
+        };
+        let problems = self.problems.clone();
+        tokio::select! {
+            biased;
+            filled = self.fill() => filled,
+            error = backend.watch(task, problems.as_ref()) => Err(error),
+        }
+    }
+
+    /// Discards the rest of a query that has failed, so that the session can run another.
+    pub(crate) async fn drain(&mut self) -> Result<()> {
+        while self.is_busy {
+            self.next().await?;
+        }
+        Ok(())
     }
 
     /// Sends the message that `write` encodes.
@@ -111,6 +161,7 @@ impl Session {
 
     /// Sends a query, whose rows [`Self::next_row`] then returns.
     pub(crate) async fn start(&mut self, sql: &str) -> Result<()> {
+        self.is_busy = true;
         self.send(|out| frontend::query(sql, out)).await
     }
 
@@ -127,7 +178,7 @@ impl Session {
     }
 
     /// Runs statements and returns their rows, with an empty string for a null. After an error, drop the session
-    /// or call [`Self::next_row`] until it returns `None`.
+    /// or call [`Self::drain`].
     pub(crate) async fn query(&mut self, sql: &str) -> Result<Vec<Vec<String>>> {
         self.start(sql).await?;
         let mut rows = Vec::new();
@@ -185,6 +236,17 @@ impl Session {
 
     /// Logs out, so that the server does not log a lost connection.
     pub(crate) async fn close(mut self) {
+        self.log_out().await;
+    }
+
+    /// Logs out, and returns when the server has released the session's slot.
+    pub(crate) async fn close_and_wait(mut self) {
+        self.log_out().await;
+        while self.next().await.is_ok() {}
+    }
+
+    async fn log_out(&mut self) {
+        self.is_busy = false;
         let terminate = |out: &mut BytesMut| {
             frontend::terminate(out);
             Ok(())

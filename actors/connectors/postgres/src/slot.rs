@@ -121,7 +121,7 @@ pub(crate) fn gap(
 pub(crate) fn gap_error(position: &Position, cause: &str) -> ConnectError {
     ConnectError::fatal(format!(
         "the changes after the stored position {} may be lost: {cause}. To start again with a new snapshot, \
-         set snapshot.mode=when_needed, or stop the connector and reset its offsets",
+         set snapshot.mode=when_needed. A snapshot removes no rows, so empty the copies first",
         position.commit
     ))
 }

@@ -18,7 +18,7 @@ use crate::pgoutput::{self, Cell};
 use crate::reader::{BEGIN, Place, Reader};
 use crate::scan::{self, Scan, fill_cursor};
 use crate::session::Session;
-use crate::visibility;
+use crate::{unpublished, visibility};
 
 /// What the rows of one table share.
 struct Shared {
@@ -102,9 +102,18 @@ impl Snapshot<'_> {
                 .finished
                 .iter()
                 .any(|(oid, entry)| *oid == table.oid && entry.name == root.name);
-            let Some(entry) = entry.filter(|_| !is_finished) else {
+            // An incremental snapshot reads these tables as soon as it can.
+            let options = &self.reader.options;
+            let is_deferred = layout.is_deferred(table)
+                || options.streams() && !options.is_strict && layout.readable(table).is_none();
+            let Some(entry) = entry.filter(|_| !is_finished && !is_deferred) else {
                 continue;
             };
+            if options.streams() && !layout.is_published(table) {
+                self.reader
+                    .problems()
+                    .mark_incomplete(Some(&root.name.id()), unpublished::INTERRUPTED);
+            }
             let position = SnapshotPosition {
                 table: table.name.to_string(),
                 rows: self.rows,

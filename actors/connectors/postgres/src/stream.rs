@@ -10,6 +10,7 @@ use std::time::Duration;
 use odeon_connect::{ConnectError, Result};
 
 use crate::catalog;
+use crate::config::Options;
 use crate::connection::{context, quote};
 use crate::history::History;
 use crate::monitor::Monitor;
@@ -61,11 +62,7 @@ pub(crate) async fn run(reader: Reader) -> Result<()> {
     // This session must run no SQL. A query caches the present definitions of the tables that it touches, and the
     // server would then decode older changes with those, and put values into the wrong columns.
     let mut session = reader.connect(Mode::Replication).await?;
-    // A busy server sends a keepalive at least every half of its own timeout.
-    session.timeout = match reader.server.sender_timeout_ms {
-        0 => CATALOG_TIMEOUT,
-        timeout => Duration::from_millis(timeout).max(MIN_SILENCE),
-    };
+    session.timeout = silence_limit(&reader);
     let mut stream = Stream {
         written: reader.position.change,
         reader,
@@ -85,6 +82,23 @@ pub(crate) async fn run(reader: Reader) -> Result<()> {
     stream.follow().await
 }
 
+/// A busy server sends a keepalive at least every half of its own timeout.
+pub(crate) fn silence_limit(reader: &Reader) -> Duration {
+    match reader.server.sender_timeout_ms {
+        0 => CATALOG_TIMEOUT,
+        timeout => Duration::from_millis(timeout).max(MIN_SILENCE),
+    }
+}
+
+/// The command that streams the transactions which commit at `start` or later.
+pub(crate) fn command(options: &Options, start: Lsn) -> String {
+    format!(
+        "START_REPLICATION SLOT {} LOGICAL {start} (proto_version '1', publication_names '{}')",
+        quote(&options.slot),
+        quote(&options.publication).replace('\'', "''")
+    )
+}
+
 impl Stream {
     fn now(&self) -> Duration {
         self.reader.now()
@@ -95,12 +109,7 @@ impl Stream {
             Arc::clone(&self.reader.options),
             self.reader.position.clone(),
         );
-        let command = format!(
-            "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{}')",
-            quote(&options.slot),
-            position.commit,
-            quote(&options.publication).replace('\'', "''")
-        );
+        let command = command(&options, position.commit);
         // The host's name may lead to another server by now.
         let history = History::read(&mut self.session).await?;
         let started = self.session.start_copy_both(&command).await;
@@ -267,7 +276,7 @@ impl Stream {
                     "the PostgreSQL server is shutting down",
                 ));
             }
-            b'N' => return self.notice(&Notice::parse(&message.body)),
+            b'N' => return check_notice(&self.reader, &Notice::parse(&message.body)),
             _ => return Ok(()),
         }
         // The values are slices of the read buffer, which they keep in memory.
@@ -288,24 +297,24 @@ impl Stream {
         };
         self.logical(lsn, data, message.oversized).await
     }
+}
 
-    /// Since PostgreSQL 18, the server skips the changes that were made while the publication did not exist.
-    fn notice(&self, notice: &Notice) -> Result<()> {
-        if notice.routine == "LoadPublications" {
-            let name = quote(&self.reader.options.publication);
-            return Err(ConnectError::fatal(format!(
-                "changes are lost, because publication {name} did not exist when they were made. \
-                 To start again with a new snapshot, stop the connector and reset its offsets"
-            )));
-        }
-        // The server sends nothing until that standby is back, so the task must not look healthy.
-        if notice.routine == "StandbySlotsHaveCaughtup" {
-            return Err(ConnectError::retriable(format!(
-                "the server holds changes back for a standby: {}",
-                notice.message
-            )));
-        }
-        tracing::warn!(connector = self.reader.task.connector(), text = ?notice.message, "PostgreSQL sent a warning");
-        Ok(())
+/// Since PostgreSQL 18, the server skips the changes that were made while the publication did not exist.
+pub(crate) fn check_notice(reader: &Reader, notice: &Notice) -> Result<()> {
+    if notice.routine == "LoadPublications" {
+        let name = quote(&reader.options.publication);
+        return Err(ConnectError::fatal(format!(
+            "changes are lost, because publication {name} did not exist when they were made. \
+                 To start again with a new snapshot, stop the connector, empty the copies and reset its offsets"
+        )));
     }
+    // The server sends nothing until that standby is back, so the task must not look healthy.
+    if notice.routine == "StandbySlotsHaveCaughtup" {
+        return Err(ConnectError::retriable(format!(
+            "the server holds changes back for a standby: {}",
+            notice.message
+        )));
+    }
+    tracing::warn!(connector = reader.task.connector(), text = ?notice.message, "PostgreSQL sent a warning");
+    Ok(())
 }

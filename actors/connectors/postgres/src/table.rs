@@ -259,7 +259,7 @@ impl CapturedTable {
                         .and_then(|text| field.codec.decode(text, &mut loss));
                     value.ok_or_else(|| {
                         ConnectError::fatal(format!(
-                            "failed to decode a value of column {table}.{}; column.exclude.list can leave it out",
+                            "failed to decode a value of column {table}.{}",
                             column.name
                         ))
                     })?

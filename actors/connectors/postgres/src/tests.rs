@@ -141,6 +141,18 @@ fn a_position_of_0_1_1_has_no_timeline_and_a_new_one_keeps_it() {
 }
 
 #[test]
+fn a_position_of_format_14_keeps_its_witness_and_gap_until_its_lsn_is_changed() {
+    let mut offset = json!({
+        "lsn": 90, "lsn_proc": 90, "lsn_commit": 90, "messageType": "COMMIT", "checked_lsn": 90, "gap": "restored",
+        "witness": r#"{"publication":"p","since":50,"transaction":[7,1798297207939000]}"#,
+    });
+    assert_eq!(Position::read(&offset).unwrap().offset(), offset);
+    offset["lsn_commit"] = 20.into();
+    let altered = Position::read(&offset).unwrap();
+    assert_eq!((altered.witness, altered.gap), (None, None));
+}
+
+#[test]
 fn values_that_a_type_cannot_hold_are_reported() {
     let null = |loss| ("null".to_owned(), Some(loss));
     let latest = "294276-12-31 23:59:59.999999";

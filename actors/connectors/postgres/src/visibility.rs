@@ -45,7 +45,7 @@ pub(crate) struct View {
     flush_delay_ms: u64,
     #[serde(skip)]
     pub(crate) taken: Duration,
-    /// Changes with the tables, their keys and the publications.
+    /// Changes with the tables, their keys, the publications and the members of roles.
     pub(crate) fingerprint: String,
 }
 
@@ -63,7 +63,7 @@ impl View {
                 (SELECT sum(hashtext(xmin::text))::text FROM (
                     SELECT xmin FROM pg_class WHERE relkind IN ('r', 'p', 'i') AND relpersistence <> 't'
                     UNION ALL SELECT xmin FROM pg_namespace UNION ALL SELECT xmin FROM pg_inherits
-                    UNION ALL SELECT xmin FROM pg_publication
+                    UNION ALL SELECT xmin FROM pg_publication UNION ALL SELECT xmin FROM pg_auth_members
                     UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass) versions)
                     AS fingerprint
             FROM txid_current_snapshot() s"

@@ -90,6 +90,19 @@ impl Target {
         }
     }
 
+    pub(super) async fn reconnect(&mut self, database: &SourceDatabase) {
+        let is_postgres = matches!(database, SourceDatabase::Postgres(_));
+        self.session = database
+            .session(if is_postgres { "postgres" } else { USER })
+            .await;
+    }
+
+    pub(super) async fn empty(&mut self, table: &str) {
+        self.session
+            .sql(&format!("DELETE FROM {}.{table}", self.namespace))
+            .await;
+    }
+
     pub(super) async fn has_mark(&mut self, mark: u64) -> bool {
         let query = format!(
             "SELECT id FROM {}.zz_marks WHERE id = {mark}",

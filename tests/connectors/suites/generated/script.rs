@@ -28,6 +28,10 @@ pub(super) struct Script {
     pub(super) caught_up_at: usize,
     /// Whether the SQL sink copies the tables. They then keep their names and keys, and have no children.
     pub(super) is_copied: bool,
+    /// The names of the captured tables without a key that migrations have left behind, which have no copy.
+    pub(super) keyless: Vec<String>,
+    /// The table of each rebuild.
+    pub(super) rebuilt: Vec<String>,
     types: Vec<ColumnType>,
     /// The default character set of both namespaces.
     charset: &'static str,
@@ -47,6 +51,8 @@ impl Script {
             random,
             namespace: namespace.clone(),
             statements: Vec::new(),
+            keyless: Vec::new(),
+            rebuilt: Vec::new(),
             tables: Vec::new(),
             is_copied,
             types: dialect.types(is_copied),
@@ -110,6 +116,13 @@ impl Script {
             }
             self.tables[index] = table;
         }
+    }
+
+    /// Adds a transaction for each table.
+    pub(super) fn write_to_all(&mut self) {
+        let mut tables = std::mem::take(&mut self.tables);
+        tables.iter_mut().for_each(|table| self.transaction(table));
+        self.tables = tables;
     }
 
     /// Repeats an application's first statements, which do nothing, with definitions that are out of date.

@@ -37,12 +37,16 @@ pub(super) struct Trial {
     /// The statement that commits a prepared transaction.
     commit: Option<String>,
     session: SqlSession,
+    /// The session that holds a long lock.
+    locker: SqlSession,
     proxy: Proxy,
     config: Value,
     topic: Topic,
     /// The database that the SQL sink writes to, if the seed has one. Its events then bypass `topic`.
     target: Option<Target>,
     marks: u64,
+    /// How many of the script's rebuilds have had their remedy.
+    repaired: usize,
     /// For each captured namespace, a step after which the connector was streaming it.
     streamed_since: BTreeMap<String, usize>,
     phase_start: Instant,
@@ -75,6 +79,7 @@ impl Trial {
         };
         let mut session = database.session(database_name).await;
         session.sql(settings).await;
+        let locker = database.session(database_name).await;
         let config = config(&script, seed);
         let mut log = vec![format!("-- {config}"), format!("{settings};")];
         let target = match target {
@@ -92,9 +97,11 @@ impl Trial {
             script,
             executed: 0,
             commit: None,
+            locker,
             session,
             proxy,
             marks: 0,
+            repaired: 0,
             streamed_since: BTreeMap::new(),
             phase_start: Instant::now(),
             ddl_times: Vec::new(),
@@ -158,6 +165,7 @@ impl Trial {
                 }
             }
             Phase::Recheck => self.compare(odeon).await,
+            Phase::BackedUp | Phase::Restored => unreachable!("only copies are restored"),
         }
     }
 
@@ -404,6 +412,8 @@ impl Trial {
         };
         coverage.statements += self.executed;
         coverage.events += self.topic.events;
+        coverage.keyless_tables += self.script.keyless.len();
+        coverage.rebuilds += self.script.rebuilt.len();
         coverage.kills_in_initial += inside(&self.kill_times, &self.topic.initial_reads);
         coverage.ddl_in_initial += inside(&self.ddl_times, &self.topic.initial_reads);
         coverage.kills_in_incremental += inside(&self.kill_times, &self.topic.incremental_reads);

@@ -21,6 +21,22 @@ impl SourceDatabase {
         }
     }
 
+    /// Kills the server, copies one of its directories over another, and starts it. Its data is in `data`.
+    pub(crate) async fn copy_volume(&mut self, from: &str, to: &str) {
+        match self {
+            Self::Postgres(server) => {
+                server.process.kill();
+                server.directory.copy(from, to);
+                server.restart().await;
+            }
+            Self::MySql(server) => {
+                server.process.kill();
+                server.directory.copy(from, to);
+                server.restart().await;
+            }
+        }
+    }
+
     /// The name of a table of the database `test`, as a connector's lists and topics have it.
     pub(crate) fn qualified(&self, table: &str) -> String {
         match self {

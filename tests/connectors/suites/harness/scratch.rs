@@ -75,6 +75,12 @@ impl Scratch {
         self.file(name)
     }
 
+    /// Replaces the subdirectory `to` by a copy of `from`.
+    pub(crate) fn copy(&self, from: &str, to: &str) {
+        let _ = fs::remove_dir_all(self.file(to));
+        run(Command::new("cp").args(["-aT", &self.file(from), &self.file(to)]));
+    }
+
     /// Makes the user that runs the servers the owner of everything in this directory.
     pub(crate) fn give_to_server(&self) {
         if is_root() {

@@ -92,7 +92,7 @@ async fn memory_does_not_grow_with_a_transaction_or_with_rows_of_other_tables() 
     );
 
     pipeline.db.sql(&huge_row.replace("other", "t")).await;
-    let trace = pipeline.odeon.wait_fatal(NAME).await;
+    let trace = pipeline.odeon.wait_reported(NAME, "may lack").await;
     assert!(
         trace.contains("test.t") && trace.contains("32 MiB"),
         "{trace}"
@@ -157,7 +157,7 @@ async fn a_session_that_logs_statements_or_partial_rows_fails_the_task_until_it_
             .db
             .sql("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE other LIKE t")
             .await;
-        let config = json!({"table.exclude.list": "test.other"});
+        let config = json!({"table.exclude.list": "test.other", "event.processing.failure.handling.mode": "fail"});
         pipeline.capture(config.clone()).await;
         pipeline
             .db
@@ -178,16 +178,12 @@ async fn a_session_that_logs_statements_or_partial_rows_fails_the_task_until_it_
         );
         assert_eq!(pipeline.rows("t").await, [json!({"id": 1, "n": 0})]);
 
-        let skipping = merged(
-            config,
-            json!({"event.processing.failure.handling.mode": "warn"}),
-        );
+        let skipping = merged(config, printed_settings(&trace));
         pipeline.odeon.create(NAME, pipeline.config(skipping)).await;
         pipeline.db.sql("UPDATE t SET n = 2").await;
-        assert_eq!(
-            pipeline.odeon.consume("cdc.test.t", 2).await[1].value["after"]["n"],
-            2
-        );
+        pipeline.odeon.wait_reported(NAME, "test.t may lack").await;
+        pipeline.wait_repaired().await;
+        pipeline.assert_converged("t").await;
     }
 }
 

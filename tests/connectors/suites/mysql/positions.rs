@@ -300,3 +300,87 @@ async fn a_promoted_replica_that_lacks_what_was_read_is_a_gap() {
         assert!(trace.contains("cannot send the changes after"), "{trace}");
     }
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn a_restored_volume_whose_binlog_has_grown_again_is_a_gap_also_after_a_purge() {
+    for flavor in FLAVORS {
+        let mut pipeline = Pipeline::start(flavor, &[]).await;
+        pipeline.db.sql(TABLE).await;
+        pipeline.capture(json!({})).await;
+        pipeline.catch_up().await;
+        // A snapshot of a running server has the start of the position's file.
+        for signal in ["-STOP", "-CONT"] {
+            run(std::process::Command::new("sh").args([
+                "-c",
+                &format!("kill {signal} {}", pipeline.db.process.pid()),
+            ]));
+            if signal == "-STOP" {
+                pipeline.db.directory.copy("data", "backup");
+            }
+        }
+        pipeline.catch_up().await;
+        pipeline.odeon.stop_connector(NAME).await;
+        pipeline.db.process.kill();
+        pipeline.db.directory.copy("backup", "data");
+        pipeline.db.restart().await;
+        let (db, odeon) = (&pipeline.db, &pipeline.odeon);
+        db.sql("INSERT INTO t VALUES (1, 0)").await;
+        odeon.resume_connector(NAME).await;
+        let error = odeon.wait_fatal(NAME).await;
+        assert!(error.contains("lacks that position"), "{error}");
+        odeon.stop_connector(NAME).await;
+        purge(db).await;
+        odeon.resume_connector(NAME).await;
+        assert_eq!(odeon.wait_fatal(NAME).await, error);
+        odeon
+            .create(NAME, pipeline.config(printed_settings(&error)))
+            .await;
+        odeon.consume("cdc.test.t", 1).await;
+        pipeline.assert_converged("t").await;
+        odeon.wait_reported(NAME, "the topics may lack").await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn a_replica_must_log_what_it_applies_and_is_waited_for() {
+    for flavor in FLAVORS {
+        let mut replica = MySql::start_with(
+            flavor,
+            &[
+                "--log-slave-updates=OFF",
+                "--relay-log=relay",
+                "--skip-slave-start",
+            ],
+            None,
+        )
+        .await;
+        let pipeline = Pipeline::start(flavor, &[]).await;
+        replica.sql(&follow(&pipeline.db)).await;
+        let errors = pipeline.odeon.validate(config(&replica, json!({}))).await;
+        let option = errors.split_once("start it with ").unwrap().1.trim();
+        replica.process.stop().await;
+        replica.process.add_args([format!("--{option}")]);
+        replica.restart().await;
+        replica.sql("START REPLICA SQL_THREAD").await;
+        pipeline
+            .db
+            .sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)"))
+            .await;
+        pipeline.capture(json!({})).await;
+        pipeline
+            .odeon
+            .create(NAME, config(&replica, json!({})))
+            .await;
+        let wait = "waiting for the replica";
+        wait_until(wait, async || {
+            pipeline.running_status().await.contains(wait)
+        })
+        .await;
+        replica.sql("START REPLICA IO_THREAD").await;
+        pipeline.db.sql("INSERT INTO t VALUES (2, 0)").await;
+        pipeline.catch_up().await;
+        assert_eq!(ids(&pipeline).await, [1, 2]);
+    }
+}

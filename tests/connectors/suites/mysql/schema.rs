@@ -84,7 +84,11 @@ async fn unknown_columns_come_from_full_row_metadata_or_else_fail_the_task() {
         let arrive =
             "CREATE TABLE other.t (id int PRIMARY KEY, a int, b int); RENAME TABLE other.t TO t";
         // Without snapshots, it cannot read such a table later either.
-        pipeline.capture(json!({"snapshot.mode": "no_data"})).await;
+        pipeline
+            .capture(
+                json!({"snapshot.mode": "no_data", "inconsistent.schema.handling.mode": "fail"}),
+            )
+            .await;
         odeon.stop_connector(NAME).await;
         db.sql(&format!(
             "CREATE DATABASE other; {arrive}; {TWO_ALTERS}; DROP TABLE t"
@@ -119,7 +123,7 @@ async fn unknown_columns_come_from_full_row_metadata_or_else_fail_the_task() {
         odeon.resume_connector(NAME).await;
         let trace = odeon.wait_fatal(NAME).await;
         assert!(
-            trace.contains("test.t") && trace.contains("binlog_row_metadata=FULL"),
+            trace.contains("test.t") && trace.contains("inconsistent.schema.handling.mode=warn"),
             "{trace}"
         );
         odeon
@@ -225,7 +229,8 @@ async fn generated_columns_are_streamed_and_no_default_or_topic_is_guessed() {
         db.sql("CREATE TABLE `a$b` (id int PRIMARY KEY); INSERT INTO `a$b` VALUES (1)")
             .await;
         odeon.resume_connector(NAME).await;
-        let trace = odeon.wait_fatal(NAME).await;
+        pipeline.catch_up().await;
+        let trace = odeon.wait_reported(NAME, "may lack").await;
         assert!(
             trace.contains("would share the topic cdc.test.a_b"),
             "{trace}"

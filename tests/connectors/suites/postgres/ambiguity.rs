@@ -11,11 +11,11 @@ const INSERT: &str = "insert into events values (11, 1)";
 const DETACH: &str = "alter table events detach partition p1";
 const REMEDY: &str = "event.processing.failure.handling.mode=warn";
 
-/// A connector with these settings that streams the table `events`.
+/// A strict connector with these settings that streams the table `events`.
 async fn capture_events(setup: &str, settings: &Value) -> (Postgres, Odeon) {
     let (database, odeon) = start(setup).await;
     odeon
-        .create("pg", config(database.port, settings.clone()))
+        .create("pg", config(database.port, strict(settings.clone())))
         .await;
     wait_streaming(&database, 1).await;
     converges(&database, &odeon, "events").await;
@@ -45,6 +45,7 @@ async fn stops_until_tolerated(
         )
         .await;
     wait_until(counter, async || odeon.log().contains(counter)).await;
+    odeon.wait_reported("pg", "may lack changes").await;
 }
 
 #[tokio::test]
@@ -104,10 +105,7 @@ async fn a_partition_that_left_a_parent_without_a_key_unpublished_stops_the_task
         insert into events values (1, 1)";
     let (database, odeon) = capture_events(setup, &only_events()).await;
     while_stopped(&database, &odeon, &[CREATE, ATTACH, INSERT, DETACH]).await;
-    assert_contains(
-        &odeon.wait_fatal("pg").await,
-        "add it to table.include.list",
-    );
+    assert_contains(&odeon.wait_fatal("pg").await, "was dropped or detached");
     odeon
         .create(
             "pg",
@@ -254,7 +252,9 @@ async fn a_delete_after_a_swap_stops_the_task_unless_the_new_table_was_published
 async fn two_tables_with_one_topic_stop_the_task_also_after_a_restart() {
     let (database, odeon) =
         start("create table 订单 (id int primary key); insert into 订单 values (1)").await;
-    odeon.create("pg", config(database.port, json!({}))).await;
+    odeon
+        .create("pg", config(database.port, strict(json!({}))))
+        .await;
     odeon.consume("pg.public.__", 1).await;
     while_stopped(
         &database,

@@ -107,8 +107,10 @@ async fn a_publication_follows_swaps_or_the_task_says_why_not() {
         insert into kept values (1)",
     )
     .await;
-    let errors = odeon.validate(config(database.port, json!({}))).await;
-    assert_contains(&errors, r#"has a generated column: "public"."computed"."#);
+    let errors = odeon
+        .validate(config(database.port, strict(json!({}))))
+        .await;
+    assert_contains(&errors, r#"on these tables: "public"."computed"."#);
     let with_mode = |mode| {
         config(
             database.port,
@@ -132,9 +134,11 @@ async fn a_publication_follows_swaps_or_the_task_says_why_not() {
     odeon.create("pg", with_mode("disabled")).await;
     database.sql(&swap("t")).await;
     odeon.resume_connector("pg").await;
-    let remedy = r#"ALTER PUBLICATION "dbz_publication" ADD TABLE "public"."t""#;
-    assert_contains(&odeon.wait_state("pg", "FAILED").await, remedy);
-    database.sql(remedy).await;
+    run_advice(
+        &database,
+        &odeon.wait_reported("pg", "is not streamed").await,
+    )
+    .await;
     converges(&database, &odeon, "t").await;
 }
 

@@ -6,8 +6,7 @@ use super::*;
 #[ignore = "needs servers"]
 async fn the_default_publication_follows_new_tables_and_never_breaks_their_writes() {
     let (database, odeon) = start("create table parts (id int) partition by list (id)").await;
-    let settings =
-        json!({"snapshot.mode": "no_data", "event.processing.failure.handling.mode": "warn"});
+    let settings = json!({"snapshot.mode": "no_data"});
     odeon.create("pg", config(database.port, settings)).await;
     wait_streaming(&database, 1).await;
     database
@@ -53,9 +52,11 @@ async fn the_default_publication_follows_new_tables_and_never_breaks_their_write
 
 #[tokio::test]
 #[ignore = "needs servers"]
-async fn a_later_captured_table_without_a_key_fails_the_task_until_it_has_one() {
+async fn a_later_captured_table_without_a_key_fails_a_strict_task_until_it_has_one() {
     let (database, odeon) = start("create table t (id int primary key)").await;
-    odeon.create("pg", config(database.port, json!({}))).await;
+    odeon
+        .create("pg", config(database.port, strict(json!({}))))
+        .await;
     wait_streaming(&database, 1).await;
     database
         .sql("create table keyless (id int); insert into keyless values (1), (2)")
@@ -104,5 +105,11 @@ async fn snapshot_and_stream_have_the_same_generated_columns() {
     assert_contains(
         &odeon.wait_fatal("pg").await,
         "has the generated column kept",
+    );
+    let keyed = json!({"publication.name": "plain", "message.key.columns": "public.t:n"});
+    odeon.create("pg", config(database.port, keyed)).await;
+    assert_eq!(
+        odeon.consume("pg.public.t", 1).await[0].key,
+        json!({"n": 5})
     );
 }

@@ -151,6 +151,12 @@ async fn changes_made_without_the_publication_are_not_skipped_silently() {
         &odeon.wait_fatal("pg").await,
         "did not exist when they were made",
     );
+    stop(&database, &odeon).await;
+    odeon.expect("DELETE", "/connectors/pg/offsets", None).await;
+    odeon.resume_connector("pg").await;
+    converges_from(1, &database, &odeon, "t").await;
+    database.sql("insert into t values (3)").await;
+    converges_from(1, &database, &odeon, "t").await;
 }
 
 #[tokio::test]
@@ -190,6 +196,16 @@ async fn a_task_ends_its_predecessors_backend_and_no_other() {
         &format!("slot debezium is in use by process {successor}"),
     );
     assert_eq!(holder().await, successor);
+    odeon
+        .create(
+            "second",
+            config(
+                database.port,
+                json!({"topic.prefix": "second", "slot.name": "second"}),
+            ),
+        )
+        .await;
+    odeon.consume("second.public.t", 2).await;
 }
 
 /// The offset has the form that Debezium 3.7.1 stores after the second of three rows of a `COPY`.

@@ -44,6 +44,22 @@ impl Incremental {
         .map_err(ConnectError::fatal)
     }
 
+    /// Reports that a change of a table was skipped. Only the first one since the last acknowledgement queues a
+    /// snapshot, so that a lasting cause does not make the connector read the table continuously.
+    ///
+    /// # Errors
+    /// The queue is full.
+    pub fn skipped(&mut self, table: TableId, cause: &ConnectError) -> Result<()> {
+        self.task.count_event("events_skipped", 1);
+        match self
+            .problems
+            .mark_incomplete(Some(&table), &cause.to_string())
+        {
+            true => self.repair(table, "a change was skipped"),
+            false => Ok(()),
+        }
+    }
+
     /// As [`Self::repair`], for the rows that match an SQL expression. If many are pending, the whole table is read.
     ///
     /// # Errors
@@ -155,6 +171,7 @@ impl Incremental {
             Action::PauseSnapshot => (self.queue.paused, self.held) = (true, None),
             Action::ResumeSnapshot => self.queue.paused = false,
             Action::Log => {}
+            Action::AcknowledgeProblems => self.problems.acknowledge(&data.data_collections)?,
         }
         tracing::info!(connector = self.task.connector(), ?action, text = ?data.message, "applied a signal");
         self.changed();

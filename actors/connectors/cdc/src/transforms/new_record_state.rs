@@ -201,8 +201,7 @@ struct NewRecordState {
 impl NewRecordState {
     fn new(settings: Settings, default: Mode) -> Result<Self, ConfigError> {
         if !settings.drop_fields_header_name.is_empty() {
-            let reason =
-                "drop.fields.header.name is not implemented; remove fields with ReplaceField";
+            let reason = "drop.fields.header.name is not implemented";
             return Err(ConfigError::new("drop.fields.header.name", reason));
         }
         let old = (settings.delete_handling_mode, settings.drop_tombstones);

@@ -35,6 +35,7 @@ pub(super) async fn at_current_position(
     // The definitions are read before and after instead of under the lock, which keeps the lock short.
     let catalog = Server::catalog(client, options).await?;
     let before = server.definitions(client, &catalog, options).await?;
+    catalog.check_supported()?;
     let position = open(capture, client).await?;
     let catalog = Server::catalog(client, options).await?;
     let mut tables = server.definitions(client, &catalog, options).await?;

@@ -20,6 +20,8 @@ use crate::snapshot::{self, TableQuery};
 use crate::table::TableName;
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// The additional backoff after an attempt that may have read a whole chunk.
+const UNREADABLE_BACKOFF: Duration = Duration::from_secs(4);
 /// How long a query waits for the streamed transactions to become visible.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -195,7 +197,8 @@ impl Stream<'_> {
             client.query(&format!("START TRANSACTION {access}")).await?;
             match self.read(&mut client, &name, request).await {
                 Ok(()) => {}
-                Err(Failure { code: None, error }) => return Err(error),
+                // The connection may be inside a result, so it is dropped.
+                Err(Failure { code: None, error }) => return self.unreadable(&name, &error),
                 Err(failure)
                     if failure.error.is_fatal()
                         && !failure.is_denied()
@@ -210,6 +213,28 @@ impl Stream<'_> {
             self.postpone("a transaction is in the binlog but has not committed");
         }
         self.chunks.client = Some(client);
+        Ok(())
+    }
+
+    /// Handles a table whose columns or values cannot be converted.
+    fn unreadable(&mut self, name: &TableName, error: &ConnectError) -> Result<()> {
+        Self::check_skippable(self.capture.options.on_bad_event, error)?;
+        let (reason, incremental) = (error.to_string(), &mut self.capture.incremental);
+        // Each attempt at a table without chunks would repeat its first rows.
+        if self
+            .chunks
+            .query
+            .take()
+            .is_some_and(|query| query.name == *name && !query.is_ordered())
+        {
+            incremental
+                .problems()
+                .mark_incomplete(Some(&name.id()), &reason);
+            incremental.abandon(&reason);
+        } else {
+            self.postpone(&reason);
+            self.chunks.retry_at += UNREADABLE_BACKOFF;
+        }
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use crate::binlog::table_map::{self, TableMap};
 use crate::captured::CapturedTable;
 use crate::cell::Cell;
 use crate::columns::Input;
+use crate::config::FailureMode;
 use crate::connection::in_context;
 use crate::reader::{Reader, malformed};
 use crate::table::TableName;
@@ -87,8 +88,7 @@ impl Stream<'_> {
             }
             let message = format!(
                 "the columns of the table {name} at this position are unknown, and do not follow from its current \
-                 definition. Skip these changes with inconsistent.schema.handling.mode=warn, and take an incremental \
-                 snapshot of the table. binlog_row_metadata=FULL prevents this"
+                 definition"
             );
             return Ok(Err(Undecodable::UnknownColumns(ConnectError::fatal(
                 message,
@@ -119,7 +119,7 @@ impl Stream<'_> {
         if self.tracker.is_event_written() && options.transaction_topic.is_none() {
             return Ok(());
         }
-        let (on_bad_event, on_unknown_columns) = (options.on_bad_event, options.on_unknown_columns);
+        let on_unknown_columns = options.on_unknown_columns.or(options.on_bad_event);
         let decoder = match self.tables.get(&id).map(|mapped| &mapped.decoder) {
             Some(None) => return Ok(()),
             Some(Some(Err(Undecodable::ReadLater))) => {
@@ -133,13 +133,22 @@ impl Stream<'_> {
                 let error = ConnectError::fatal(
                     "rows have no table map: the position is inside a transaction",
                 );
-                return self.tolerate(on_bad_event, error);
+                return self.tolerate(&error);
             }
             Some(Some(Err(Undecodable::UnknownColumns(error)))) => {
-                return self.tolerate(on_unknown_columns, error.clone());
+                if on_unknown_columns == Some(FailureMode::Fail) {
+                    return Err(ConnectError::fatal(format!(
+                        "{error}. To continue, set inconsistent.schema.handling.mode=warn"
+                    )));
+                }
+                return self
+                    .capture
+                    .incremental
+                    .skipped(self.tables[&id].name.id(), error);
             }
             Some(Some(Err(Undecodable::Unsupported(error)))) => {
-                return self.tolerate(on_bad_event, error.clone());
+                let (name, error) = (self.tables[&id].name.clone(), error.clone());
+                return self.skip(&name, &error);
             }
             Some(Some(Ok(decoder))) => Arc::clone(decoder),
         };
@@ -148,7 +157,10 @@ impl Stream<'_> {
                 format_args!("table {}", decoder.captured.events.name()),
                 &error,
             );
-            self.tolerate(on_bad_event, error)
+            self.skip(
+                &TableName::new(&*decoder.captured.database, &*decoder.captured.table),
+                &error,
+            )
         })
     }
 
@@ -159,8 +171,7 @@ impl Stream<'_> {
         }
         if !rows.is_complete {
             return Err(ConnectError::fatal(
-                "a session has logged rows without all their columns; binlog_row_image must be FULL in every session. \
-                 To skip these changes, set event.processing.failure.handling.mode=warn",
+                "a session has logged rows without all their columns; binlog_row_image must be FULL in every session",
             ));
         }
         // Unpacked rows are a buffer of their own.

@@ -29,8 +29,18 @@ pub(super) struct Tracker {
 
 impl Tracker {
     pub(super) fn new(start: &Checkpoint, server: &str) -> Self {
+        let mut position = start.position.clone();
+        // The offset in another server's file must not be stored as one in this server's.
+        if start.server.as_deref() != Some(server)
+            && position
+                .gtids
+                .as_ref()
+                .is_some_and(|gtids| !gtids.is_empty())
+        {
+            position.offset = 4;
+        }
         Self {
-            position: start.position.clone(),
+            position,
             transaction: None,
             last_gtid: None,
             resumed: Some(start.clone()).filter(|start| start.progress != Progress::default()),
@@ -72,6 +82,7 @@ impl Tracker {
                 .map_or_else(Progress::default, |open| open.read.max(open.written)),
             server: Some(self.server.clone()),
             file_created: self.file_created,
+            gap: None,
         })
     }
 

@@ -161,12 +161,10 @@ impl Stream<'_> {
             }
         }
         let error = ConnectError::fatal(format!(
-            "the XA transaction {} commits, but the binlog with its rows has been purged. Skip it with \
-             event.processing.failure.handling.mode=warn, and take an incremental snapshot of its tables",
+            "the XA transaction {} commits, but the binlog with its rows has been purged",
             lossy(id)
         ));
-        self.tolerate(self.capture.options.on_bad_event, error)
-            .map(|()| None)
+        self.tolerate(&error).map(|()| None)
     }
 
     /// Adds the transactions that are still prepared at the end of a file, or at the stream's position in it.

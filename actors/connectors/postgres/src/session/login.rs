@@ -59,8 +59,7 @@ pub(super) async fn negotiate_tls(
         b'S' => {}
         b'N' if mode == SslMode::Prefer => return Ok(Box::new(socket)),
         b'N' => {
-            let message =
-                "the server does not offer TLS; set ssl=on there, or change database.sslmode";
+            let message = "the server does not offer TLS, which database.sslmode requires";
             return Err(ConnectError::fatal(message));
         }
         _ => {
@@ -76,12 +75,13 @@ pub(super) async fn negotiate_tls(
     ))
 }
 
+/// Returns the id of the server's process and the secret that cancels its queries.
 pub(super) async fn log_in(
     session: &mut Session,
     settings: &Settings,
     mode: Mode,
     application: &str,
-) -> Result<()> {
+) -> Result<Option<(i32, i32)>> {
     let mut parameters = PARAMETERS.to_vec();
     parameters.extend([("user", &*settings.user), ("application_name", application)]);
     parameters.extend(settings.database.as_deref().map(|name| ("database", name)));
@@ -111,8 +111,7 @@ pub(super) async fn log_in(
             }
             _ => {
                 return Err(ConnectError::fatal(
-                    "the server requires an authentication method that is not supported; \
-                     use scram-sha-256, md5, password or cert in pg_hba.conf",
+                    "the server requires an authentication method other than scram-sha-256, md5, password and cert",
                 ));
             }
         };
@@ -120,8 +119,21 @@ pub(super) async fn log_in(
             .send(|out| frontend::password_message(&response, out))
             .await?;
     }
-    while session.next().await?.tag != b'Z' {}
-    Ok(())
+    let mut key = None;
+    loop {
+        let mut message = session.next().await?;
+        match message.tag {
+            b'K' => {
+                key = message
+                    .body
+                    .try_get_i32()
+                    .ok()
+                    .zip(message.body.try_get_i32().ok())
+            }
+            b'Z' => return Ok(key),
+            _ => {}
+        }
+    }
 }
 
 async fn scram(session: &mut Session, password: &[u8]) -> Result<()> {

@@ -110,7 +110,8 @@ impl Stream {
         if self.is_written(id) {
             return Ok(());
         }
-        self.relations.check(&self.reader, relation, id.xid, effect)
+        self.relations
+            .check(&mut self.reader, relation, id.xid, effect)
     }
 
     /// `message` is the kind and the rest of the message, or the length of one that is too large.
@@ -125,7 +126,16 @@ impl Stream {
             return Ok(());
         };
         let change = match message {
-            Ok((kind, rest)) => table.change(&reader.emitter, pgoutput::row_change(kind, rest)?)?,
+            Ok((kind, rest)) => {
+                match table.change(&reader.emitter, pgoutput::row_change(kind, rest)?) {
+                    Err(error) if reader.tolerates(&error) => {
+                        return reader
+                            .incremental
+                            .skipped(TableId::new(&table.schema, &table.name), &error);
+                    }
+                    change => change?,
+                }
+            }
             Err(bytes) if is_new => {
                 return Box::pin(reader.reject_oversized(table.events.topic(), bytes)).await;
             }
@@ -181,6 +191,10 @@ impl Stream {
     fn next_change(&mut self, lsn: Lsn) -> Result<ChangeId> {
         let id = ChangeId::after(self.last_change, self.place()?.xid as u32, lsn);
         self.last_change = Some(id);
+        let time_us = self.place()?.time_us;
+        if let Some(witness) = &mut self.reader.position.witness {
+            (witness.since, witness.transaction) = (self.commit_lsn.0, Some((id.xid, time_us)));
+        }
         Ok(id)
     }
 

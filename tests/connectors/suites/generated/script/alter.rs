@@ -36,14 +36,14 @@ impl Script {
         }
     }
 
-    /// Adds a change that the SQL sink must follow without an operator.
+    /// Adds a change that must stop no task. Only a rebuild needs an operator.
     pub(super) fn migrate(&mut self, table: &mut Table) {
         let index = self.random.below(table.columns.len());
         let role = table.columns[index].kind.role;
         let is_free = !table.key.contains(&role) && !matches!(role, Role::Id | Role::Step);
         let is_narrow = |column: &Column| !column.is_retyped && !column.kind.wide_values.is_empty();
         match (
-            self.random.below(16),
+            self.random.below(19),
             table.columns.iter().position(is_narrow),
         ) {
             (0, _) => self.truncate(table),
@@ -51,9 +51,50 @@ impl Script {
             (1..4, _) if is_free => self.drop_column(table, index),
             (4..7, _) if is_free => self.rename_column(table, index),
             (7, _) => self.retype(table),
+            (16, _) => self.save_rows(table),
+            (17 | 18, _) => self.rebuild(table),
             (8..12, Some(narrow)) => self.retype_column(table, narrow),
             _ => self.add_column(table),
         }
+    }
+
+    /// Keeps rows in a table without a key, whose deletes must still work.
+    fn save_rows(&mut self, table: &Table) {
+        let name = format!("k_t{}_0", self.next_step());
+        self.ddl(format!(
+            "CREATE TABLE {}.{name} AS SELECT id FROM {}",
+            self.namespace,
+            table.path()
+        ));
+        self.keyless.push(name);
+        self.dml(format!(
+            "DELETE FROM {}.{} WHERE id < 100",
+            self.namespace, self.keyless[0]
+        ));
+    }
+
+    /// Replaces the table by one that lacks some of its rows.
+    fn rebuild(&mut self, table: &mut Table) {
+        let (path, name, columns) = (table.path(), table.name.clone(), table.writable_names());
+        let fill = format!(
+            "INSERT INTO {path}_new ({columns}) SELECT {columns} FROM {path} WHERE id % 5 > 0"
+        );
+        if self.dialect == Dialect::Postgres {
+            self.ddl(format!(
+                "CREATE TABLE {path}_new (LIKE {path} INCLUDING ALL); {fill}; DROP TABLE {path} CASCADE; \
+                 ALTER TABLE {path}_new RENAME TO {name}"
+            ));
+            (table.layout, table.has_full_identity) = (Layout::Plain, false);
+        } else {
+            self.ddl(format!("CREATE TABLE {path}_new LIKE {path}"));
+            self.dml(fill);
+            self.ddl(format!(
+                "RENAME TABLE {path} TO {path}_old, {path}_new TO {path}"
+            ));
+            self.ddl(format!("DROP TABLE {path}_old"));
+        }
+        table.ids.retain(|id| id % 5 > 0);
+        self.rebuilt.push(name);
     }
 
     fn truncate(&mut self, table: &mut Table) {

@@ -1,0 +1,308 @@
+//! The problems of single tables, which a task reports in its status while it captures the others.
+//!
+//! A table that is left out, or whose snapshot waits, is reported until that ends. An incomplete topic may lack
+//! deletes, which no snapshot delivers, so its report is stored and lasts until an operator acknowledges it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use odeon_connect::{Result, SourceBatch, TaskContext, json};
+use serde_json::Value as Json;
+
+use crate::{TableId, signal, stored};
+
+/// These limits keep the stored state within one record. Further incomplete tables share one report.
+const MAX_INCOMPLETE: usize = 200;
+const MAX_CAUSE_BYTES: usize = 600;
+const MAX_VACATED: usize = 500;
+
+#[derive(Debug, Default)]
+struct State {
+    /// The cause for each table. `None` stands for all tables.
+    incomplete: BTreeMap<Option<TableId>, String>,
+    /// The latest names that tables have given up, each with the table's id if the database has such ids.
+    vacated: VecDeque<(TableId, Option<u32>)>,
+    /// Whether those two differ from their stored form.
+    has_changes: bool,
+    left_out: Vec<(TableId, String)>,
+    postponed: BTreeMap<TableId, String>,
+    wait: Option<String>,
+}
+
+/// The problems of one task. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Problems {
+    task: TaskContext,
+    partition: Arc<Json>,
+    state: Arc<Mutex<State>>,
+}
+
+impl Problems {
+    pub(crate) fn load(prefix: &str, task: &TaskContext) -> Result<Self> {
+        let partition = json!({"table_problems_of": prefix});
+        let offset = task.position(&partition).unwrap_or(&Json::Null);
+        let incomplete: Vec<(Option<TableId>, String)> =
+            stored::json_text(offset, "incomplete")?.unwrap_or_default();
+        let state = State {
+            incomplete: incomplete.into_iter().collect(),
+            vacated: stored::json_text(offset, "vacated")?.unwrap_or_default(),
+            ..State::default()
+        };
+        let problems = Self {
+            task: task.clone(),
+            partition: partition.into(),
+            state: Arc::new(state.into()),
+        };
+        problems.show();
+        Ok(problems)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn has_changes(&self) -> bool {
+        self.state().has_changes
+    }
+
+    /// Adds the stored state to a batch if it has changed. Call it for every batch that has a position.
+    pub fn store(&self, batch: &mut SourceBatch) {
+        let mut state = self.state();
+        if std::mem::take(&mut state.has_changes) {
+            let offset = json!({
+                "incomplete": json!(Vec::from_iter(&state.incomplete)).to_string(),
+                "vacated": json!(state.vacated).to_string(),
+            });
+            batch.set_position(Json::clone(&self.partition), offset);
+        }
+    }
+
+    /// Reports that the topic of a table, or of any table, may lack changes. Returns false if that is known.
+    pub fn mark_incomplete(&self, table: Option<&TableId>, cause: &str) -> bool {
+        let (mut state, mut table) = (self.state(), table.cloned());
+        let mut cause = cause[..cause.floor_char_boundary(MAX_CAUSE_BYTES)].to_owned();
+        if table.is_some()
+            && state.incomplete.len() >= MAX_INCOMPLETE
+            && !state.incomplete.contains_key(&table)
+        {
+            (table, cause) = (
+                None,
+                format!("more than {MAX_INCOMPLETE} tables have a problem"),
+            );
+        }
+        if state.incomplete.contains_key(&table) {
+            return false;
+        }
+        self.log(&self.describe(table.as_ref(), &cause));
+        state.incomplete.insert(table, cause);
+        state.has_changes = true;
+        drop(state);
+        self.show();
+        true
+    }
+
+    /// Notes that a captured table was dropped or renamed, so that its rows remain in the topic of this name.
+    pub fn vacate(&self, name: TableId, id: Option<u32>) {
+        let mut state = self.state();
+        match state.vacated.iter_mut().find(|(other, _)| *other == name) {
+            Some((_, earlier)) => *earlier = id.filter(|_| id == *earlier),
+            None => state.vacated.push_back((name, id)),
+        }
+        if state.vacated.len() > MAX_VACATED {
+            state.vacated.pop_front();
+        }
+        state.has_changes = true;
+    }
+
+    /// Notes that a captured table has this name. Its topic is incomplete if another table had the name before.
+    pub fn occupy(&self, name: &TableId, id: Option<u32>) {
+        let mut state = self.state();
+        let index = state.vacated.iter().position(|(other, _)| other == name);
+        let Some((_, earlier)) = index.and_then(|index| state.vacated.remove(index)) else {
+            return;
+        };
+        state.has_changes = true;
+        drop(state);
+        if id.is_none() || id != earlier {
+            let cause =
+                "the table was replaced, and no event removes the rows that the new one lacks";
+            self.mark_incomplete(Some(name), cause);
+        }
+    }
+
+    /// Ends the reports of incomplete topics for the tables that are no longer captured.
+    pub fn retain(&self, is_captured: impl Fn(&TableId) -> bool) {
+        self.remove(|table| table.is_some_and(|table| !is_captured(table)));
+    }
+
+    /// Ends the reports of the incomplete topics that `entries` name, or of all. That of a table which is still left
+    /// out stays, because more deletes may be missed.
+    pub(crate) fn acknowledge(&self, entries: &[String]) -> Result<(), String> {
+        let mut tables = Vec::from_iter(self.state().incomplete.keys().flatten().cloned());
+        tables.retain(|table| {
+            self.state()
+                .left_out
+                .iter()
+                .all(|(other, _)| other != table)
+        });
+        let mut named = Vec::from_iter(tables.iter().filter(|_| entries.is_empty()));
+        for entry in entries {
+            let found = signal::named(entry, &tables)?;
+            if found.is_empty() {
+                return Err(format!(
+                    "no streamed table with an incomplete topic matches {entry:?}"
+                ));
+            }
+            named.extend(found);
+        }
+        self.remove(|table| table.map_or(entries.is_empty(), |table| named.contains(&table)));
+        Ok(())
+    }
+
+    fn remove(&self, is_removed: impl Fn(Option<&TableId>) -> bool) {
+        let mut state = self.state();
+        let before = state.incomplete.len();
+        state
+            .incomplete
+            .retain(|table, _| !is_removed(table.as_ref()));
+        state.has_changes |= state.incomplete.len() != before;
+        drop(state);
+        self.show();
+    }
+
+    /// Replaces the tables that the server does not stream. Each text names its table and the remedy.
+    pub fn set_left_out(&self, tables: Vec<(TableId, String)>) {
+        for table in tables
+            .iter()
+            .filter(|table| !self.state().left_out.contains(table))
+        {
+            self.log(&table.1);
+        }
+        self.state().left_out = tables;
+        self.show();
+    }
+
+    /// Sets the lock that the whole task waits for.
+    pub fn set_wait(&self, wait: Option<String>) {
+        self.state().wait = wait;
+        self.show();
+    }
+
+    pub(crate) fn postpone(&self, table: TableId, text: String) {
+        self.state().postponed.insert(table, text);
+        self.show();
+    }
+
+    pub(crate) fn retain_postponed(&self, is_waiting: impl Fn(&TableId) -> bool) {
+        if !self.state().postponed.is_empty() {
+            self.state().postponed.retain(|table, _| is_waiting(table));
+            self.show();
+        }
+    }
+
+    fn describe(&self, table: Option<&TableId>, cause: &str) -> String {
+        let connector = argument(self.task.connector());
+        let Some(table) = table else {
+            return format!(
+                "the topics may lack changes, including deletes: {cause}. To repair their copies, let them catch \
+                 up, empty them and run `odeon connector snapshot {connector} '.*'`. To end this report, run \
+                 `odeon connector acknowledge {connector}`"
+            );
+        };
+        let arguments = format!("{connector} {}", argument(&table.to_string()));
+        format!(
+            "the topic of table {table} may lack changes, including deletes: {cause}. To repair a copy, let it catch \
+             up, empty it and run `odeon connector snapshot {arguments}`. To end this report, run \
+             `odeon connector acknowledge {arguments}`"
+        )
+    }
+
+    fn log(&self, problem: &str) {
+        tracing::warn!(
+            connector = self.task.connector(),
+            ?problem,
+            "change data capture is incomplete"
+        );
+    }
+
+    fn texts(&self) -> Vec<String> {
+        let state = self.state();
+        let left_out = state.left_out.iter().map(|(_, text)| text);
+        let current = state
+            .wait
+            .iter()
+            .chain(state.postponed.values())
+            .chain(left_out);
+        let lasting = state.incomplete.iter();
+        let lasting = lasting.map(|(table, cause)| self.describe(table.as_ref(), cause));
+        current.cloned().chain(lasting).collect()
+    }
+
+    fn show(&self) {
+        self.task.set_problems(self.texts());
+    }
+}
+
+/// Quotes a name for a POSIX shell.
+fn argument(text: &str) -> String {
+    match text.chars().all(crate::names::is_topic_character) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn load(batch: &SourceBatch) -> Problems {
+        let task = TaskContext::new("c", 0, 1).with_positions(batch.positions().to_vec());
+        Problems::load("p", &task).unwrap()
+    }
+
+    #[test]
+    fn the_stored_form_of_format_14_outlasts_a_restart_until_it_is_acknowledged() {
+        let (table, mut batch) = (TableId::new("s", "it's"), SourceBatch::new());
+        let problems = load(&batch);
+        problems.vacate(table.clone(), Some(7));
+        problems.mark_incomplete(None, "restored");
+        problems.store(&mut batch);
+        let offset = json!({
+            "incomplete": r#"[[null,"restored"]]"#,
+            "vacated": r#"[[{"namespace":"s","table":"it's"},7]]"#,
+        });
+        assert_eq!(
+            json!(batch.positions()),
+            json!([{"partition": {"table_problems_of": "p"}, "offset": offset}])
+        );
+
+        let problems = load(&batch);
+        problems.occupy(&table, Some(7));
+        assert_eq!(problems.texts().len(), 1, "the same table has returned");
+        let problems = load(&batch);
+        problems.occupy(&table, Some(8));
+        assert!(problems.texts()[1].ends_with(r"acknowledge c 's.it'\''s'`"));
+
+        problems.set_left_out(vec![(table, "no key".to_owned())]);
+        assert!(problems.acknowledge(&["s.it's".to_owned()]).is_err());
+        problems.acknowledge(&[]).unwrap();
+        problems.set_left_out(Vec::new());
+        assert_eq!(problems.texts().len(), 1);
+        problems.acknowledge(&["s.it's".to_owned()]).unwrap();
+        assert!(problems.texts().is_empty());
+    }
+
+    #[test]
+    fn the_stored_state_fits_into_a_record() {
+        let mut batch = SourceBatch::new();
+        let problems = load(&batch);
+        for number in 0..600 {
+            let table = TableId::new(&"表".repeat(64), &format!("{number:表>64}"));
+            problems.mark_incomplete(Some(&table), &"é".repeat(900));
+            problems.vacate(table, None);
+        }
+        problems.store(&mut batch);
+        assert!(batch.positions()[0].offset.to_string().len() < 512 << 10);
+        assert!(problems.texts()[0].contains("more than 200 tables"));
+    }
+}

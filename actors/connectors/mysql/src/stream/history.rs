@@ -1,0 +1,118 @@
+//! Whether a stored position is a point in the server's history.
+//!
+//! A server that is reset or restored reuses file names, offsets and GTIDs. It starts a new file whenever it starts,
+//! so the position's file is then missing, shorter, or of another creation time.
+
+use std::time::Duration;
+
+use odeon_connect::{ConnectError, Result};
+
+use super::{BINLOG_UNAVAILABLE, Gap};
+use crate::binlog::dump::Dump;
+use crate::binlog::event::FORMAT_DESCRIPTION;
+use crate::capture::Capture;
+use crate::position::{BinlogPosition, Checkpoint, Progress};
+use crate::protocol::Client;
+
+/// Detects a position that the server would accept although it is not a point in its history.
+pub(super) async fn foreign_position(
+    capture: &Capture,
+    client: &mut Client,
+    start: &Checkpoint,
+) -> Result<Option<Gap>> {
+    let server = &capture.server;
+    if Box::pin(is_file_replaced(capture, start)).await? {
+        let file = &start.position.file;
+        return Ok(Some(Gap(format!(
+            "its binlog was reset or restored, and {file} is now another file"
+        ))));
+    }
+    // A replica that has lost the end of its binlog gets the same transactions again.
+    let is_replica = start.position.gtids.is_some() && is_replicating(client).await?;
+    let is_own = start.server.as_deref() == Some(server.identity());
+    if is_own && !is_replica && is_file_truncated(client, start).await? {
+        return Ok(Some(Gap(
+            "its binlog was reset or restored, and lacks that position".to_owned(),
+        )));
+    }
+    let Some(gtids) = &start.position.gtids else {
+        let other = start
+            .server
+            .as_ref()
+            .filter(|identity| *identity != server.identity());
+        return Ok(other.map(|other| {
+            Gap(format!(
+                "the position is from the server {other}, and has no GTIDs"
+            ))
+        }));
+    };
+    if server.is_mariadb && !is_replica {
+        return Ok(None);
+    }
+    // A transaction is sent to readers a moment before it counts as executed.
+    let mut executed = Default::default();
+    for _ in 0..10 {
+        executed = server.position(client).await?.gtids.unwrap_or_default();
+        if executed.includes(gtids) {
+            return Ok(None);
+        }
+        capture.task.clock().sleep(Duration::from_millis(300)).await;
+    }
+    if is_replica {
+        return Err(ConnectError::retriable(format!(
+            "waiting for the replica, which has applied {executed}, to reach the position {gtids}"
+        )));
+    }
+    Ok(Some(Gap(format!(
+        "it lacks transactions that the connector has read, and has only {executed}"
+    ))))
+}
+
+/// Whether the position's server has another file of the same name. Its offsets and GTIDs are then reused too.
+async fn is_file_replaced(capture: &Capture, start: &Checkpoint) -> Result<bool> {
+    let server = &capture.server;
+    let is_own = start.server.as_deref() == Some(server.identity());
+    let Some(created) = start.file_created.filter(|_| is_own) else {
+        return Ok(false);
+    };
+    let head = BinlogPosition::in_file(&start.position.file, 4);
+    let mut dump = Dump::request(capture.connect().await?, &head, 0, server.is_mariadb).await?;
+    loop {
+        match dump.next().await {
+            Ok(event) if event.header.code == FORMAT_DESCRIPTION => {
+                return Ok(event.header.seconds != created);
+            }
+            Ok(_) => {}
+            // The file has been purged, which the stream's own request shows if it matters.
+            Err(failure) if failure.code == Some(BINLOG_UNAVAILABLE) => return Ok(false),
+            Err(failure) => return Err(failure.into()),
+        }
+    }
+}
+
+/// Whether the binlog of the position's server ends before the position, or continues in another file before it.
+async fn is_file_truncated(client: &mut Client, start: &Checkpoint) -> Result<bool> {
+    let (position, files) = (&start.position, client.query("SHOW BINARY LOGS").await?);
+    if let Some(file) = files.iter().find(|file| file.get(0) == position.file) {
+        let is_inside = start.progress != Progress::default();
+        return Ok(file.get(1).parse::<u64>()? < position.offset.saturating_add(is_inside.into()));
+    }
+    // The base name may follow the host's name.
+    Ok(files.last().is_some_and(|last| {
+        let [own, read] =
+            [last.get(0), &position.file].map(|name| name.trim_end_matches(char::is_numeric));
+        own == read && position.is_after(last.get(0), 0)
+    }))
+}
+
+/// Whether the server applies another server's transactions. An account that may not ask gets false.
+async fn is_replicating(client: &mut Client) -> Result<bool> {
+    const SQL_RUNNING: usize = 11;
+    match client.query("SHOW REPLICA STATUS").await {
+        Err(failure) if !failure.error.is_fatal() => Err(failure.into()),
+        rows => Ok(rows
+            .iter()
+            .flatten()
+            .any(|row| row.get(SQL_RUNNING) == "Yes")),
+    }
+}
