@@ -2,6 +2,7 @@
 
 mod context;
 mod error;
+mod log;
 mod report;
 mod signal;
 mod sink;
@@ -9,6 +10,8 @@ mod source;
 
 pub use context::TaskContext;
 pub use error::{ConnectError, Result};
+pub(crate) use log::LogRequest;
+pub use log::{Bookmark, LogState};
 pub(crate) use report::Report;
 pub(crate) use signal::CHANNEL;
 pub use signal::Signal;

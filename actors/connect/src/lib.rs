@@ -49,6 +49,8 @@ mod worker;
 pub use access::Access;
 #[doc(hidden)]
 pub use access::secrets::Secrets;
+#[doc(hidden)]
+pub use api::{Bookmark, LogState};
 pub use api::{
     ConnectError, Offsets, Position, Reply, Result, Signal, Sink, SinkMessage, SinkRecord, Source,
     SourceBatch, SourceMessage, TaskContext,

@@ -17,6 +17,7 @@ mod mysql;
 mod postgres;
 mod quick;
 mod s3;
+mod scenarios;
 mod search;
 mod servers;
 mod sql;

@@ -224,7 +224,7 @@ async fn an_unresponsive_broker_fails_the_task_until_it_responds() {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn a_session_survives_an_orderly_broker_restart_and_its_loss_fails_the_task() {
-    let (mut broker, odeon) = start(&["persistence true"]).await;
+    let (mut broker, mut odeon) = start(&["persistence true"]).await;
     subscribe(&odeon, config(broker.port, json!({}))).await;
     broker.process.stop().await;
     broker.restart().await;
@@ -240,8 +240,13 @@ async fn a_session_survives_an_orderly_broker_restart_and_its_loss_fails_the_tas
         "{trace}"
     );
     publish(&broker, "1", 3..6);
+    odeon.stop_connector("source").await;
+    odeon.restart(0).await;
+    odeon.resume_connector("source").await;
+    assert_eq!(odeon.wait_fatal("source").await, trace);
+    let (key, value) = trace.rsplit(' ').next().unwrap().split_once('=').unwrap();
     odeon
-        .expect("POST", "/connectors/source/tasks/0/restart", None)
+        .create("source", config(broker.port, json!({key: value})))
         .await;
     wait_all_below(&odeon, 6).await;
 }
@@ -322,4 +327,11 @@ async fn a_lost_session_does_not_stop_a_task_that_only_warns_or_has_a_clean_sess
     wait_all_below(&odeon, 1).await;
     assert_eq!(numbers(&odeon.consume("clean", 1).await), [0]);
     assert_eq!(odeon.log().matches("lost the source's session").count(), 1);
+}
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn mqtt_scenarios() {
+    use crate::scenarios::{Server, run};
+    run("mqtt", Server::Mqtt(Mosquitto::start_with(&[], None).await)).await;
 }

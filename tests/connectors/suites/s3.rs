@@ -362,3 +362,10 @@ async fn a_task_that_cannot_write_is_failed_and_resumes_by_itself() {
     odeon.wait_state("sink", "RUNNING").await;
     assert_eq!(stored_ids(&minio).await, Vec::from_iter(0..9));
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn s3_scenarios() {
+    use crate::scenarios::{Server, run};
+    run("s3", Server::S3(Box::new(Minio::start().await))).await;
+}

@@ -96,7 +96,7 @@ async fn a_replay_changes_nothing_and_counts_its_conflicts() {
         .expect("DELETE", "/connectors/replay/offsets", None)
         .await;
     odeon.resume_connector("replay").await;
-    wait_count(&odeon, "replay", "version_conflicts", 6).await;
+    wait_count(&odeon, "replay", "version_conflicts", 2).await;
     assert_eq!(written(&odeon, "replay", "replay").await, expected);
     assert_eq!(odeon.log().matches("recreated or repartitioned").count(), 1);
 }

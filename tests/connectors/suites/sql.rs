@@ -21,6 +21,7 @@ macro_rules! on_each_database {
 mod connection;
 mod failures;
 mod generated;
+mod scenarios;
 mod sink;
 mod source;
 mod tables;

@@ -144,3 +144,15 @@ async fn the_mqtt_source_resumes_its_session() {
         );
     }
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn sql_scenarios() {
+    use crate::scenarios::{Server, run};
+    let server = crate::harness::Postgres::start_with(&[], None).await;
+    run(
+        "upgrade",
+        Server::Sql(crate::harness::SourceDatabase::Postgres(server)),
+    )
+    .await;
+}

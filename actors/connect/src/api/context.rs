@@ -1,15 +1,23 @@
 //! What a task knows about itself when it opens.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use odeon_client::TopicPartition;
 use odeon_connect_data::Properties;
 use odeon_kernel::{Ambient, SharedClock, locks};
 use serde_json::Value as Json;
+use tokio::sync::mpsc;
 
 use super::signal::Inbox;
-use super::{Position, Report, Signal};
+use super::{
+    Bookmark, ConnectError, LogRequest, LogState, Position, Reply, Report, Result, Signal,
+};
 use crate::access::Access;
+
+/// The least time that the worker gets to read a log.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The identity of a task, its committed positions, and what the worker allows it to access. Cheap to clone.
 #[derive(Clone)]
@@ -27,6 +35,8 @@ pub struct TaskContext {
     predates_0_1_2: bool,
     /// The monotonic time before which no call times out.
     extended_until: Arc<Mutex<Duration>>,
+    log_requests: Option<mpsc::Sender<LogRequest>>,
+    is_unbuffered: Arc<AtomicBool>,
 }
 
 impl TaskContext {
@@ -45,6 +55,8 @@ impl TaskContext {
             has_legacy_defaults: false,
             predates_0_1_2: false,
             extended_until: Arc::default(),
+            log_requests: None,
+            is_unbuffered: Arc::default(),
         }
     }
 
@@ -155,6 +167,40 @@ impl TaskContext {
     /// How much of the time that [`extend_call`](Self::extend_call) has granted is left.
     pub(crate) fn extension(&self) -> Duration {
         locks::lock(&self.extended_until).saturating_sub(self.clock.monotonic())
+    }
+
+    pub(crate) fn with_log_requests(mut self, requests: mpsc::Sender<LogRequest>) -> Self {
+        self.log_requests = Some(requests);
+        self
+    }
+
+    /// Describes the log of one of a sink's partitions, and looks for a record in it.
+    ///
+    /// # Errors
+    /// The cluster does not respond, or this is not the context of a running sink.
+    #[doc(hidden)]
+    pub async fn inspect_log(
+        &self,
+        partition: &TopicPartition,
+        record: Option<Bookmark>,
+    ) -> Result<LogState> {
+        let ended = || ConnectError::retriable("only a running sink can inspect a partition's log");
+        let requests = self.log_requests.as_ref().ok_or_else(ended)?;
+        let (reply, state) = Reply::channel();
+        self.extend_call(INSPECTION_TIMEOUT);
+        drop(requests.send((partition.clone(), record, reply)).await);
+        state.await.map_err(|_| ended())?
+    }
+
+    /// Declares that a sink's `put` makes records durable, and stops at the first that it rejects unless bad records
+    /// are tolerated. The worker then commits the records before that one, so a restart repeats none of them.
+    #[doc(hidden)]
+    pub fn set_unbuffered(&self) {
+        self.is_unbuffered.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_unbuffered(&self) -> bool {
+        self.is_unbuffered.load(Ordering::Relaxed)
     }
 
     /// The connector's name.

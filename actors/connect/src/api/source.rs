@@ -133,6 +133,20 @@ pub struct Position {
     pub offset: Json,
 }
 
+impl Position {
+    /// The key of an offset that describes the data before it. The offsets API does not show it, so that offsets keep
+    /// the form that they have in Kafka Connect, and an edited offset has no stale description.
+    #[doc(hidden)]
+    pub const CONTENT_KEY: &str = "odeon.content";
+
+    pub(crate) fn without_content(mut self) -> Self {
+        if let Some(offset) = self.offset.as_object_mut() {
+            offset.retain(|key, _| key != Self::CONTENT_KEY);
+        }
+        self
+    }
+}
+
 /// Records, and the positions that the source has reached after them.
 #[derive(Debug, Default)]
 pub struct SourceBatch {

@@ -8,7 +8,7 @@
 
 mod config;
 mod copies;
-mod fingerprint;
+pub(super) mod fingerprint;
 mod followed;
 mod handles;
 mod listing;

@@ -9,11 +9,12 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
+use super::file_source::fingerprint::Fingerprint;
 use super::lines;
 use super::output::{Output, check_topic};
 use super::parser::{self, CHUNK_BYTES, Cursor, End, Format, Parser};
 use crate::access::Access;
-use crate::api::{ConnectError, Result, Source, SourceBatch, TaskContext};
+use crate::api::{ConnectError, Position, Result, Source, SourceBatch, TaskContext};
 
 /// Sends each line of one file as a string, and follows the file as it grows. For files that are rotated, use
 /// `FileSource`.
@@ -45,6 +46,8 @@ pub(crate) struct FileStreamSource {
     output: Output,
     file: Option<File>,
     cursor: Cursor,
+    /// That of the bytes before the cursor. It is empty for a position from Kafka or the offsets API.
+    fingerprint: Fingerprint,
     /// The length of the file when its rest was last found to be an unfinished line.
     stalled_at: Option<u64>,
     /// The size of the next read. A small `batch.size` uses only the start of a chunk.
@@ -78,7 +81,7 @@ impl Source for FileStreamSource {
 
     async fn open(config: Self::Config, task: &TaskContext) -> Result<Self> {
         task.access().create_allowed_dir(&config.file)?;
-        let mut cursor = Cursor::default();
+        let (mut cursor, mut fingerprint) = (Cursor::default(), Fingerprint::default());
         let stored = task.position(&json!({ "filename": config.file }));
         if let Some(offset) = stored.filter(|offset| !offset.is_null()) {
             cursor.position = offset["position"].as_u64().ok_or_else(|| {
@@ -87,6 +90,12 @@ impl Source for FileStreamSource {
                 ))
             })?;
             cursor.skipping = offset["skipping"] == true;
+            if let Some(text) = offset[Position::CONTENT_KEY].as_str() {
+                let invalid = |error| {
+                    ConnectError::fatal(format!("the stored offset {offset} is invalid: {error}"))
+                };
+                fingerprint = serde_json::from_str(text).map_err(invalid)?;
+            }
         }
         let encoding = parser::encoding(config.encoding.as_deref());
         Ok(Self {
@@ -100,6 +109,7 @@ impl Source for FileStreamSource {
             output: Output::new(&config.topic, config.batch_size.map(|it| it as usize)),
             file: None,
             cursor,
+            fingerprint,
             stalled_at: None,
             read_bytes: CHUNK_BYTES,
             has_warned: false,
@@ -107,7 +117,7 @@ impl Source for FileStreamSource {
     }
 
     async fn poll(&mut self) -> Result<SourceBatch> {
-        let before = self.cursor.position;
+        let before = (self.cursor.position, self.fingerprint);
         let Some(file) = self
             .file
             .take()
@@ -124,7 +134,7 @@ impl Source for FileStreamSource {
             it.len() > 0 && (it.dev(), it.ino()) != (metadata.dev(), metadata.ino())
         });
         let length = metadata.len();
-        let is_truncated = length < self.cursor.position;
+        let is_truncated = length < self.cursor.position || !self.fingerprint.holds(&file)?;
         if is_truncated || (is_replaced && length == self.cursor.position) {
             tracing::warn!(
                 file = self.name,
@@ -132,9 +142,19 @@ impl Source for FileStreamSource {
                 "the source file was truncated or replaced; reading it from the start"
             );
             (self.cursor, self.stalled_at) = (Cursor::default(), None);
+            self.fingerprint = Fingerprint::default();
         } else {
             if is_replaced || self.stalled_at != Some(length) {
                 self.read(&file, length, is_replaced)?;
+            }
+            if self.cursor.position != before.0 || self.fingerprint == Fingerprint::default() {
+                let next = Fingerprint::of(&file, self.cursor.position)?;
+                // If the file was overwritten during the read, the next poll starts again.
+                if let Some(next) = next
+                    && self.fingerprint.holds(&file)?
+                {
+                    self.fingerprint = next;
+                }
             }
             self.file = Some(file);
         }
@@ -147,7 +167,7 @@ impl Source for FileStreamSource {
             );
         }
         let mut batch = self.output.take();
-        if self.cursor.position != before {
+        if (self.cursor.position, self.fingerprint) != before {
             batch.set_position(json!({ "filename": self.name }), self.offset());
         }
         batch.set_lag(length.saturating_sub(self.cursor.position));
@@ -214,10 +234,13 @@ impl FileStreamSource {
     }
 
     fn offset(&self) -> Json {
-        match self.cursor.skipping {
-            true => json!({ "position": self.cursor.position, "skipping": true }),
-            false => json!({ "position": self.cursor.position }),
+        let mut offset = json!({ "position": self.cursor.position });
+        if self.cursor.skipping {
+            offset["skipping"] = true.into();
         }
+        // Kafka Connect allows no nested values in an offset.
+        offset[Position::CONTENT_KEY] = json!(self.fingerprint).to_string().into();
+        offset
     }
 }
 

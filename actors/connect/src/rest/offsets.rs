@@ -49,7 +49,7 @@ pub(super) async fn get(worker: &Shared, name: &str, request: &Request) -> Outco
         partition: json!({"kafka_topic": partition.topic, "kafka_partition": partition.partition}),
         offset: json!({"kafka_offset": offset}),
     };
-    let offsets = match &record.sink_group {
+    let offsets: Vec<_> = match &record.sink_group {
         Some(group) => of_group(worker, group)
             .await?
             .into_iter()
@@ -57,7 +57,10 @@ pub(super) async fn get(worker: &Shared, name: &str, request: &Request) -> Outco
             .map(position)
             .collect(),
         None => Stored::readable(of_source(worker, name, &record, End::Reported).await?)
-            .map_err(|error| Response::error(500, error))?,
+            .map_err(|error| Response::error(500, error))?
+            .into_iter()
+            .map(Position::without_content)
+            .collect(),
     };
     ok(json!({"offsets": offsets}))
 }

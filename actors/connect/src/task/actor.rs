@@ -168,7 +168,7 @@ impl Task {
             match health.failure() {
                 // Health needs no right to describe the connector.
                 Some(_) if self.worker.host.authorization().is_some() => {
-                    stall.fail(&self.id, "`odeon connector status` shows the error");
+                    stall.fail(&self.id, "`odeon connector describe` shows the error");
                 }
                 Some(error) => stall.fail(&self.id, error),
                 None => stall.clear(),

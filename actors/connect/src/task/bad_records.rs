@@ -21,7 +21,7 @@ const LOGGED_BYTES: usize = 1_000;
 pub(super) struct BadRecord {
     record: Record,
     /// A consumed record's offset.
-    offset: Option<i64>,
+    pub(super) offset: Option<i64>,
     error: RecordError,
 }
 

@@ -53,6 +53,25 @@ struct Stage<T: ?Sized> {
     name: &'static str,
     class: Arc<str>,
     plugin: Box<T>,
+    /// What precedes a key of the plugin in advice.
+    key_prefix: String,
+}
+
+/// A converter's keys have no effect unless the connector also names its class.
+fn key_prefix(part: &Part) -> String {
+    let Part {
+        class_key,
+        class,
+        prefix,
+        ..
+    } = part;
+    match (part.is_default, part.properties.is_empty()) {
+        (false, _) => prefix.clone(),
+        (true, true) => format!("{class_key}={class} and {prefix}"),
+        (true, false) => {
+            format!("{class_key}={class}, the worker's other keys for it, and {prefix}")
+        }
+    }
 }
 
 impl<T: ?Sized> Stage<T> {
@@ -63,7 +82,15 @@ impl<T: ?Sized> Stage<T> {
         work(&mut self.plugin).map_err(|error| self.error(error.to_string()))
     }
 
-    fn error(&self, message: String) -> RecordError {
+    /// A plugin advises `; set KEY=VALUE` without knowing where its keys are in the connector's configuration.
+    fn error(&self, mut message: String) -> RecordError {
+        if let Some((problem, advice)) = message.rsplit_once("; set ")
+            && advice
+                .split_once('=')
+                .is_some_and(|(key, _)| !key.contains(' ') && !key.contains("converter"))
+        {
+            message = format!("{problem}; set {}{advice}", self.key_prefix);
+        }
         RecordError {
             stage: self.name,
             class: Arc::clone(&self.class),
@@ -115,6 +142,7 @@ impl ConverterStage {
             name,
             class: mapping.class().into(),
             plugin,
+            key_prefix: key_prefix(part),
         }))
     }
 
@@ -177,6 +205,7 @@ fn create<T: ?Sized>(
         name,
         class,
         plugin,
+        key_prefix: key_prefix(part),
     })
 }
 

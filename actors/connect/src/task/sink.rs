@@ -1,10 +1,11 @@
 //! The Kafka side of a sink task: it consumes as a static group member, and commits only what the sink has flushed.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use odeon_client::{
     Client, ClientError, ConsumedRecord, Consumer, Delivery, GroupConfig, Producer, Rebalance,
-    RebalanceListener, TopicPartition,
+    RebalanceListener, TopicId, TopicPartition,
 };
 use odeon_kernel::clock;
 use odeon_kernel::sim::{Bug, is_planted};
@@ -12,11 +13,12 @@ use tokio::sync::mpsc;
 
 use super::bad_records::{BadRecord, ErrorHandler, tolerates};
 use super::health::Health;
+use super::logs;
 use super::run::Run;
 use super::sink_thread::{Put, SinkThread};
 use super::subscription::Subscription;
 use super::thread::PluginThread;
-use crate::api::{Offsets, SinkMessage};
+use crate::api::{Offsets, SinkMessage, TaskContext};
 use crate::config::connector::SinkConfig;
 use crate::failure::Failure;
 use crate::plugin::Start;
@@ -33,19 +35,29 @@ pub(super) async fn run(
     start: &Start<SinkMessage>,
     config: &SinkConfig,
 ) -> Result<(), Failure> {
+    let (log_requests, requests) = mpsc::channel(1);
+    let context = run.context().with_log_requests(log_requests);
     let Some(opened) = run
-        .unless_stopping(Box::pin(Sink::open(run, start, config)))
+        .unless_stopping(Box::pin(Sink::open(run, start, config, context)))
         .await
     else {
         return Ok(());
     };
     let mut sink = opened?;
     run.task.update(Health::opened);
-    while !run.is_stopping() {
-        Box::pin(sink.step()).await?;
+    let client = sink.client.clone();
+    let consuming = Box::pin(async move {
+        while !run.is_stopping() {
+            Box::pin(sink.step()).await?;
+        }
+        sink.flush().await?;
+        sink.connector.thread.close(SinkMessage::Close).await
+    });
+    tokio::select! {
+        biased;
+        never = Box::pin(logs::serve(run, &client, requests)) => match never {},
+        ended = consuming => ended,
     }
-    sink.flush().await?;
-    sink.connector.thread.close(SinkMessage::Close).await
 }
 
 struct Sink<'a> {
@@ -57,6 +69,8 @@ struct Sink<'a> {
     rebalances: mpsc::UnboundedReceiver<Rebalance>,
     subscription: Subscription,
     connector: SinkThread,
+    /// See [`TaskContext::set_unbuffered`].
+    is_unbuffered: bool,
     errors: ErrorHandler,
     dead_letters: Option<Producer>,
     pending_dead_letters: Vec<Delivery>,
@@ -64,6 +78,8 @@ struct Sink<'a> {
     /// and aborted records that follow.
     delivered: Offsets,
     committed: Offsets,
+    /// The topics that the delivered offsets belong to.
+    topic_ids: BTreeMap<TopicPartition, TopicId>,
     /// Records delivered since the last commit.
     records: u64,
     next_flush: Duration,
@@ -74,13 +90,15 @@ impl<'a> Sink<'a> {
         run: &'a Run,
         start: &Start<SinkMessage>,
         config: &'a SinkConfig,
+        context: TaskContext,
     ) -> Result<Self, Failure> {
         let client = run
             .client("consumer", config.consumer.client_id.as_ref())
             .await?;
         let errors = ErrorHandler::new(run, &client).await?;
         run.check_assignment().await?;
-        let connector = SinkThread::new(run, PluginThread::open(run, start, run.context()).await?);
+        let thread = PluginThread::open(run, start, context.clone()).await?;
+        let connector = SinkThread::new(run, thread);
         let (changes, rebalances) = mpsc::unbounded_channel();
         let group_id = run.task.record.sink_group.as_deref().unwrap_or_default();
         let mut group = config.consumer.group(group_id, run.task.id.to_string());
@@ -101,11 +119,13 @@ impl<'a> Sink<'a> {
             rebalances,
             subscription: Subscription::default(),
             connector,
+            is_unbuffered: context.is_unbuffered(),
             errors,
             dead_letters: dead_letters.transpose()?,
             pending_dead_letters: Vec::new(),
             delivered: Offsets::new(),
             committed: Offsets::new(),
+            topic_ids: BTreeMap::new(),
             records: 0,
             next_flush: Duration::ZERO,
         };
@@ -178,6 +198,7 @@ impl<'a> Sink<'a> {
             self.consumer = self.client.consumer(self.config.consumer.config());
             self.delivered.clear();
             self.committed.clear();
+            self.topic_ids.clear();
             if !revoked.is_empty() {
                 self.connector.revoked(revoked).await?;
             }
@@ -210,6 +231,7 @@ impl<'a> Sink<'a> {
                     for partition in &partitions {
                         self.delivered.remove(partition);
                         self.committed.remove(partition);
+                        self.topic_ids.remove(partition);
                     }
                     self.connector.revoked(partitions).await?;
                 }
@@ -242,8 +264,14 @@ impl<'a> Sink<'a> {
                     .seek(&partition, odeon_client::Start::At(next.offset));
                 break;
             }
-            let put = self.put(&mut records).await?;
+            let mut put = self.put(&mut records).await?;
+            if self.is_unbuffered && !tolerates(run) {
+                put.end_at(self.connector.take_rejected());
+            }
             self.records += put.delivered;
+            let topic_id = put.next_offset.and(self.consumer.topic_id(&partition));
+            self.topic_ids
+                .extend(topic_id.map(|id| (partition.clone(), id)));
             self.delivered
                 .extend(put.next_offset.map(|offset| (partition.clone(), offset)));
             if let Some(bad) = put.bad.first().filter(|_| !tolerates(self.run)) {
@@ -351,11 +379,20 @@ impl<'a> Sink<'a> {
                 .is_some_and(|next| (0..=*next).contains(offset))
         });
         safe.retain(|partition, offset| self.committed.get(partition) != Some(offset));
-        if !safe.is_empty() {
-            run.kafka("commit offsets", self.consumer.commit_at(safe.clone()))
+        // An offset of a deleted topic would skip the first records of its successor.
+        let mut current = safe.clone();
+        current.retain(|partition, _| {
+            let ids = self
+                .topic_ids
+                .get(partition)
+                .zip(self.consumer.topic_id(partition));
+            ids.is_none_or(|(delivered, now)| *delivered == now)
+        });
+        if !current.is_empty() {
+            run.kafka("commit offsets", self.consumer.commit_at(current))
                 .await?;
-            self.committed.append(&mut safe);
         }
+        self.committed.append(&mut safe);
         let (records, skipped) = (
             std::mem::take(&mut self.records),
             std::mem::take(&mut self.errors.skipped),

@@ -26,6 +26,21 @@ pub(super) struct Put {
     pub(super) bad: Vec<BadRecord>,
 }
 
+impl Put {
+    /// Counts the first of `rejected`, and the records after it, as not delivered.
+    pub(super) fn end_at(&mut self, rejected: Vec<BadRecord>) {
+        if let Some(first) = rejected.first() {
+            let undelivered = self
+                .next_offset
+                .zip(first.offset)
+                .map_or(0, |(next, bad)| next.abs_diff(bad));
+            self.delivered = self.delivered.saturating_sub(undelivered);
+            self.next_offset = first.offset;
+            self.bad = rejected;
+        }
+    }
+}
+
 pub(super) struct SinkThread {
     pub(super) thread: PluginThread<SinkMessage>,
     rejections: Rejections,

@@ -105,7 +105,7 @@ pub(crate) fn retry_after(headers: &HeaderMap, now_ms: i64) -> Option<Duration> 
 
 pub(crate) fn describe(server: &str, response: &Response) -> String {
     let detail = match response.status.is_redirection() {
-        true => "redirects are not followed, so configure their target".to_owned(),
+        true => "redirects are not followed".to_owned(),
         false => printable(&String::from_utf8_lossy(&response.body)),
     };
     format!("{server} responded with {}: {detail}", response.status)

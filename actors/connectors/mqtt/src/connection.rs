@@ -135,12 +135,9 @@ impl Connection {
         let (key, reason) = match code {
             1 | 0x84 => (
                 "mqtt.protocol.version",
-                "it does not accept this version of MQTT; set mqtt.protocol.version",
+                "it does not accept this version of MQTT",
             ),
-            2 | 0x85 => (
-                "mqtt.client.id",
-                "it does not accept the client id; set mqtt.client.id",
-            ),
+            2 | 0x85 => ("mqtt.client.id", "it does not accept the client id"),
             3 | 0x88 | 0x89 => (SERVER_URI, "it is unavailable"),
             4 | 5 | 0x86 | 0x87 => (
                 "mqtt.username",
@@ -305,8 +302,32 @@ impl Connection {
             };
             written.map_err(io::Error::other)?;
         }
+        self.write_bytes(&bytes).await
+    }
+
+    /// Sends only the fixed header of a message with `body_bytes`. Returns how long the broker took to close the
+    /// connection, or `None` if it still waits for the body after `wait`.
+    pub(crate) async fn announce(
+        mut self,
+        mut body_bytes: usize,
+        wait: Duration,
+    ) -> Option<Duration> {
+        const PUBLISH: u8 = 0x30;
+        let (mut header, start) = (vec![PUBLISH], self.task.clock().monotonic());
+        while body_bytes >= 0x80 {
+            header.push(body_bytes as u8 | 0x80);
+            body_bytes >>= 7;
+        }
+        header.push(body_bytes as u8);
+        self.task.extend_call(WRITE_TIMEOUT + wait + CALL_MARGIN);
+        let is_closed =
+            self.write_bytes(&header).await.is_err() || self.receive(wait).await.is_err();
+        is_closed.then(|| self.task.clock().monotonic() - start)
+    }
+
+    async fn write_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         let writing = async {
-            self.stream.write_all(&bytes).await?;
+            self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
         timeout(WRITE_TIMEOUT, writing).await?
@@ -314,8 +335,7 @@ impl Connection {
 
     pub(crate) fn lost(&self, reason: impl std::fmt::Display) -> ConnectError {
         ConnectError::retriable(format!(
-            "lost the connection to the MQTT broker at {}: {reason}. If this repeats, check that no other client has \
-             the same mqtt.client.id",
+            "lost the connection to the MQTT broker at {}: {reason}",
             self.server
         ))
     }

@@ -30,13 +30,16 @@ pub(crate) struct Stored {
     /// Some brokers do not resume a session with another version. Offsets of Odeon 0.1.0 lack it, and mean 3.1.1.
     #[serde(default)]
     pub(crate) version: Version,
+    /// Whether the broker has lost an earlier session, and no operator has accepted that yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lost: bool,
 }
 
 impl Stored {
     pub(crate) fn read(offset: &Json) -> Result<Self> {
         Self::deserialize(offset).map_err(|error| {
             ConnectError::fatal(format!(
-                "the stored offset of the MQTT session is unreadable: {error}. Correct or reset the connector's offsets"
+                "the stored offset of the MQTT session is unreadable: {error}"
             ))
         })
     }
@@ -87,6 +90,8 @@ mod tests {
         let mut offset = json!({"messages": 7, "subscriptions": ["a"], "durable": true});
         assert_eq!(Stored::read(&offset).unwrap().version, Version::V3);
         offset["version"] = json!("5");
+        assert_eq!(json!(Stored::read(&offset).unwrap()), offset);
+        offset["lost"] = json!(true);
         assert_eq!(json!(Stored::read(&offset).unwrap()), offset);
         offset["durable"] = json!("yes");
         for unreadable in [offset, json!({}), json!({"messages": 7})] {

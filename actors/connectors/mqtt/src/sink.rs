@@ -26,6 +26,11 @@ const ACK_TIMEOUT: Duration = Duration::from_secs(20);
 /// No retry starts later, because the task would soon lose its partitions at the default `max.poll.interval.ms`.
 const MAX_RETRY_TIME: Duration = Duration::from_secs(240);
 const NOT_AUTHORIZED: u8 = 0x87;
+/// How long a broker may take to reject the size of a packet, and the least time for which it must accept one.
+const MAX_PROBE_WAIT: Duration = Duration::from_secs(2);
+const MIN_PROBE_WAIT: Duration = Duration::from_millis(100);
+/// Every broker accepts a packet with this body, which is smaller than a login.
+const SMALL_BODY_BYTES: usize = 10;
 
 pub(crate) struct MqttSink {
     config: SinkConfig,
@@ -124,8 +129,7 @@ impl MqttSink {
             tracing::warn!(
                 connector = self.task.connector(),
                 server = %connection.server,
-                "the MQTT sink uses MQTT 3.1.1, in which the broker cannot report that it drops a message; set \
-                 mqtt.protocol.version to 5 to require that version, or to 3.1.1"
+                "the MQTT sink uses MQTT 3.1.1, in which the broker cannot report that it drops a message"
             );
         }
         // A broker that is restarting must not be taken for one without MQTT 5.
@@ -145,7 +149,17 @@ impl MqttSink {
         let (mut deadline, mut retries) = (clock.monotonic() + retry_time, 0);
         while !records.is_empty() {
             let before = records.len();
-            let result = self.fly(&mut records).await;
+            let mut alone = None;
+            let mut result = self.fly(&mut records, &mut alone).await;
+            if let Some(bytes) = alone.filter(|_| result.is_err())
+                && Box::pin(self.is_oversized(bytes)).await == Ok(true)
+            {
+                let reason =
+                    format!("the MQTT broker closes the connection at a message of {bytes} bytes");
+                result = self
+                    .reject(&records[0], &reason)
+                    .map(|()| self.finish(&mut records));
+            }
             if records.len() < before {
                 (deadline, retries) = (clock.monotonic() + retry_time, 0);
             }
@@ -167,9 +181,25 @@ impl MqttSink {
         Ok(())
     }
 
+    /// Whether the broker closes connections because of this size, which MQTT 3.1.1 cannot report. The probes have no
+    /// topic, so a missing permission does not end them, and the small one rules out a broker that ends them all.
+    async fn is_oversized(&mut self, body_bytes: usize) -> Result<bool> {
+        let Some(delay) = self.probe(body_bytes, MAX_PROBE_WAIT).await? else {
+            return Ok(false);
+        };
+        let wait = MIN_PROBE_WAIT.max(2 * delay);
+        Ok(self.probe(SMALL_BODY_BYTES, 2 * wait).await?.is_none()
+            && self.probe(body_bytes, wait).await?.is_some())
+    }
+
+    async fn probe(&mut self, body_bytes: usize, wait: Duration) -> Result<Option<Duration>> {
+        let link = self.connect().await?;
+        Ok(link.connection.announce(body_bytes, wait).await)
+    }
+
     /// Publishes one flight, and removes the finished records from the start of `records`. A failure leaves the record
-    /// that it concerns first, and ends the connection.
-    async fn fly(&mut self, records: &mut &[SinkRecord]) -> Result<()> {
+    /// that it concerns first, and ends the connection. `alone` gets the size of a single message of MQTT 3.1.1.
+    async fn fly(&mut self, records: &mut &[SinkRecord], alone: &mut Option<usize>) -> Result<()> {
         let now = self.task.clock().monotonic();
         // An idle sink gets no calls in which to ping, so the broker ends its connection.
         let mut link = match self
@@ -200,6 +230,9 @@ impl MqttSink {
             if messages.len() == link.window || bytes >= FLIGHT_BYTES {
                 break;
             }
+        }
+        if let ([message], Version::V3) = (&messages[..], link.connection.version) {
+            *alone = Some(flight::body_bytes(message));
         }
         let count = messages.len();
         let (mut flight, packets) = Flight::start(messages);

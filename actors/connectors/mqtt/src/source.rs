@@ -73,11 +73,15 @@ impl Source for MqttSource {
 
     async fn open(config: MqttConfig, task: &TaskContext) -> Result<Self> {
         let client_id = config.client_id(task.connector());
-        let stored = task
+        let mut stored = task
             .position(&session::partition(&client_id))
             .map(Stored::read)
             .transpose()?
             .unwrap_or_default();
+        stored.lost &= config.mqtt_behavior_on_lost_session != OnLostSession::Warn;
+        if stored.lost {
+            return Err(lost_session(&client_id));
+        }
         let login = Login {
             is_clean: config.mqtt_clean_session_enabled,
             version: config
@@ -108,6 +112,16 @@ impl Source for MqttSource {
 
     async fn poll(&mut self) -> Result<SourceBatch> {
         self.failure.take().map_or(Ok(()), Err)?;
+        if self.stored.lost {
+            // The next connection finds the new session, so only the position remembers the loss.
+            self.failure = Some(lost_session(&self.login.client_id));
+            let mut batch = SourceBatch::new();
+            batch.set_position(
+                session::partition(&self.login.client_id),
+                json!(self.stored),
+            );
+            return Ok(batch);
+        }
         self.connection.keep_alive().await?;
         let is_acknowledged = self.unacknowledged.count() == 0;
         if self.is_reconnecting {
@@ -119,6 +133,9 @@ impl Source for MqttSource {
                 Connection::open(&self.config.broker, &self.login, &self.task).await?;
             self.flow = Flow::default();
             self.resume_session().await?;
+            if self.stored.lost {
+                return Ok(SourceBatch::new());
+            }
         }
         self.task.clock().sleep(LINGER).await;
         // The broker may be waiting for acknowledgements, which cannot be sent during a poll.
@@ -139,6 +156,9 @@ impl Source for MqttSource {
     }
 
     async fn committed(&mut self, positions: &[Position]) -> Result<()> {
+        if self.stored.lost {
+            return Ok(());
+        }
         let count = self.unacknowledged.count();
         self.flow.committed(count);
         if self.flow.take_limit() || count >= self.config.mqtt_receive_maximum.into() {
@@ -223,15 +243,11 @@ impl MqttSource {
         let next = self.next_warnings.entry(counter).or_default();
         if now >= *next {
             *next = now + WARNING_INTERVAL;
-            let advice = match self.connection.version {
-                Version::V3 => "set mqtt.protocol.version=5",
-                Version::V5 => "raise mqtt.receive.maximum",
-            };
             tracing::warn!(
                 connector = self.task.connector(),
                 most_in_flight = self.flow.peak,
                 total,
-                "{event}; {advice}, raise the broker's in-flight limit, or divide the topics among connectors"
+                "{event}"
             );
         }
     }
@@ -241,10 +257,10 @@ impl MqttSource {
         self.stored.version = self.connection.version;
         self.login.version = Some(self.connection.version);
         if self.stored.durable && !self.login.is_clean && !self.connection.has_resumed {
-            self.report_lost_session().await?;
+            self.report_lost_session().await;
         }
         self.is_subscribed &= self.connection.has_resumed;
-        match self.is_subscribed {
+        match self.is_subscribed || self.stored.lost {
             true => Ok(()),
             false => self.subscribe().await,
         }
@@ -282,22 +298,17 @@ impl MqttSource {
         Ok(())
     }
 
-    async fn report_lost_session(&mut self) -> Result<()> {
+    async fn report_lost_session(&mut self) {
         let (server, client_id) = (&self.connection.server, &self.login.client_id);
         self.task.count_event("sessions lost", 1);
         if self.config.mqtt_behavior_on_lost_session == OnLostSession::Warn {
             tracing::warn!(%server, client_id, "the MQTT broker lost the source's session; messages may be missing");
-            return Ok(());
+            return;
         }
-        let message = format!(
-            "the MQTT broker at {server} has lost the session {client_id:?}, so messages may be missing. A new session \
-             collects messages now; restart the task to continue. Turn on the broker's persistence, or set \
-             mqtt.behavior.on.lost.session=warn"
-        );
+        self.stored.lost = true;
         // The loss must be reported even if this fails, because the next connection finds the new session.
         drop(subscribe_alone(&mut self.connection, &self.config, &self.task).await);
         self.connection.close().await;
-        Err(ConnectError::fatal(message))
     }
 
     fn received(&mut self, message: &Publish, now: Duration) -> Record {
@@ -319,6 +330,13 @@ impl MqttSource {
             .header("mqtt.retained", message.retain)
             .header("mqtt.duplicate", message.dup)
     }
+}
+
+fn lost_session(client_id: &str) -> ConnectError {
+    ConnectError::fatal(format!(
+        "the MQTT broker has lost the session {client_id:?}, so messages may be missing. A new session collects \
+         messages now. To accept the gap and continue, set mqtt.behavior.on.lost.session=warn"
+    ))
 }
 
 fn subscription(config: &MqttConfig) -> Packet {
@@ -375,9 +393,7 @@ fn check_granted(config: &MqttConfig, response: &SubAck) -> Result<(), ConfigErr
                 return Err(ConfigError::new("mqtt.qos", message));
             }
             _ => {
-                let message = format!(
-                    "the MQTT broker rejects {filter:?} of mqtt.topics; allow the user to subscribe"
-                );
+                let message = format!("the MQTT broker rejects {filter:?} of mqtt.topics");
                 return Err(ConfigError::new("mqtt.topics", message));
             }
         }

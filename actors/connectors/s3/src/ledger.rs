@@ -28,6 +28,8 @@ pub(crate) struct Extent {
     pub(crate) records: usize,
     /// A checksum of the first record, which tells it from a record of another topic with the same offset.
     pub(crate) checksum: u32,
+    /// The same of the last record, for a log that has lost its end. Older objects have none.
+    pub(crate) last_checksum: Option<u32>,
 }
 
 /// What a chain needs next.
@@ -42,7 +44,7 @@ pub(crate) enum Step {
 /// Why an existing object cannot stand for the chain's records.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Conflict {
-    /// It starts with another record.
+    /// It starts or ends with another record.
     OtherRecords,
     /// It has fewer records than the chain has in its range.
     MissingRecords,
@@ -69,7 +71,7 @@ impl Chain {
 
     /// Returns `None` if the chain is empty, or waits for `position` to pass the end of an existing object.
     pub(crate) fn next(&self, position: i64) -> Result<Option<Step>, (Extent, Conflict)> {
-        let (Some(&(first, checksum)), Some(&(last, _))) =
+        let (Some(&(first, checksum)), Some(&(last, last_checksum))) =
             (self.records.front(), self.records.back())
         else {
             return Ok(None);
@@ -81,6 +83,7 @@ impl Chain {
                 last,
                 records,
                 checksum,
+                last_checksum: Some(last_checksum),
             })));
         };
         let covered = self.covered();

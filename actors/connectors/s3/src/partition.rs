@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, TryStreamExt};
-use odeon_connect::{Result, Schema, SinkRecord, TopicPartition};
+use odeon_connect::{Bookmark, Result, Schema, SinkRecord, TopicPartition};
 
 use crate::encoder::Encoded;
 use crate::format::ObjectFormat;
@@ -121,7 +121,7 @@ impl Partition {
                 .queue
                 .push(if is_needed { &piece.bytes } else { &[] })?;
         }
-        chain.push(offset, checksum(source));
+        chain.push(offset, Bookmark::of(source.original()).checksum);
         self.ledger.advance(offset + 1);
         if let Some(path) = record.clock_path {
             path.clone_into(&mut self.clock_path);
@@ -175,15 +175,6 @@ fn is_same(one: &Option<Arc<Schema>>, other: &Option<Arc<Schema>>) -> bool {
     one.as_ref().map(Arc::as_ptr) == other.as_ref().map(Arc::as_ptr) || one == other
 }
 
-/// The checksum of the record as it is in Kafka. It is stored in objects, so it must never change.
-fn checksum(record: &SinkRecord) -> u32 {
-    let (original, mut crc) = (record.original(), flate2::Crc::new());
-    crc.update(&original.timestamp_ms.to_be_bytes());
-    crc.update(original.key.as_deref().unwrap_or_default());
-    crc.update(original.value.as_deref().unwrap_or_default());
-    crc.sum()
-}
-
 #[cfg(test)]
 mod tests {
     use odeon_connect::Record;
@@ -218,6 +209,6 @@ mod tests {
     #[test]
     fn the_stored_checksum_is_the_crc32_of_timestamp_key_and_value() {
         let record = SinkRecord::new(Record::to("t").timestamp_ms(0));
-        assert_eq!(checksum(&record), 0x6522_df69);
+        assert_eq!(Bookmark::of(record.original()).checksum, 0x6522_df69);
     }
 }

@@ -80,10 +80,7 @@ fn position(block: u32) -> u64 {
 
 fn failed(error: io::Error) -> io::Error {
     let directory = std::env::temp_dir();
-    let message = format!(
-        "the S3 sink cannot use its temporary file in {directory:?}: {error}; give the worker another TMPDIR, or \
-         lower s3.spool.max.bytes"
-    );
+    let message = format!("the S3 sink cannot use its temporary file in {directory:?}: {error}");
     io::Error::new(error.kind(), message)
 }
 

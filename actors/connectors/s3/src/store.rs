@@ -40,6 +40,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 const LAST_OFFSET: &str = "odeon-last-offset";
 const RECORDS: &str = "odeon-records";
 const CHECKSUM: &str = "odeon-first-record-crc32";
+const LAST_CHECKSUM: &str = "odeon-last-record-crc32";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
@@ -137,6 +138,7 @@ impl Store {
                 last: 0,
                 records: 0,
                 checksum: 0,
+                last_checksum: None,
             });
             let started = self.creating.create_multipart_opts(&path, options).await;
             let id =
@@ -188,7 +190,7 @@ impl Store {
         let Multipart { path, id, parts } = upload;
         if parts.len() == MAX_PARTS {
             let message =
-                format!("the object {path} needs more than {MAX_PARTS} parts; raise s3.part.size");
+                format!("the object {path} needs more than {MAX_PARTS} parts of s3.part.size");
             return Err(ConnectError::fatal(message));
         }
         let part = self
@@ -285,12 +287,16 @@ impl Store {
                 last: text(LAST_OFFSET)?.parse().ok()?,
                 records: text(RECORDS)?.parse().ok()?,
                 checksum: text(CHECKSUM)?.parse().ok()?,
+                last_checksum: text(LAST_CHECKSUM)
+                    .map(|text| text.parse())
+                    .transpose()
+                    .ok()?,
             })
         };
         parsed().ok_or_else(|| {
             ConnectError::fatal(format!(
                 "the object {key:?} exists, but has no metadata {LAST_OFFSET}, so another program wrote it. Nothing \
-                 was overwritten. Move the connector's offsets past its records, delete it, or set another topics.dir"
+                 was overwritten. Set another topics.dir"
             ))
         })
     }
@@ -318,6 +324,11 @@ impl Store {
         ];
         let attributes = metadata
             .into_iter()
+            .chain(
+                extent
+                    .last_checksum
+                    .map(|crc| (LAST_CHECKSUM, crc.to_string())),
+            )
             .map(|(name, value)| (Attribute::Metadata(name.into()), value));
         PutMultipartOptions {
             tags,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_connect::{ConnectError, Result, TaskContext, TopicPartition};
+use odeon_connect::{Bookmark, ConnectError, Result, TaskContext, TopicPartition};
 
 use crate::ledger::{Chain, Conflict, Extent, Step};
 use crate::naming::Naming;
@@ -53,7 +53,7 @@ impl Uploader {
                     };
                     chain.stored(match self.create(&object).await? {
                         Outcome::Created => extent,
-                        Outcome::Exists => self.store.extent(&object.key, extent.first).await?,
+                        Outcome::Exists => self.existing(source, &object).await?,
                     });
                 }
                 Some(Step::Finish(extent, records)) => {
@@ -74,6 +74,21 @@ impl Uploader {
                 }
             }
         }
+    }
+
+    /// The extent of the object that has the name of `object`, provided that the log has not lost its last record.
+    async fn existing(&self, source: &TopicPartition, object: &Object<'_>) -> Result<Extent> {
+        let found = self.store.extent(&object.key, object.extent.first).await?;
+        if let Some(checksum) = found.last_checksum.filter(|_| found != object.extent) {
+            let last = Bookmark {
+                offset: found.last,
+                checksum,
+            };
+            if self.task.inspect_log(source, Some(last)).await?.has_record == Some(false) {
+                return Err(conflict(&object.key, &Conflict::OtherRecords));
+            }
+        }
+        Ok(found)
     }
 
     async fn create(&self, object: &Object<'_>) -> Result<Outcome> {
@@ -150,12 +165,12 @@ impl Uploader {
 fn conflict(key: &str, conflict: &Conflict) -> ConnectError {
     ConnectError::fatal(match conflict {
         Conflict::OtherRecords => format!(
-            "the object {key:?} exists and starts with another record: the topic was recreated, or another cluster \
-             writes there. Nothing was overwritten. Set another topics.dir, or move the old objects"
+            "the object {key:?} exists and has other records: the topic was recreated or restored, or another \
+             cluster writes there. Nothing was overwritten. Set another topics.dir"
         ),
         Conflict::MissingRecords => format!(
             "the object {key:?} lacks records that belong in it now: the configuration has changed since it was \
-             written. Delete it and restart the task, which writes it again, or set another topics.dir"
+             written. Set another topics.dir"
         ),
     })
 }

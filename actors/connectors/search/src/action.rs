@@ -26,7 +26,7 @@ pub(crate) struct Action {
     pub(crate) operation: Operation,
     pub(crate) index: String,
     pub(crate) id: Option<String>,
-    /// The external version. The server ignores the action unless this is higher than the document's.
+    /// The external version. The server ignores the action if the document has a higher one.
     pub(crate) version: Option<i64>,
     /// The action's one or two lines of the request.
     pub(crate) lines: Vec<u8>,
@@ -110,19 +110,24 @@ impl Action {
             version,
             lines: Vec::with_capacity(256),
         };
-        action.write_metadata()?;
+        action.write_metadata(config)?;
         if operation != Operation::Delete {
             action.write_document(record, config)?;
         }
         Ok(Some(action))
     }
 
-    fn write_metadata(&mut self) -> Result<(), Fault> {
+    fn write_metadata(&mut self, config: &SearchConfig) -> Result<(), Fault> {
+        // In a recreated topic, another record can have the offset of the document.
+        let version_type = match given(config.external_version_header.as_ref()) {
+            Some(_) => "external",
+            None => "external_gte",
+        };
         let metadata = Metadata {
             _index: &self.index,
             _id: self.id.as_deref(),
             version: self.version,
-            version_type: self.version.map(|_| "external"),
+            version_type: self.version.map(|_| version_type),
             retry_on_conflict: (self.operation == Operation::Update).then_some(UPSERT_RETRIES),
         };
         self.lines.extend_from_slice(match self.operation {
@@ -146,8 +151,9 @@ impl Action {
         let (value, schema) = (&record.value.value, record.value.schema.as_deref());
         let fields = Json { value, schema, shape }.fields().ok_or_else(|| {
             Fault::Malformed(format!(
-                "a document must be an object, but the value is of type {}; set value.converter to JsonConverter, or \
-                 add the transform HoistField",
+                "a document must be an object, but the value is of type {}; for JSON text, set \
+                 value.converter=JsonConverter and value.converter.schemas.enable=false, or else add the transform \
+                 HoistField$Value",
                 value.type_name()
             ))
         })?;

@@ -34,7 +34,7 @@ impl Response {
     pub(crate) fn failure(&self) -> String {
         let advice = match self.status.as_u16() {
             401 => "; check connection.username and connection.password",
-            300..=399 => "; redirects are not followed, so set connection.url to their target",
+            300..=399 => "; redirects are not followed",
             _ => "",
         };
         let error = ServerError::of_body(&self.body).describe(true);

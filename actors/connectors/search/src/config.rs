@@ -12,14 +12,8 @@ use serde::{Deserialize, Serialize};
 
 /// The prefixes of Confluent's keys that are rejected unless they are fields of [`SearchConfig`], and why.
 const UNSUPPORTED: [(&str, &str); 3] = [
-    (
-        "kerberos.",
-        "Kerberos is not supported; use connection.username or a client certificate",
-    ),
-    (
-        "proxy.host",
-        "an HTTP proxy is not supported; set connection.url to the server or a reverse proxy",
-    ),
+    ("kerberos.", "Kerberos is not supported"),
+    ("proxy.host", "an HTTP proxy is not supported"),
     (
         "elastic.https.",
         "this TLS setting is not supported; remove it",

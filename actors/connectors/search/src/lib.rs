@@ -11,6 +11,7 @@ mod document;
 mod indices;
 mod mapping;
 mod names;
+mod replays;
 mod response;
 mod sink;
 #[cfg(test)]

@@ -99,6 +99,12 @@ impl ServerError {
         starts.iter().any(|start| reason.starts_with(start))
     }
 
+    /// The document's version in a conflict. The reason starts with the id, which may be any text.
+    fn current_version(&self) -> Option<i64> {
+        let (_, rest) = self.reason.as_deref()?.rsplit_once("current version [")?;
+        rest.split_once(']')?.0.parse().ok()
+    }
+
     fn is_the_documents_fault(&self) -> bool {
         match &*self.kind {
             "illegal_argument_exception" => self.starts_with(&DOCUMENT_REASONS),
@@ -125,8 +131,8 @@ struct Item {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Done,
-    /// The document has this version or a later one, as after a replay.
-    Conflict,
+    /// The document exists or has a later version, as after a replay. It has the version if the server states it.
+    Conflict(Option<i64>),
     /// The server will never accept the document.
     Malformed(String),
     /// The action failed for a reason that may pass.
@@ -189,18 +195,19 @@ fn classify(action: &Action, item: &Item, shows_values: bool) -> Outcome {
             Outcome::Done
         }
         (409, operation) if action.version.is_some() || operation == Operation::Create => {
-            Outcome::Conflict
+            Outcome::Conflict(item.error.current_version())
         }
         (400, _) if item.error.is_the_documents_fault() => Outcome::Malformed(reason()),
         _ => Outcome::Retry(reason()),
     }
 }
 
-/// Versions order the actions of a document by themselves. Without them, a retried action would undo later ones.
+/// Without versions, a retried action would undo the later ones of its document. With them, it would look like a lost
+/// update.
 fn keep_key_order(actions: &[&Action], outcomes: &mut [Outcome]) {
     let mut retried = HashSet::new();
     for (action, outcome) in actions.iter().zip(outcomes) {
-        let (Some(id), None) = (&action.id, action.version) else {
+        let Some(id) = &action.id else {
             continue;
         };
         // Two names may be aliases of one index, so only the id identifies a document.

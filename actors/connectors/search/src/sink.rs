@@ -1,5 +1,7 @@
 //! The sink: it buffers the actions of one bulk request, sends it, and retries the items that failed.
 
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use odeon_connect::{
@@ -11,15 +13,24 @@ use reqwest::StatusCode;
 use crate::action::{Action, Fault, Operation};
 use crate::check;
 use crate::client::Client;
-use crate::config::{OnMalformed, SearchConfig};
+use crate::config::{OnMalformed, SearchConfig, given};
 use crate::indices::Indices;
 use crate::names::Names;
+use crate::replays::{Replay, Skipped};
 use crate::response::{self, Outcome};
 
 /// An action that the server has not acknowledged, with its record in case that is rejected.
 struct Pending {
     action: Action,
     record: SinkRecord,
+}
+
+impl Pending {
+    fn document(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (&self.action.index, &self.action.id).hash(&mut hasher);
+        hasher.finish()
+    }
 }
 
 pub(crate) struct SearchSink {
@@ -29,6 +40,7 @@ pub(crate) struct SearchSink {
     client: Client,
     indices: Indices,
     pending: Vec<Pending>,
+    replays: BTreeMap<TopicPartition, Replay>,
     /// The size of the pending actions' lines.
     request_bytes: usize,
     /// The size of the pending actions with their records.
@@ -61,6 +73,7 @@ impl Sink for SearchSink {
             task: task.clone(),
             indices: Indices::default(),
             pending: Vec::new(),
+            replays: BTreeMap::new(),
             request_bytes: 0,
             held_bytes: 0,
             request_limit: config.bulk_records(),
@@ -79,11 +92,23 @@ impl Sink for SearchSink {
         Ok(())
     }
 
-    async fn flush(&mut self, offsets: Offsets) -> Result<Offsets> {
-        self.send_pending().await.map(|()| offsets)
+    async fn flush(&mut self, mut offsets: Offsets) -> Result<Offsets> {
+        self.send_pending().await?;
+        self.replays.retain(|_, replay| !replay.is_empty());
+        for (partition, next) in &mut offsets {
+            if let Some(replay) = self.replays.get(partition) {
+                let end = self.task.inspect_log(partition, None).await?.offsets.end;
+                *next = replay
+                    .safe(*next..end)
+                    .map_err(|lost| lost_update(partition, lost))?;
+            }
+        }
+        Ok(offsets)
     }
 
     async fn revoked(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.replays
+            .retain(|partition, _| !partitions.contains(partition));
         self.pending
             .retain(|pending| !partitions.contains(&pending.record.original().partition));
         Ok(())
@@ -186,8 +211,13 @@ impl SearchSink {
                     failure.get_or_insert(reason);
                     return true;
                 }
-                Some(Outcome::Done) => {}
-                Some(Outcome::Conflict) => self.count_conflict(pending),
+                Some(Outcome::Done) => {
+                    if let Some(replay) = self.replays.get_mut(&pending.record.original().partition)
+                    {
+                        replay.written(pending.document());
+                    }
+                }
+                Some(Outcome::Conflict(version)) => self.conflict(pending, version),
                 Some(Outcome::Malformed(reason)) => {
                     self.skip(&pending.record, Fault::Malformed(reason))
                 }
@@ -198,8 +228,17 @@ impl SearchSink {
         failure.map_or(Ok(()), |reason| Err(ConnectError::retriable(reason)))
     }
 
-    fn count_conflict(&self, Pending { action, record }: &Pending) {
+    fn conflict(&mut self, pending: &Pending, version: Option<i64>) {
+        let Pending { action, record } = pending;
         let total = self.task.count_event("version_conflicts", 1);
+        let has_header = given(self.config.external_version_header.as_ref()).is_some();
+        if let Some((offset, version)) = action.version.zip(version).filter(|_| !has_header) {
+            let replay = self
+                .replays
+                .entry(record.original().partition.clone())
+                .or_default();
+            replay.skipped(pending.document(), Skipped { offset, version });
+        }
         if is_power_of_ten(total) {
             tracing::warn!(
                 connector = self.task.connector(),
@@ -250,6 +289,14 @@ impl SearchSink {
             );
         }
     }
+}
+
+fn lost_update(partition: &TopicPartition, Skipped { offset, version }: Skipped) -> ConnectError {
+    ConnectError::fatal(format!(
+        "the record at offset {offset} of {partition} cannot replace its document, whose version {version} comes from \
+         another log: the topic was recreated, restored or repartitioned, or something else writes that document. To \
+         merge records into their documents without versions, set write.method=upsert"
+    ))
 }
 
 fn is_power_of_ten(number: u64) -> bool {

@@ -55,14 +55,17 @@ fn order() -> Record {
 #[test]
 fn each_mode_has_its_action() {
     let (document, tombstone) = (json!({"at": 9}), || order().value(Data::NULL));
-    let versioned = |version| json!({"_index": "orders", "_id": "5", "version": version, "version_type": "external"});
+    let versioned = |version, kind| json!({"_index": "orders", "_id": "5", "version": version, "version_type": kind});
     assert_eq!(
         lines("", order()),
-        [json!({"index": versioned(7)}), document.clone()]
+        [
+            json!({"index": versioned(7, "external_gte")}),
+            document.clone()
+        ]
     );
     assert_eq!(
         lines("external.version.header=v", order().header("v", "12"))[0],
-        json!({"index": versioned(12)})
+        json!({"index": versioned(12, "external")})
     );
     assert_eq!(
         lines("topic.key.ignore=Orders", order())[0],
@@ -78,7 +81,7 @@ fn each_mode_has_its_action() {
     );
     assert_eq!(
         lines("behavior.on.null.values=delete", tombstone()),
-        [json!({"delete": versioned(7)})]
+        [json!({"delete": versioned(7, "external_gte")})]
     );
     assert_eq!(
         lines(
@@ -309,8 +312,14 @@ fn only_a_fault_of_the_document_makes_it_malformed() {
         Outcome::Done
     );
     assert_eq!(
-        outcome(Operation::Index, Some(1), 409, "", ""),
-        Outcome::Conflict
+        outcome(
+            Operation::Index,
+            Some(1),
+            409,
+            "",
+            "[current version [2]]: current version [5] is higher"
+        ),
+        Outcome::Conflict(Some(5))
     );
     assert_eq!(
         outcome(

@@ -33,6 +33,8 @@ pub(crate) enum Limit {
     Labels,
     /// MySQL's `JSON`, whose numbers are 64-bit integers or doubles.
     JsonNumbers,
+    /// PostgreSQL's `jsonb`, which rejects some escapes that `json` keeps.
+    Jsonb,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, PartialOrd)]
@@ -82,6 +84,7 @@ impl Limit {
             "binary" => length.map_or(Self::None, Self::PaddedBytes),
             "bit" | "varbit" => length.map_or(Self::None, Self::Bits),
             "date" => Self::Date,
+            "jsonb" => Self::Jsonb,
             "interval" => match text.rsplit(' ').next().and_then(Unit::of) {
                 Some(unit) if unit < Unit::Second => Self::Interval(unit),
                 _ => Self::Fraction(length.unwrap_or(6)),
@@ -251,4 +254,20 @@ pub(crate) fn json_numbers_fit(json: &str) -> bool {
             || text.parse::<u64>().is_ok()
             || Number::parse(text).is_none_or(|number| number.fits::<f64>())
     })
+}
+
+/// Whether each `\u` escape of a JSON text is a character or part of one. Binary JSON types store no others.
+pub(crate) fn json_escapes_fit(mut json: &str, allows_nul: bool) -> bool {
+    let code = |text: &str| u16::from_str_radix(text.strip_prefix(r"\u")?.get(..4)?, 16).ok();
+    while let Some(start) = json.find('\\') {
+        let escape = &json[start..];
+        let length = match code(escape) {
+            Some(0) if !allows_nul => return false,
+            Some(0xd800..0xdc00) if matches!(code(&escape[6..]), Some(0xdc00..0xe000)) => 12,
+            Some(0xd800..0xe000) => return false,
+            _ => 2,
+        };
+        json = escape.get(length..).unwrap_or_default();
+    }
+    true
 }

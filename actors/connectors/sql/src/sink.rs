@@ -13,6 +13,7 @@ mod config;
 mod ddl;
 mod encode;
 mod fit;
+mod key_lengths;
 mod kind;
 mod naming;
 mod offsets;
@@ -23,6 +24,7 @@ mod tables;
 #[cfg(test)]
 mod tests;
 mod unavailable;
+mod units;
 mod writer;
 
 use std::marker::PhantomData;
@@ -119,7 +121,7 @@ impl<C: SinkConfig> Sink for SqlSink<C> {
             return Ok(());
         };
         let mut database = Database::connect(&settings.endpoint, task).await?;
-        let table = OffsetsTable::new(name, database.dialect(), task.connector());
+        let table = OffsetsTable::new(name, database.dialect(), task);
         table.delete(&mut database, partitions).await
     }
 

@@ -6,6 +6,7 @@
 mod config;
 mod cursor;
 mod decode;
+mod history;
 mod input;
 mod reader;
 mod resume;
@@ -86,7 +87,8 @@ async fn check(settings: &Settings, task: &TaskContext) -> Result<Vec<ConfigErro
                 (Err(error), Some(table)) => {
                     let (error, table) =
                         (ConnectError::from(error), table.quoted(database.dialect()));
-                    let message = format!("{error}; the source needs GRANT SELECT ON {table}");
+                    let message =
+                        format!("{error}; the source needs the privilege SELECT on {table}");
                     Some(ConfigError::new("table.whitelist", message))
                 }
             },

@@ -144,6 +144,8 @@ pub(crate) struct Column {
     pub(crate) has_default: bool,
     /// The database computes it, and rejects a value.
     pub(crate) is_generated: bool,
+    /// It is `GENERATED ALWAYS AS IDENTITY`: an insert can give it a value, but an update cannot.
+    pub(crate) is_insert_only: bool,
     /// It is a serial, identity or `AUTO_INCREMENT` column.
     pub(crate) is_auto_increment: bool,
     /// Equal values differ at most in ASCII case, spaces, hyphens and braces, as the spellings of a UUID do.

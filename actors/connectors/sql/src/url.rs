@@ -110,7 +110,7 @@ fn host_and_port(authority: &str, default_port: u16) -> Result<(String, u16), St
             "put the user and the password into connection.user and connection.password".into(),
         );
     } else if authority.contains([',', '(']) {
-        return Err("only one HOST:PORT is supported; use a name that follows a failover".into());
+        return Err("only one HOST:PORT is supported".into());
     }
     let (host, port) = match authority.rsplit_once(':') {
         Some((host, port)) if !port.contains(']') => (host, port.parse().ok()),

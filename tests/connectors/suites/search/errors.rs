@@ -68,3 +68,14 @@ async fn only_errors_of_the_document_itself_drop_it() {
         json!({"0": {"keyword": "valid"}})
     );
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn search_and_http_scenarios() {
+    use crate::scenarios::{Server, run};
+    run(
+        "search",
+        Server::Search(crate::harness::OpenSearch::shared().await),
+    )
+    .await;
+}

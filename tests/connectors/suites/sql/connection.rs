@@ -48,7 +48,7 @@ async fn validation_names_the_problem_and_its_fix(kind: Kind) {
             "timestamp.fields.list",
         ),
         (setup.sink(json!({"topics": "absent"})), "auto.create=true"),
-        (setup.sink(json!({"topics": "loose"})), "ADD UNIQUE"),
+        (setup.sink(json!({"topics": "loose"})), "ADD PRIMARY KEY"),
         (
             setup.sink(weak(json!({"topics": "absent", "auto.create": "true"}))),
             "GRANT CREATE ON",
@@ -72,7 +72,7 @@ async fn validation_names_the_problem_and_its_fix(kind: Kind) {
         ),
         (
             setup.source(weak(json!({"mode": "bulk", "table.whitelist": "loose"}))),
-            setup.pick("GRANT SELECT", "privilege"),
+            "privilege",
         ),
     ] {
         let errors = setup.odeon.validate(config.clone()).await;

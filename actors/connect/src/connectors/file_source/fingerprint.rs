@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::connectors::file_stream_source::read_at;
 
@@ -11,8 +12,8 @@ use crate::connectors::file_stream_source::read_at;
 const SPAN: u64 = 1024;
 
 /// Checksums of the start and the end of a file's first `length` bytes. Appending to the file does not change them.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Fingerprint {
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Fingerprint {
     pub(super) length: u64,
     pub(super) head: u32,
     pub(super) tail: u32,
@@ -30,7 +31,7 @@ pub(super) struct Chunk {
 
 impl Fingerprint {
     /// Returns `None` if the file is shorter than `length`.
-    pub(super) fn of(file: &File, length: u64) -> io::Result<Option<Self>> {
+    pub(crate) fn of(file: &File, length: u64) -> io::Result<Option<Self>> {
         let span = length.min(SPAN);
         let head = checksum(file, 0, span)?;
         let tail = checksum(file, length - span, span)?;
@@ -40,7 +41,7 @@ impl Fingerprint {
     }
 
     /// Whether `file` begins with the bytes that this fingerprint was taken of.
-    pub(super) fn holds(&self, file: &File) -> io::Result<bool> {
+    pub(crate) fn holds(&self, file: &File) -> io::Result<bool> {
         Ok(Self::of(file, self.length)? == Some(*self))
     }
 

@@ -36,7 +36,10 @@ fn source_waits_for_its_file_and_resumes_at_a_byte_position() {
     assert_eq!(fixture.drain(&mut first), ["größe", "", "日本"]);
     let position = fixture.positions.values().next().unwrap();
     assert_eq!(position.partition, json!({"filename": "in.txt"}));
-    assert_eq!(position.offset, json!({"position": 17}));
+    assert_eq!(
+        position.clone().without_content().offset,
+        json!({"position": 17})
+    );
     fixture.append("in.txt", "f\n");
     assert_eq!(fixture.drain(&mut source(&fixture)), ["half"]);
 }
@@ -126,4 +129,24 @@ fn source_replaces_invalid_bytes_as_kafka_does() {
         fixture.drain(&mut source(&fixture)),
         ["caf\u{fffd}", "é\u{fffd}", "end"]
     );
+}
+
+#[test]
+fn source_starts_again_in_a_longer_file_with_other_content() {
+    let pinned = r#"{"length":4,"head":4162300063,"tail":4162300063}"#;
+    for offset in [
+        json!({"position": 4}),
+        json!({"position": 4, "odeon.content": pinned}),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.append("in.txt", "one\n");
+        fixture.drain(&mut source(&fixture));
+        fixture.positions.values_mut().next().unwrap().offset = offset;
+        assert_eq!(fixture.drain(&mut source(&fixture)), NONE);
+        fs::write(fixture.path("in.txt"), "two\nthree\n").unwrap();
+        let mut restarted = source(&fixture);
+        assert_eq!(fixture.drain(&mut restarted), ["two", "three"]);
+        fs::write(fixture.path("in.txt"), "four\nfive\nsix\n").unwrap();
+        assert_eq!(fixture.drain(&mut restarted), ["four", "five", "six"]);
+    }
 }

@@ -34,6 +34,9 @@ pub(crate) struct SinkConfig {
     /// How long a task reconnects and publishes again before it fails and restarts. The most is four minutes.
     #[serde(default = "retry_time")]
     pub(super) max_retry_time_ms: u64,
+    /// A record whose packet is larger is a bad record. Set it for an MQTT 3.1.1 broker, which states no limit.
+    #[schemars(range(min = 1))]
+    pub(super) mqtt_max_packet_bytes: Option<u32>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

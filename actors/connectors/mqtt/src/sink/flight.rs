@@ -55,26 +55,31 @@ pub(super) fn message(
             "its MQTT topic must have 1 to {MAX_STRING_BYTES} bytes, without +, # and control characters"
         ));
     }
-    // The topic with its length, the packet id, and the length of the properties.
-    let id_bytes = if config.qos() == QoS::AtMostOnce {
-        0
-    } else {
-        2
+    let message = Publish {
+        retain: config.mqtt_retained_enabled,
+        ..Publish::from_bytes(topic, config.qos(), payload)
     };
-    let body_bytes = 2 + topic.len() + id_bytes + 1 + payload.len();
+    // MQTT 5 adds the length of the properties.
+    let body_bytes = body_bytes(&message) + 1;
     let size = 2 + body_bytes.ilog(128) as usize + body_bytes;
     let limit = limits
         .max_packet_bytes
+        .into_iter()
+        .chain(config.mqtt_max_packet_bytes)
+        .min()
         .map_or(MAX_BODY_BYTES, |limit| MAX_BODY_BYTES.min(limit as usize));
     if size > limit {
         return Err(format!(
             "its MQTT packet has {size} bytes, but the broker accepts at most {limit}"
         ));
     }
-    Ok(Some(Publish {
-        retain: config.mqtt_retained_enabled,
-        ..Publish::from_bytes(topic, config.qos(), payload)
-    }))
+    Ok(Some(message))
+}
+
+/// The size of the topic with its length, the packet id and the payload.
+pub(super) fn body_bytes(message: &Publish) -> usize {
+    let id_bytes = 2 * usize::from(message.qos != QoS::AtMostOnce);
+    2 + message.topic.len() + id_bytes + message.payload.len()
 }
 
 /// A broker may close the connection at a wildcard, a control character or a Unicode non-character.

@@ -25,12 +25,12 @@ const KEYS: &[(&str, &[&str], &str)] = &[
     (
         "s3.wan.mode",
         &["false"],
-        "set store.url to the accelerated endpoint",
+        "the sink does not select an accelerated endpoint",
     ),
     (
         "s3.sse.customer.key",
         &[],
-        "use s3.ssea.name, or the bucket's default encryption",
+        "the sink does not send encryption keys",
     ),
     (
         "s3.credentials.provider.aws.access.key.id",

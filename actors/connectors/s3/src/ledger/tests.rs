@@ -159,6 +159,7 @@ fn an_object_with_other_or_too_few_records_is_a_conflict() {
         last: 2,
         records: 3,
         checksum: 7,
+        last_checksum: None,
     };
     for (found, conflict) in [
         (

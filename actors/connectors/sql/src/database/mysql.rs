@@ -10,7 +10,7 @@ use odeon_connect::{ConnectError, TaskContext};
 use odeon_connect_mysql::connection::{self, Settings, SslMode};
 
 use super::{Privilege, ResultColumn, ResultType, SqlError, SqlResult, unique_keys};
-use crate::dialect::{Dialect, Param};
+use crate::dialect::{Dialect, Param, quote_account};
 use crate::limit::Limit;
 use crate::table::{Batching, Class, Column, Table, TableName};
 use crate::url::{Endpoint, TlsMode};
@@ -57,7 +57,7 @@ pub(super) fn error(error: mysql_async::Error) -> SqlError {
         // The overflow by which an upsert rejects a conflict with another key.
         1690 if cause.message.contains("~(0)") || cause.message.contains("~0") => SqlError::Data(
             "the row conflicts with a row that has another key: in a second unique index, in an index on a prefix, \
-             or because utf8mb4_bin ignores trailing spaces; drop that index, or give the key a NO PAD collation"
+             or because utf8mb4_bin ignores trailing spaces"
                 .into(),
         ),
         // A missing database, table or column, one that exists already, or a value for a generated column.
@@ -264,6 +264,7 @@ impl Session {
                 is_nullable: row[2] == "YES",
                 is_auto_increment: row[3].contains("auto_increment"),
                 is_generated: !row[4].is_empty(),
+                is_insert_only: false,
                 has_simple_equality: class == Class::Integer && row[1] != "year",
                 is_padded_key: row[5] == "varchar(255)" && row[6] == "utf8mb4_bin",
                 class,
@@ -315,10 +316,8 @@ impl Session {
         match self.connection.prep(sql).await {
             Err(mysql_async::Error::Server(cause)) if matches!(cause.code, 1044 | 1142 | 1143) => {
                 let user = self.query("SELECT CURRENT_USER()", &[]).await?.concat();
-                let user = user.concat();
-                let (user, host) = user.rsplit_once('@').unwrap_or((&user, "%"));
-                let (user, host) = (connection::quote(user), connection::quote(host));
-                Ok(Some(format!("GRANT {name} ON {table} TO {user}@{host}")))
+                let account = quote_account(&user.concat());
+                Ok(Some(format!("GRANT {name} ON {table} TO {account}")))
             }
             prepared => prepared.map(|_| None).map_err(error),
         }

@@ -36,7 +36,7 @@ const COLUMNS: &str = "\
             ELSE format_type(t.oid, base.modifier) END,
         base.is_domain::text, a.atthasdef::text,
         c.collnamespace::regnamespace::text || '.' || quote_ident(nullif(c.collname, 'default')),
-        col_description(a.attrelid, a.attnum)
+        col_description(a.attrelid, a.attnum), (a.attidentity = 'a')::text
     FROM pg_attribute a CROSS JOIN LATERAL (
         WITH RECURSIVE chain(id, modifier, is_array, is_domain, depth) AS (
             SELECT a.atttypid, a.atttypmod, false, false, 0
@@ -130,8 +130,8 @@ fn error(error: tokio_postgres::Error) -> SqlError {
         "42P01" | "42P07" | "42703" | "42804" | "42P10" | "428C9" | "3F000" => {
             SqlError::Schema(message)
         }
-        // A column cannot change its type, as when a view or a partition key has it.
-        "0A000" | "42P16" | "42846" => SqlError::Schema(message),
+        // A column cannot change its type, as when a view, an index or a partition key has it.
+        "0A000" | "42704" | "42P16" | "42846" => SqlError::Schema(message),
         // A key twice in one upsert, a view's check, a column name that is taken, a trigger's exception, limits.
         "21000" | "44000" | "42701" | "P0001" | "54000" | "54001" | "54011" => {
             SqlError::Data(message)
@@ -301,6 +301,7 @@ impl Session {
                 is_nullable: !is(3),
                 has_default: is(11),
                 is_generated: is(4),
+                is_insert_only: is(14),
                 is_auto_increment: is(5),
                 has_simple_equality: is_simple && is(6) && !is(2),
                 is_padded_key: false,

@@ -6,11 +6,13 @@
 use std::pin::pin;
 
 use futures_util::future::{Either, select};
-use odeon_connect::TaskContext;
+use odeon_connect::{ConnectError, TaskContext};
 
-use super::ddl::{Ddl, Modification, WITH_DEFAULT, needs_expression};
+use super::ddl::{Ddl, Modification, WITH_DEFAULT, created_as, needs_expression};
+use super::key_lengths::{self, Part};
+use super::row::Row;
 use crate::database::{Database, STATEMENT_TIMEOUT, SqlError, SqlResult};
-use crate::dialect::{Dialect, Param};
+use crate::dialect::{Dialect, Param, quote_account};
 use crate::limit::Limit;
 use crate::table::Table;
 
@@ -26,6 +28,7 @@ pub(super) async fn run(
     database: &mut Database,
     ddl: &Ddl,
     old: Option<&Table>,
+    row: &Row<'_>,
     task: &TaskContext,
 ) -> SqlResult<()> {
     let running = pin!(async {
@@ -33,7 +36,7 @@ pub(super) async fn run(
             (_, Some(old)) if old.dialect == Dialect::Postgres => {
                 alter_postgres(database, ddl, old).await
             }
-            (Ddl::Modify(changes), Some(old)) => alter_mysql(database, changes, old).await,
+            (Ddl::Modify(changes), Some(old)) => alter_mysql(database, changes, old, row).await,
             (Ddl::Add { sql, .. }, _) => execute(database, sql).await,
             (Ddl::Modify(_), None) => Ok(()),
         }
@@ -55,8 +58,103 @@ pub(super) async fn run(
 }
 
 async fn execute(database: &mut Database, sql: &str) -> SqlResult<()> {
-    database.run(sql).await?;
+    match database.run(sql).await {
+        Err(SqlError::Data(cause))
+            if cause.ends_with("(error 1118)") && !cause.contains("65535") =>
+        {
+            execute_wide(database, sql).await?;
+        }
+        result => result?,
+    }
     tracing::info!(statement = ?sql, "SQL sink created or altered a table");
+    Ok(())
+}
+
+/// InnoDB rejects a table whose largest possible row exceeds half a page, as 200 text columns do. Outside its strict
+/// mode, it rejects only the rows that are too large.
+async fn execute_wide(database: &mut Database, sql: &str) -> SqlResult<()> {
+    match database.run("SET innodb_strict_mode = OFF").await {
+        Err(SqlError::Other(error)) if error.to_string().ends_with("(error 1227)") => {
+            let account = database
+                .query("SELECT CURRENT_USER()", &[])
+                .await?
+                .concat()
+                .concat();
+            return Err(SqlError::Other(ConnectError::fatal(format!(
+                "a table has too many columns for innodb_strict_mode, and the user lacks the privilege to turn it \
+                 off: GRANT SESSION_VARIABLES_ADMIN ON *.* TO {}",
+                quote_account(&account)
+            ))));
+        }
+        result => result?,
+    }
+    let result = database.run(sql).await;
+    database.run("SET innodb_strict_mode = DEFAULT").await?;
+    result
+}
+
+/// If `changes` make a key that the sink created too long for its index, its other strings give up unused length.
+async fn fit_key(
+    database: &mut Database,
+    changes: &mut Vec<Modification>,
+    table: &Table,
+    row: &Row<'_>,
+) -> SqlResult<()> {
+    let (mut columns, mut key) = (Vec::new(), Vec::new());
+    for field in &row.fields[..row.key_length] {
+        let column = table.find(&field.name).map(|index| &table.columns[index]);
+        let Some(column) =
+            column.filter(|column| table.is_key(column) && created_as(column).is_some())
+        else {
+            return Ok(());
+        };
+        let wider = changes
+            .iter()
+            .find(|change| change.column == *column)
+            .and_then(|change| change.wider.clone());
+        let mut part = Part {
+            sql_type: wider.unwrap_or_else(|| column.sql_type.clone()),
+            needed: 0,
+        };
+        part.include(&field.value);
+        key.push(part);
+        columns.push(column);
+    }
+    if key_lengths::fits(&key)
+        || !changes
+            .iter()
+            .any(|change| columns.contains(&&change.column))
+    {
+        return Ok(());
+    }
+    for (column, part) in columns.iter().zip(&mut key) {
+        let (name, table) = (
+            table.dialect.quote(&column.name),
+            table.name.quoted(table.dialect),
+        );
+        let sql = format!("SELECT COALESCE(max(CHAR_LENGTH({name})), 0) FROM {table}");
+        let longest = database
+            .query(&sql, &[])
+            .await?
+            .concat()
+            .concat()
+            .parse::<usize>();
+        part.needed = part
+            .needed
+            .max(longest.map_err(|error| SqlError::Other(error.into()))?);
+    }
+    key_lengths::divide(&mut key);
+    for (column, part) in columns
+        .into_iter()
+        .zip(key)
+        .filter(|(_, part)| part.length().is_some())
+    {
+        changes.retain(|change| change.column != *column);
+        changes.push(Modification {
+            column: column.clone(),
+            wider: Some(part.sql_type),
+        });
+    }
     Ok(())
 }
 
@@ -122,6 +220,7 @@ async fn alter_mysql(
     database: &mut Database,
     changes: &[Modification],
     old: &Table,
+    row: &Row<'_>,
 ) -> SqlResult<()> {
     let lock = Param::text(&*old.name.table);
     let locked = database
@@ -138,6 +237,8 @@ async fn alter_mysql(
         if !is_unchanged(database, old).await? {
             return Ok(());
         }
+        let mut changes = changes.to_vec();
+        fit_key(database, &mut changes, old, row).await?;
         let name = old.name.quoted(Dialect::MySql);
         let shown = database
             .query(&format!("SHOW CREATE TABLE {name}"), &[])
@@ -199,8 +300,19 @@ pub(super) fn mysql_clause(
             .sql_type
             .find('(')
             .map_or("", |start| &column.sql_type[start..]);
-        for clock in [" DEFAULT CURRENT_TIMESTAMP", " ON UPDATE CURRENT_TIMESTAMP"] {
-            rest = rest.replacen(&format!("{clock}{old}"), &format!("{clock}(6)"), 1);
+        for event in [" DEFAULT", " ON UPDATE"] {
+            // MariaDB prints lower case, and always the parentheses.
+            let digits = old.trim_matches(['(', ')']);
+            for clock in [
+                format!("CURRENT_TIMESTAMP{old}"),
+                format!("current_timestamp({digits})"),
+            ] {
+                rest = rest.replacen(
+                    &format!("{event} {clock}"),
+                    &format!("{event} CURRENT_TIMESTAMP(6)"),
+                    1,
+                );
+            }
         }
     } else if needs_expression(wider)
         && let Some((head, tail)) = rest

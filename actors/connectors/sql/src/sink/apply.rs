@@ -97,7 +97,7 @@ async fn update(database: &mut Database, change: &Change, task: &TaskContext) ->
             1 => {}
             _ => {
                 return Err(SqlError::Data(format!(
-                    "several rows of {} have the record's key; add the other columns of its unique index to the key",
+                    "several rows of {} have the record's key, which is only part of a unique index",
                     change.table.name
                 )));
             }

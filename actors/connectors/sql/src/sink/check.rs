@@ -90,11 +90,19 @@ async fn check_table(
             .key_fields
             .iter()
             .map(|name| table.find(&settings.fold(name)));
-        match key.collect::<Option<Vec<_>>>().filter(|key| !key.is_empty()) {
-            Some(key) if !table.allows_upsert(&key) => problems.push(missing_key(&table, &key)),
+        match key
+            .collect::<Option<Vec<_>>>()
+            .filter(|key| !key.is_empty())
+        {
+            Some(key) if !table.allows_upsert(&key) => {
+                let names: Vec<_> = key
+                    .iter()
+                    .map(|index| &*table.columns[*index].name)
+                    .collect();
+                problems.push(missing_key(&table, &names));
+            }
             None if table.unique_keys.is_empty() && !table.is_view => problems.push(format!(
-                "an upsert needs a unique index on the key: ALTER TABLE {} ADD PRIMARY KEY (COLUMNS)",
-                name.quoted(table.dialect)
+                "an upsert needs a unique index on the key, and {name} has none"
             )),
             _ => {}
         }

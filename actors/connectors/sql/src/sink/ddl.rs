@@ -5,9 +5,11 @@
 
 use std::collections::HashSet;
 
+use super::change::check_key;
 use super::config::Settings;
 use super::encode::Encoder;
 use super::fit::{Fitted, fit};
+use super::key_lengths::{Part, divide};
 use super::kind::{Kind, LONG_TEXT, column_type};
 use super::row::{Operation, Row, RowField};
 use crate::database::ServerTypes;
@@ -30,7 +32,7 @@ pub(super) enum Ddl {
     Modify(Vec<Modification>),
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct Modification {
     pub(super) column: Column,
     /// The new type. Without one, the column loses its `NOT NULL`, or if it is nullable, its default.
@@ -265,7 +267,20 @@ pub(super) fn create_table(
         let is_key = index < row.key_length;
         NewColumn::new(field, is_key, types, dialect)?.constrained(field, is_key, settings)
     });
-    let columns = columns.collect::<Result<Vec<_>, _>>()?;
+    let mut columns = columns.collect::<Result<Vec<_>, _>>()?;
+    let mut key = Vec::new();
+    for (column, field) in columns.iter().zip(&row.fields[..row.key_length]) {
+        let mut part = Part {
+            sql_type: column.definition.clone(),
+            needed: 0,
+        };
+        part.include(&field.value);
+        key.push(part);
+    }
+    divide(&mut key);
+    for (column, part) in columns.iter_mut().zip(key) {
+        column.definition = part.sql_type;
+    }
     if columns.is_empty() {
         return Err("the record has no field to write".into());
     }
@@ -285,6 +300,7 @@ pub(super) fn evolve(
     types: &ServerTypes,
     settings: &Settings,
 ) -> Result<Option<Ddl>, String> {
+    check_key(row, table)?;
     let missing = typed_fields(row).filter(|(_, field)| table.candidates(&field.name).is_empty());
     let missing = missing.map(|(_, field)| NewColumn::new(field, false, types, table.dialect));
     let missing = missing.collect::<Result<Vec<_>, _>>()?;

@@ -10,8 +10,11 @@ use super::ddl::created_as;
 use super::encode::Encoder;
 use super::kind::{Kind, LONG_TEXT, column_type, item_schema, parameter};
 use super::row::RowField;
+use super::units;
 use crate::dialect::{Dialect, Param, hex};
-use crate::limit::{Limit, Number, Unit, fraction_digits, has_time_of_day, json_numbers_fit};
+use crate::limit::{
+    Limit, Number, Unit, fraction_digits, has_time_of_day, json_escapes_fit, json_numbers_fit,
+};
 use crate::table::{Class, Column, Table};
 use crate::time;
 
@@ -82,7 +85,16 @@ pub(super) fn fit(
         }
         ref value => value,
     };
-    let encoded = encoder.encode(&column.class, field.schema, value);
+    // Older rows may have the digits of another unit.
+    let is_duration_text = column.class == Class::Text
+        && created_as(column).is_some()
+        && Kind::of(field.schema, value) == Kind::MicroDuration;
+    let class = if is_duration_text {
+        &Class::Interval
+    } else {
+        &column.class
+    };
+    let encoded = encoder.encode(class, field.schema, value);
     let check = Check {
         encoder,
         column,
@@ -102,6 +114,9 @@ pub(super) fn fit(
         ),
         wider,
     };
+    if let Some(problem) = units::mismatch(field, column) {
+        return reject(problem, None);
+    }
     let is_left_to_database =
         |misfit: &Misfit| settings.rounds() && !(settings.evolves && misfit.wider.is_some());
     match (encoded, misfit) {
@@ -121,7 +136,7 @@ pub(super) fn fit(
         (Ok(param), Some(misfit)) if is_left_to_database(&misfit) => Fitted::Exact(param),
         (Ok(_), Some(misfit)) => reject(misfit.describe(settings), misfit.wider),
         (Err(what), Some(misfit @ Misfit { wider: Some(_), .. })) => reject(
-            format!("it is {what}; {}", misfit.remedy(settings)),
+            format!("it is {what}{}", misfit.remedy(settings)),
             misfit.wider,
         ),
         (Err(what), _) => reject(format!("it is {what}"), None),
@@ -132,19 +147,21 @@ impl Misfit {
     fn remedy(&self, settings: &Settings) -> String {
         match &self.wider {
             Some(wider) => format!(
-                "change the column to {wider}, or set {}",
+                "; change the column to {wider}, or set {}",
                 settings.vendor.evolution
             ),
-            None => "change the column".into(),
+            None => String::new(),
         }
     }
 
     fn describe(&self, settings: &Settings) -> String {
         let remedy = self.remedy(settings);
         if self.is_rounded {
-            format!("its value would be rounded or truncated; {remedy}, or set allow.rounding=true")
+            format!(
+                "its value would be rounded or truncated, which needs allow.rounding=true{remedy}"
+            )
         } else {
-            format!("its value is out of range; {remedy}")
+            format!("its value is out of range{remedy}")
         }
     }
 }
@@ -188,10 +205,6 @@ impl Check<'_> {
                 srid.filter(|srid| *srid != 0).and(rounded(NONE_WIDER))
             }
             Limit::None => None,
-            // The sink created the column for numbers, and it would get the time's count of days or milliseconds.
-            Limit::Integer(..) if self.is_time() && created_as(self.column).is_some() => {
-                rounded(NONE_WIDER)
-            }
             Limit::Boolean | Limit::Integer(..) | Limit::Year => self.integer(),
             Limit::Decimal(precision, scale) => self.decimal(precision, scale),
             Limit::Float32 | Limit::Float64 => self.float(),
@@ -208,10 +221,14 @@ impl Check<'_> {
             {
                 rounded(NONE_WIDER)
             }
+            Limit::Jsonb if !json_escapes_fit(text, false) => overflow(Some("json")),
+            Limit::JsonNumbers if !json_escapes_fit(text, true) => {
+                overflow(created_as(self.column).map(|_| LONG_TEXT))
+            }
             Limit::JsonNumbers if !json_numbers_fit(text) => {
                 rounded(created_as(self.column).map(|_| LONG_TEXT))
             }
-            Limit::Interval(_) | Limit::Labels | Limit::JsonNumbers => None,
+            Limit::Interval(_) | Limit::Labels | Limit::JsonNumbers | Limit::Jsonb => None,
         }
     }
 
@@ -280,14 +297,6 @@ impl Check<'_> {
             is_wider.then(|| column_type(self.encoder.dialect, self.schema, self.value, None));
         // If the sink created it with that type, the user has chosen the current one.
         wider.filter(|wider| !created.starts_with(wider) && Class::of_new(created) != Class::Text)
-    }
-
-    fn is_time(&self) -> bool {
-        let kind = Kind::of(self.schema, self.value);
-        matches!(
-            kind,
-            Kind::Date | Kind::Time(_) | Kind::LocalTimestamp(_) | Kind::Timestamp
-        )
     }
 
     fn is_utc(&self) -> bool {

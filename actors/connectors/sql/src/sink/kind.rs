@@ -6,6 +6,8 @@ use odeon_connect::{Schema, Value};
 use crate::dialect::Dialect;
 
 pub(super) const LONG_TEXT: &str = "LONGTEXT CHARSET utf8mb4";
+/// MySQL's type for durations. A column's comment keeps this spelling, which tells it from one of plain numbers.
+pub(super) const MICROSECONDS: &str = "BIGINT /* microseconds */";
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Kind {
@@ -112,7 +114,7 @@ pub(super) fn column_type(
         Kind::ZonedTimestamp => ("timestamptz", "DATETIME(6)"),
         Kind::ZonedTime => ("timetz", "TIME(6)"),
         Kind::IsoDuration => ("interval", "VARCHAR(64)"),
-        Kind::MicroDuration => ("interval", "BIGINT"),
+        Kind::MicroDuration => ("interval", MICROSECONDS),
         Kind::Json => ("jsonb", "JSON"),
         Kind::Uuid => ("uuid", "CHAR(36)"),
         Kind::VariableDecimal => ("numeric", "DECIMAL(65, 30)"),
@@ -132,7 +134,8 @@ pub(super) fn column_type(
             "int8" => ("smallint", "TINYINT"),
             "int16" => ("smallint", "SMALLINT"),
             "int32" => ("integer", "INT"),
-            "int64" => ("bigint", "BIGINT"),
+            // In the comments of Odeon 0.1.2, `BIGINT` alone may mean microseconds.
+            "int64" => ("bigint", "BIGINT SIGNED"),
             "float32" => ("real", "FLOAT"),
             "float64" => ("double precision", "DOUBLE"),
             "string" => ("text", text_key.unwrap_or(LONG_TEXT)),

@@ -1,34 +1,33 @@
 //! The offsets table, which is updated in the transaction of the rows.
-//!
-//! A partition's row has two offsets. The records before `next_offset` are written. Consuming resumes earlier, at
-//! `resume_offset`, because the worker writes dead letters after the transaction: the records between the two are read
-//! again only to find the bad ones. `rejected` lists those that the sink rejected.
+
+mod stored;
 
 use std::collections::BTreeMap;
 
-use odeon_connect::{ConnectError, Offsets, Result, TopicPartition};
+use odeon_connect::{
+    Bookmark, ConnectError, Offsets, Result, SinkRecord, TaskContext, TopicPartition,
+};
 
 use crate::database::{Database, SqlError, SqlResult};
 use crate::dialect::{Dialect, Param};
 use crate::table::TableName;
+use stored::Stored;
 
 const THIS_PARTITION: &str = "connector = ? AND topic = ? AND kafka_partition = ?";
-
-#[derive(Debug, Clone, Default)]
-pub(super) struct Stored {
-    next: i64,
-    resume: i64,
-    rejected: Vec<i64>,
-}
 
 pub(super) struct OffsetsTable {
     dialect: Dialect,
     name: TableName,
+    task: TaskContext,
     connector: Param,
     /// The assigned partitions that have a row.
     stored: BTreeMap<TopicPartition, Stored>,
     /// The offsets of the last flush. The worker has written the dead letters before them when it calls again.
     flushed: Offsets,
+    /// The offset after the last record that each partition has delivered.
+    consumed: Offsets,
+    /// The id of the current records' topic, if their partition has no row.
+    topic_id: Option<String>,
 }
 
 /// What an earlier run did with a record.
@@ -40,11 +39,14 @@ pub(super) enum History {
 }
 
 impl OffsetsTable {
-    pub(super) fn new(name: TableName, dialect: Dialect, connector: &str) -> Self {
+    pub(super) fn new(name: TableName, dialect: Dialect, task: &TaskContext) -> Self {
         Self {
             dialect,
             name,
-            connector: Param::text(connector),
+            task: task.clone(),
+            connector: Param::text(task.connector()),
+            consumed: Offsets::new(),
+            topic_id: None,
             stored: BTreeMap::new(),
             flushed: Offsets::new(),
         }
@@ -78,14 +80,30 @@ impl OffsetsTable {
                  resume_offset bigint NOT NULL, rejected {list} NOT NULL, \
                  PRIMARY KEY (connector, topic, kafka_partition))"
             );
-            database
+            let created = database
                 .run(&self.sql("CREATE TABLE IF NOT EXISTS", &columns))
-                .await?;
+                .await;
+            // Another task may have created it at the same time.
+            if let Err(error) = created
+                && database.describe(&self.name).await?.is_none()
+            {
+                return Err(self.unusable(error));
+            }
         }
         Ok(())
     }
 
-    /// Reads the rows of new partitions, and returns where they resume.
+    fn unusable(&self, error: SqlError) -> ConnectError {
+        match error {
+            SqlError::Data(cause) | SqlError::Schema(cause) => ConnectError::fatal(format!(
+                "the sink cannot use the offsets table {}: {cause}",
+                self.name
+            )),
+            other => other.into(),
+        }
+    }
+
+    /// Reads the rows of new partitions, compares them with their logs, and returns where they resume.
     pub(super) async fn load(
         &mut self,
         database: &mut Database,
@@ -94,31 +112,67 @@ impl OffsetsTable {
         let select = "SELECT concat(next_offset), concat(resume_offset), rejected FROM";
         let sql = self.sql(select, &format!("WHERE {THIS_PARTITION}"));
         let mut starts = Offsets::new();
+        self.create(database).await?;
         self.forget(partitions);
         for partition in partitions {
-            for row in database
-                .query(&sql, &self.key(partition).each_ref())
-                .await?
-            {
-                let stored = Stored {
-                    next: row[0].parse()?,
-                    resume: row[1].parse()?,
-                    rejected: row[2]
-                        .split(',')
-                        .filter_map(|one| one.parse().ok())
-                        .collect(),
-                };
-                starts.insert(partition.clone(), stored.resume);
-                self.stored.insert(partition.clone(), stored);
+            let rows = database.query(&sql, &self.key(partition).each_ref()).await;
+            for row in rows.map_err(|error| self.unusable(error))? {
+                let invalid =
+                    || self.unusable(SqlError::Data(format!("the row of {partition} is invalid")));
+                let old = Stored::parse(&row[0], &row[1], &row[2]).ok_or_else(invalid)?;
+                let new = old.compare(self.task.inspect_log(partition, old.last).await?);
+                if new != old {
+                    self.replace(database, partition, Some(&old), &new).await?;
+                }
+                if new.has_diverged {
+                    return Err(self.diverged(partition, new.next));
+                } else if new.next < old.next {
+                    tracing::warn!(
+                        connector = self.task.connector(),
+                        %partition,
+                        "the topic was recreated; the SQL sink writes the new topic from its beginning"
+                    );
+                }
+                starts.insert(partition.clone(), new.resume);
+                self.consumed.insert(partition.clone(), new.resume);
+                self.stored.insert(partition.clone(), new);
             }
         }
         Ok(starts)
+    }
+
+    fn diverged(&self, partition: &TopicPartition, next: i64) -> ConnectError {
+        ConnectError::fatal(format!(
+            "the offsets table {} is at offset {next} of {partition}, but the partition has lost records before it, \
+             as after a restore or a failover, and new records take their offsets. Stop the connector, set its offset \
+             to the first record that the database lacks with `odeon connector reset-offsets --file`, and resume it",
+            self.name
+        ))
+    }
+
+    /// Prepares for records of one partition. If it has gone back, its row is compared with its log again.
+    pub(super) async fn receive(
+        &mut self,
+        database: &mut Database,
+        records: &[SinkRecord],
+    ) -> Result<()> {
+        let (first, last) = (records[0].original(), records[records.len() - 1].original());
+        let partition = &first.partition;
+        if self.consumed.get(partition) > Some(&first.offset) {
+            self.load(database, std::slice::from_ref(partition)).await?;
+        }
+        if !self.stored.contains_key(partition) {
+            self.topic_id = Some(self.task.inspect_log(partition, None).await?.topic_id);
+        }
+        self.consumed.insert(partition.clone(), last.offset + 1);
+        Ok(())
     }
 
     pub(super) fn forget(&mut self, partitions: &[TopicPartition]) {
         for partition in partitions {
             self.stored.remove(partition);
             self.flushed.remove(partition);
+            self.consumed.remove(partition);
         }
     }
 
@@ -129,11 +183,7 @@ impl OffsetsTable {
     pub(super) fn history(&self, partition: &TopicPartition, offset: i64) -> Result<History> {
         Ok(match self.stored.get(partition) {
             Some(stored) if offset < stored.resume => {
-                return Err(ConnectError::fatal(format!(
-                    "the offsets table {} is at offset {} of {partition}, which is beyond the partition's end; if the \
-                     topic was recreated, stop the connector and reset its offsets",
-                    self.name, stored.resume
-                )));
+                return Err(self.diverged(partition, stored.next));
             }
             Some(stored) if stored.rejected.binary_search(&offset).is_ok() => History::Rejected,
             Some(stored) if offset < stored.next => History::Written,
@@ -149,12 +199,15 @@ impl OffsetsTable {
         database: &mut Database,
         partition: &TopicPartition,
         offsets: std::ops::Range<i64>,
+        last: Option<Bookmark>,
         rejected: &[i64],
     ) -> SqlResult<Stored> {
         let old = self.stored.get(partition);
         let mut new = old.cloned().unwrap_or_default();
         let flushed = self.flushed.get(partition).copied();
         new.next = offsets.end;
+        new.last = last.or(new.last);
+        new.topic_id = new.topic_id.or_else(|| self.topic_id.clone());
         new.resume = old
             .map_or(offsets.start, |old| old.resume)
             .max(flushed.unwrap_or(0));
@@ -162,11 +215,21 @@ impl OffsetsTable {
         new.rejected.extend(rejected);
         new.rejected.sort_unstable();
         new.rejected.dedup();
-        let list: Vec<_> = new.rejected.iter().map(i64::to_string).collect();
+        self.replace(database, partition, old, &new).await?;
+        Ok(new)
+    }
+
+    async fn replace(
+        &self,
+        database: &mut Database,
+        partition: &TopicPartition,
+        old: Option<&Stored>,
+        new: &Stored,
+    ) -> SqlResult<()> {
         let mut params = vec![
             Param::Int(new.next),
             Param::Int(new.resume),
-            Param::text(list.join(",")),
+            Param::text(new.list()),
         ];
         params.extend(self.key(partition));
         params.extend(old.map(|old| Param::Int(old.next)));
@@ -191,7 +254,7 @@ impl OffsetsTable {
             .execute(&sql, &params.iter().collect::<Vec<_>>())
             .await
         {
-            Ok(1) => return Ok(new),
+            Ok(1) => return Ok(()),
             Ok(_) => "another task has changed it".into(),
             Err(SqlError::Data(message) | SqlError::Schema(message)) => message,
             Err(other) => return Err(other),
@@ -215,7 +278,7 @@ impl OffsetsTable {
             {
                 let offsets = flushed..flushed.max(stored.next);
                 // If this fails, the next task reads a few records again.
-                drop(self.advance(database, partition, offsets, &[]).await);
+                drop(self.advance(database, partition, offsets, None, &[]).await);
             }
         }
         self.forget(partitions);

@@ -1,6 +1,6 @@
 //! The SQL for changes. Values are always parameters, and names are always quoted.
 
-use super::change::Change;
+use super::change::{Change, OTHER_IDENTITY};
 use crate::database::Statement;
 use crate::dialect::{Dialect, Param};
 use crate::table::Class;
@@ -86,16 +86,57 @@ impl<'a> Writer<'a> {
         (self.sql, self.params)
     }
 
+    /// Removes the columns that no update can assign from `values`, of which they are the last, and returns a condition
+    /// that fails unless they have their values already. `value` takes a column's position and name.
+    fn identity_check(
+        &self,
+        values: &mut Vec<String>,
+        value: fn(usize, &str) -> String,
+    ) -> Option<String> {
+        let Change {
+            table,
+            columns,
+            key_length,
+            ..
+        } = self.change;
+        let start = (*key_length..columns.len())
+            .find(|position| table.columns[columns[*position]].is_insert_only)?;
+        let check = |(position, name): (usize, String)| {
+            let (table, value) = (&self.table, value(position, &name));
+            format!(
+                "(CASE WHEN {table}.{name} = {value} THEN 't' ELSE '{OTHER_IDENTITY}{position}' END)::boolean"
+            )
+        };
+        let checks: Vec<_> = (start..)
+            .zip(values.drain(start - key_length..))
+            .map(check)
+            .collect();
+        Some(checks.join(" AND "))
+    }
+
     pub(super) fn upsert(self) -> Statement<'a> {
-        let (key, values) = self.names();
+        let (key, mut values) = self.names();
+        let check = self.identity_check(&mut values, |_, name| format!("EXCLUDED.{name}"));
         let set = |format: fn(&String) -> String| {
             values.iter().map(format).collect::<Vec<_>>().join(", ")
         };
         let clause = match (self.dialect, values.is_empty()) {
-            (Dialect::Postgres, true) => format!("CONFLICT ({}) DO NOTHING", key.join(", ")),
+            (Dialect::Postgres, true) => {
+                // The check is true or fails, so nothing is assigned.
+                let update = check
+                    .map(|check| format!("UPDATE SET {} = DEFAULT WHERE NOT ({check})", key[0]));
+                format!(
+                    "CONFLICT ({}) DO {}",
+                    key.join(", "),
+                    update.as_deref().unwrap_or("NOTHING")
+                )
+            }
             (Dialect::Postgres, false) => {
                 let set = set(|name| format!("{name} = EXCLUDED.{name}"));
-                format!("CONFLICT ({}) DO UPDATE SET {set}", key.join(", "))
+                let check = check
+                    .map(|check| format!(" WHERE {check}"))
+                    .unwrap_or_default();
+                format!("CONFLICT ({}) DO UPDATE SET {set}{check}", key.join(", "))
             }
             (Dialect::MySql, is_empty) => {
                 let set = match is_empty {
@@ -130,13 +171,20 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) fn update(mut self) -> Statement<'a> {
-        let (key, values) = self.names();
-        self.sql = format!("UPDATE {} SET ", self.table);
+        let (key, mut values) = self.names();
+        let mut check =
+            self.identity_check(&mut values, |position, _| format!("${}", position + 1));
+        self.sql = match check.take_if(|_| values.is_empty()) {
+            Some(check) => format!("SELECT {check} FROM {}", self.table),
+            None => format!("UPDATE {} SET ", self.table),
+        };
         self.placeholders = key.len();
         self.assignments(&values, ", ");
         self.sql += " WHERE ";
         self.placeholders = 0;
         self.assignments(&key, " AND ");
+        self.sql
+            .extend(check.map(|check| format!(" RETURNING {check}")));
         // PostgreSQL's parameters keep the order of the columns, so that the number in an error identifies one.
         if self.dialect == Dialect::MySql {
             self.params.rotate_left(key.len());

@@ -86,7 +86,7 @@ impl Tables {
                 Some(ddl) => ddl,
                 None => return Err(SqlError::Data(reason)),
             };
-            let result = alter::run(database, &ddl, table.as_deref(), task).await;
+            let result = Box::pin(alter::run(database, &ddl, table.as_deref(), row, task)).await;
             self.describe(database, &row.table, &name).await?;
             // Another task may be changing the same table, so a failure counts only if the table is as it was.
             let now = self.known.get(&row.table).and_then(Option::as_ref);

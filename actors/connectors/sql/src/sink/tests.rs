@@ -43,6 +43,7 @@ fn column(dialect: Dialect, name: &str, type_name: &str, sql_type: &str) -> Colu
         is_nullable: true,
         has_default: false,
         is_generated: false,
+        is_insert_only: false,
         is_auto_increment: false,
         has_simple_equality: true,
         is_padded_key: false,

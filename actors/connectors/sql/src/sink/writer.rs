@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use odeon_connect::{Backoff, ConnectError, Result, SinkRecord, TaskContext};
+use odeon_connect::{Backoff, Bookmark, ConnectError, Result, SinkRecord, TaskContext};
 
 use super::apply::apply;
 use super::change::Change;
@@ -10,10 +10,11 @@ use super::config::Settings;
 use super::offsets::{History, OffsetsTable};
 use super::row::Row;
 use super::tables::{Binding, Tables};
+use super::units::Units;
 use crate::database::{Database, SqlError, SqlResult};
 use crate::dialect::Dialect;
 
-/// How often a transaction is repeated after a deadlock before the task restarts.
+/// How often a transaction is repeated after a deadlock or concurrent DDL before the task fails.
 const MAX_REPEATS: u32 = 5;
 const REPEAT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::MAX);
 /// What a statement needs in addition to its values.
@@ -31,6 +32,7 @@ pub(super) struct Writer {
     pub(super) database: Database,
     pub(super) offsets: Option<OffsetsTable>,
     pub(super) tables: Tables,
+    units: Units,
     task: TaskContext,
     /// Without `errors.tolerance=all`, nothing after a bad record is written.
     tolerates: bool,
@@ -50,17 +52,18 @@ impl Writer {
                 .await?;
         }
         let offsets = settings.offsets_table.clone();
-        let offsets =
-            offsets.map(|name| OffsetsTable::new(name, database.dialect(), task.connector()));
+        let offsets = offsets.map(|name| OffsetsTable::new(name, database.dialect(), task));
         if let Some(offsets) = &offsets {
             offsets.create(&mut database).await?;
         }
+        task.set_unbuffered();
         let tolerance = task.properties().get("errors.tolerance");
         Ok(Self {
             settings,
             database,
             offsets,
             tables: Tables::default(),
+            units: Units::default(),
             task: task.clone(),
             tolerates: tolerance.is_some_and(|value| value.trim().eq_ignore_ascii_case("all")),
         })
@@ -72,6 +75,9 @@ impl Writer {
             |a: &SinkRecord, b: &SinkRecord| a.original().partition == b.original().partition;
         let size = self.settings.batch_size;
         for records in records.chunk_by(same_partition) {
+            if let Some(offsets) = &mut self.offsets {
+                Box::pin(offsets.receive(&mut self.database, records)).await?;
+            }
             for batch in records.chunks(size) {
                 if !self.write(batch).await? {
                     return Ok(());
@@ -118,7 +124,12 @@ impl Writer {
                                 "the row is larger than the server's max_allowed_packet of {limit} bytes"
                             ))
                         }
-                        Ok(Binding::Change(change)) => Step::Write(change),
+                        Ok(Binding::Change(change)) => {
+                            match self.units.check(&record.topic, &row, &change.table) {
+                                Ok(()) => Step::Write(change),
+                                Err(reason) => Step::Reject(reason),
+                            }
+                        }
                         Ok(Binding::Nothing) => Step::Skip,
                         Ok(Binding::Deferred) => break,
                         Err(SqlError::Data(reason)) => Step::Reject(reason),
@@ -192,7 +203,20 @@ impl Writer {
                         _ => reason,
                     })
                 }
-                Err(SqlError::Data(_)) if count > 1 => size = count / 2,
+                Err(SqlError::Data(_) | SqlError::Schema(_)) if count > 1 => size = count / 2,
+                Err(SqlError::Schema(_)) if repeats < MAX_REPEATS => {
+                    (repeats, is_refreshed) = (repeats + 1, false);
+                    self.task.clock().sleep(REPEAT_BACKOFF.delay(repeats)).await;
+                }
+                // The statement fails for the table as it is, so skipping the record would skip all of them.
+                Err(SqlError::Schema(reason)) => {
+                    return Err(ConnectError::fatal(match first {
+                        Step::Write(change) => {
+                            format!("the sink cannot write to {}: {reason}", change.table.name)
+                        }
+                        _ => reason,
+                    }));
+                }
                 Err(error) => return Err(error.into()),
             }
         }
@@ -206,8 +230,8 @@ impl Writer {
                     connector = self.task.connector(),
                     table = ?change.table.name.to_string(),
                     column = ?change.table.columns[*index].name,
-                    "SQL sink rounded a value to fit its column, so the table differs from the records; widen the \
-                     column, or set allow.rounding=false"
+                    "SQL sink rounded a value to fit its column, so the table differs from the records; to reject \
+                     such records or widen the column, set allow.rounding=false"
                 );
             }
         }
@@ -248,7 +272,13 @@ impl Writer {
                 let range = first.offset..last.offset + 1;
                 row = Some(
                     offsets
-                        .advance(database, &last.partition, range, &rejected)
+                        .advance(
+                            database,
+                            &last.partition,
+                            range,
+                            Some(Bookmark::of(last)),
+                            &rejected,
+                        )
                         .await?,
                 );
             }

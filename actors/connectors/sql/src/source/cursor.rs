@@ -231,8 +231,7 @@ impl Order {
     /// Reads Confluent's position: `timestamp` in milliseconds, and all of its fraction in `timestamp_nanos`.
     /// `unmarked` is the zone of a position that records none.
     pub(super) fn cursor(&self, offset: &Json, unmarked: &TimeZone) -> Result<Cursor, String> {
-        let invalid =
-            |key| format!("the position's {key} is not valid; change it with the offsets API");
+        let invalid = |key| format!("the position's {key} is not valid");
         let number = |key| match &offset[key] {
             Json::Null => Ok(None),
             value => value.as_i64().map(Some).ok_or_else(|| invalid(key)),

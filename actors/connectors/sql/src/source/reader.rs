@@ -1,16 +1,19 @@
 //! The loop that polls each input in turn, and streams its rows as batches.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::civil::DateTime;
-use odeon_connect::{ConnectError, Record, Result, Schema, SourceBatch, TaskContext, Value, json};
+use odeon_connect::{
+    ConnectError, Position, Record, Result, Schema, SourceBatch, TaskContext, Value, json,
+};
 use tokio::sync::mpsc;
 
 use super::config::{Mode, Settings};
 use super::cursor::{Cursor, Order};
+use super::history::History;
 use super::input::{self, Input, Shape};
 use super::resume::resume;
 use crate::database::{Database, Row, SqlError};
@@ -25,6 +28,7 @@ const IDLE_SIGNAL: Duration = Duration::from_secs(1);
 /// What a task remembers of an input between polls.
 struct Progress {
     cursor: Cursor,
+    history: Option<History>,
     /// An equal schema is replaced by this one, so that the converter's cache finds it.
     schema: Arc<Schema>,
 }
@@ -36,6 +40,8 @@ pub(super) struct Reader {
     batches: mpsc::Sender<SourceBatch>,
     /// By the input's first partition.
     progress: HashMap<String, Progress>,
+    /// By topic.
+    problems: BTreeMap<Arc<str>, String>,
 }
 
 /// Connects with a session that cannot write.
@@ -74,6 +80,7 @@ impl Reader {
             task: task.clone(),
             batches,
             progress: HashMap::new(),
+            problems: BTreeMap::new(),
         })
     }
 
@@ -91,7 +98,7 @@ impl Reader {
             }
             let next_poll = after(self.settings.config.poll_interval_ms.max(10));
             for input in &inputs {
-                self.poll(input).await?;
+                Box::pin(self.poll(input)).await?;
             }
             while let Some(wait) = next_poll
                 .checked_sub(clock.monotonic())
@@ -153,30 +160,115 @@ impl Reader {
             .end(now, self.settings.config.timestamp_delay_interval_ms);
         let end = end.ok_or_else(|| ConnectError::fatal("the server's time is out of range"))?;
         let key = input.partitions[0].to_string();
-        let cursor = match self.progress.get(&key) {
+        let (start, stored) = match self.progress.get(&key) {
             Some(progress) => {
                 if progress.schema == shape.decoder.schema {
                     shape.decoder.schema = Arc::clone(&progress.schema);
                 }
-                progress.cursor
+                (progress.cursor, progress.history.clone())
             }
-            None => self.start(input, &shape.order, end).await?,
+            None => (
+                self.start(input, &shape.order, end).await?,
+                self.stored_history(input)?,
+            ),
         };
-        let cursor = self.read(input, &shape, cursor, end).await?;
+        let mut history = self.history(input, &shape, start).await?;
+        let gap = stored.as_ref().and_then(|old| {
+            let is_rewritten = history
+                .as_ref()
+                .is_some_and(|now| old.is_rewritten(now, self.database.dialect()));
+            start.incrementing.filter(|_| is_rewritten).or(old.gap)
+        });
+        self.report(input, gap);
+        let (cursor, mut batch) = self.read(input, &shape, start, end, gap).await?;
+        if cursor != start {
+            history = self.history(input, &shape, cursor).await?;
+        }
+        let history = History::with_gap(history, gap);
+        if self.settings.config.mode != Mode::Bulk && (cursor != start || history != stored) {
+            batch.set_position(
+                input.partitions[0].clone(),
+                offset(&shape, cursor, history.as_ref()),
+            );
+        }
+        self.batches.send(batch).await?;
         self.database.run("COMMIT").await?;
         let schema = shape.decoder.schema;
-        self.progress.insert(key, Progress { cursor, schema });
+        self.progress.insert(
+            key,
+            Progress {
+                cursor,
+                history,
+                schema,
+            },
+        );
         Ok(())
     }
 
-    /// Sends the rows after `cursor`, and returns the cursor after them.
+    fn stored_history(&self, input: &Input) -> Result<Option<History>> {
+        let offset = self.task.position(&input.partitions[0]);
+        let text = offset.and_then(|offset| offset[Position::CONTENT_KEY].as_str());
+        let invalid = |error| {
+            ConnectError::fatal(format!(
+                "the position of {} is not valid: {error}",
+                input.topic
+            ))
+        };
+        text.map(serde_json::from_str).transpose().map_err(invalid)
+    }
+
+    /// The other modes need none: after a restore, new rows still have later timestamps.
+    async fn history(
+        &mut self,
+        input: &Input,
+        shape: &Shape,
+        cursor: Cursor,
+    ) -> Result<Option<History>> {
+        let column = input
+            .table
+            .as_ref()
+            .zip(shape.order.incrementing.as_deref());
+        match column
+            .zip(cursor.incrementing)
+            .filter(|_| shape.order.timestamps.is_empty())
+        {
+            Some((column, position)) => {
+                Ok(History::read(&mut self.database, column, position).await?)
+            }
+            None => Ok(None),
+        }
+    }
+
+    fn report(&mut self, input: &Input, gap: Option<i64>) {
+        let Some((table, position)) = input.table.as_ref().zip(gap) else {
+            return;
+        };
+        let problem = format!(
+            "the table {:?} seems to use its numbers again, as after a restore or a truncation, so new rows up to \
+             {position} are skipped. To read all tables again, stop the connector, reset its offsets and resume it",
+            table.to_string()
+        );
+        if self
+            .problems
+            .insert(Arc::clone(&input.topic), problem.clone())
+            .is_none()
+        {
+            tracing::warn!(connector = self.task.connector(), "SQL source: {problem}");
+        }
+        self.task
+            .set_problems(self.problems.values().cloned().collect());
+    }
+
+    /// Sends the rows after `cursor`. Returns the cursor after them, and the last batch, which has no position yet.
     async fn read(
         &mut self,
         input: &Input,
         shape: &Shape,
         mut cursor: Cursor,
         end: DateTime,
-    ) -> Result<Cursor> {
+        gap: Option<i64>,
+    ) -> Result<(Cursor, SourceBatch)> {
+        let history = History::with_gap(None, gap);
         let config = &self.settings.config;
         let clauses = shape.order.clauses(self.database.dialect(), cursor, end);
         let select = input.select(&self.settings, &shape.columns, !clauses.is_empty());
@@ -196,7 +288,10 @@ impl Reader {
         let incrementing = shape.order.incrementing.as_ref().and_then(index);
         let finish = |mut batch: SourceBatch, cursor: Option<Cursor>| {
             if let Some(cursor) = cursor.filter(|_| config.mode != Mode::Bulk) {
-                batch.set_position(input.partitions[0].clone(), shape.order.offset(cursor));
+                batch.set_position(
+                    input.partitions[0].clone(),
+                    offset(shape, cursor, history.as_ref()),
+                );
             }
             batch
         };
@@ -240,11 +335,17 @@ impl Reader {
             }
         }
         self.task.set_progress("");
-        self.batches
-            .send(finish(batch, (count > 0).then_some(cursor)))
-            .await?;
-        Ok(cursor)
+        Ok((cursor, batch))
     }
+}
+
+fn offset(shape: &Shape, cursor: Cursor, history: Option<&History>) -> serde_json::Value {
+    let mut offset = shape.order.offset(cursor);
+    if let Some(history) = history {
+        // Kafka Connect allows no nested values in an offset.
+        offset[Position::CONTENT_KEY] = json!(history).to_string().into();
+    }
+    offset
 }
 
 fn count_rounded(task: &TaskContext, input: &Input, column: &str) {
@@ -253,8 +354,8 @@ fn count_rounded(task: &TaskContext, input: &Input, column: &str) {
             connector = task.connector(),
             topic = %input.topic,
             ?column,
-            "SQL source rounded a value to fit its Connect type, so the records differ from the table; set \
-             timestamp.granularity=micros_long or numeric.mapping=none, or select the column as text"
+            "SQL source rounded a value to fit its Connect type, so the records differ from the table; for a \
+             timestamp, set timestamp.granularity=micros_long, and for a decimal numeric.mapping=none"
         );
     }
 }

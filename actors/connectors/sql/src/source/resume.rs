@@ -52,7 +52,7 @@ async fn to_session(database: &mut Database, mut cursor: Cursor, zone: &str) -> 
         let text = database.query(sql, &params).await?.concat().concat();
         *timestamp = time::parse(&text).ok_or_else(|| {
             ConnectError::fatal(format!(
-                "the server does not know the position's {SESSION_ZONE_KEY} {zone:?}; change it with the offsets API"
+                "the server does not know the position's {SESSION_ZONE_KEY} {zone:?}"
             ))
         })?;
     }

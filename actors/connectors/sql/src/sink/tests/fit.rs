@@ -124,6 +124,9 @@ fn a_postgres_column_keeps_its_value_or_is_widened() {
         ("int4", "integer", untyped(1.5), "double precision", "double precision"),
         ("int8", "bigint", untyped(u64::MAX), "numeric", "numeric"),
         ("int4", "integer", untyped("abc"), "error", "error"),
+        ("jsonb", "jsonb", untyped(r#""\\u0000 \ud83d\ude00 \u00é \é""#), "kept", "kept"),
+        ("jsonb", "jsonb", untyped(r#""\\\u0000""#), "json", "json"),
+        ("jsonb", "jsonb", untyped(r#""\ud83d \ude00""#), "json", "json"),
         ("bool", "boolean", untyped(1), "kept", "kept"),
         ("bool", "boolean", untyped(2), "integer", "rounded"),
         ("varchar", "character varying(2)", untyped("éé"), "kept", "kept"),
@@ -281,12 +284,50 @@ fn only_the_sinks_own_default_is_dropped_with_its_field() {
 }
 
 #[test]
-fn the_error_for_a_changed_key_names_the_old_primary_key() {
-    let error = missing_key(&table(Postgres, &["id", "tenant"]), &[0, 1]);
+fn no_unique_index_is_advised_on_a_column_that_older_rows_may_lack() {
+    let error = missing_key(&table(Postgres, &["id", "tenant"]), &["id", "tenant"]);
     assert!(
-        error.ends_with("drop the table's old primary key"),
+        error.contains("older rows") && !error.contains("ALTER"),
         "{error}"
     );
+}
+
+#[test]
+fn a_column_gets_no_second_unit_even_if_rounding_is_allowed() {
+    let settings = config(
+        MySql,
+        json!({"auto.evolve": "true", "allow.rounding": "true"}),
+    );
+    let (duration, plain) = (debezium("MicroDuration", 1), typed(Schema::int64(), 1i64));
+    for (name, created, value, expected) in [
+        ("bigint", Some("BIGINT SIGNED"), &duration, "error"),
+        (
+            "bigint",
+            Some("BIGINT /* microseconds */"),
+            &duration,
+            "kept",
+        ),
+        ("bigint", Some("BIGINT /* microseconds */"), &plain, "error"),
+        ("bigint", Some("BIGINT"), &duration, "kept"),
+        ("bigint", Some("BIGINT"), &plain, "kept"),
+        ("double", Some("DOUBLE"), &debezium("Timestamp", 1), "error"),
+        ("interval", Some("interval"), &plain, "error"),
+        ("int", None, &duration, "error"),
+        ("bigint", None, &duration, "kept"),
+    ] {
+        let comment = created
+            .map(|created| format!("Created by Odeon as {created}"))
+            .unwrap_or_default();
+        let column = Column {
+            comment,
+            ..column(MySql, "v", name, name)
+        };
+        assert_eq!(
+            outcome(column, value.clone(), &settings),
+            expected,
+            "{name} {created:?}"
+        );
+    }
 }
 
 #[test]

@@ -1,0 +1,45 @@
+//! Lets a sink compare an offset that its target stores with the partition's log.
+//!
+//! Offsets are used again after a topic is recreated, restored from a backup or failed over to a copy that lagged.
+
+use odeon_client::{ConsumedRecord, TopicPartition};
+
+use super::Reply;
+
+/// Identifies a record by its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Bookmark {
+    /// The record's offset.
+    pub offset: i64,
+    /// The CRC-32 of its timestamp, key and value. Sinks store it, so it must never change.
+    pub checksum: u32,
+}
+
+impl Bookmark {
+    /// The bookmark of a record as it is in Kafka.
+    pub fn of(record: &ConsumedRecord) -> Self {
+        let mut crc = crc32fast::Hasher::new();
+        crc.update(&record.timestamp_ms.to_be_bytes());
+        crc.update(record.key.as_deref().unwrap_or_default());
+        crc.update(record.value.as_deref().unwrap_or_default());
+        Self {
+            offset: record.offset,
+            checksum: crc.finalize(),
+        }
+    }
+}
+
+/// A partition's log as it is now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogState {
+    /// The id that the topic shares with its mirrored copies.
+    pub topic_id: String,
+    /// Whether the topic may be a copy of one with another id, because the worker may not describe its settings.
+    pub may_be_copy: bool,
+    /// The log start offset and the high watermark.
+    pub offsets: std::ops::Range<i64>,
+    /// Whether the log has the bookmarked record. `None` if retention or compaction may have removed it.
+    pub has_record: Option<bool>,
+}
+
+pub(crate) type LogRequest = (TopicPartition, Option<Bookmark>, Reply<LogState>);
