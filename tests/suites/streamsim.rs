@@ -23,6 +23,8 @@ mod migration;
 mod operations;
 mod orders;
 mod process;
+mod receipts;
+mod recovery;
 mod scaling;
 mod windows;
 

@@ -74,6 +74,8 @@ pub struct Driver {
     failed: Option<Error>,
     /// How many records of each topic the test has read.
     read: BTreeMap<TopicId, usize>,
+    /// How many commands have been asked of durable actors.
+    asks: u64,
 }
 
 impl fmt::Debug for Driver {
@@ -102,6 +104,7 @@ impl Driver {
             paused: false,
             failed: None,
             read: BTreeMap::new(),
+            asks: 0,
         }
     }
 

@@ -58,7 +58,7 @@ pub use dsl::windows::{FixedWindows, Hopping, JoinWindow, Sessions, Sliding, Tum
 pub use durable::inspect;
 pub use durable::{
     ActorProblem, AskError, Attempt, Call, CallError, Caller, Durable, DurableActor, Effects,
-    OldState, ProblemKind,
+    OldState, ProblemKind, ReplyHandle,
 };
 pub use engine::{Counters, DropReason};
 pub use error::{BoxError, Error, Failure, OnError, RecordPosition, Stage};

@@ -26,3 +26,6 @@ struct DurableCalls;
 
 #[doc = include_str!("../../../docs/durable-deploys.md")]
 struct DurableDeploys;
+
+#[doc = include_str!("../../../docs/durable-replies.md")]
+struct DurableReplies;

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 
+use super::json_fields::ArgumentType;
 use super::wire::{self, MAX_NAME_BYTES};
 use crate::{
     BoxError, Client, DAY, Durable, DurableActor, HOUR, Key, MINUTE, RecordHeader, SECOND,
@@ -212,7 +213,7 @@ pub(crate) struct Service {
     /// Of `(In, Out)`.
     types: TypeId,
     pub(crate) open: Box<dyn Fn(&Client) -> Run + Send + Sync>,
-    pub(super) check_argument: fn(&str) -> serde_json::Result<()>,
+    pub(super) argument: ArgumentType,
     /// Returns the command for a result, as JSON.
     pub(super) done: Done,
 }
@@ -332,7 +333,7 @@ impl<A: DurableActor> Durable<A> {
             policy,
             types: TypeId::of::<(In, Out)>(),
             open: Box::new(open),
-            check_argument: |argument| serde_json::from_str::<In>(argument).map(drop),
+            argument: ArgumentType::of::<In>(),
             done: Box::new(done),
         }));
         self

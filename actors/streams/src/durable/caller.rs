@@ -19,7 +19,7 @@ use odeon_kernel::{Ambient, SharedClock, TaskGuard, clock, locks};
 use tokio::sync::oneshot;
 
 use super::call::{Attempt, CallError};
-use super::wire::{HOLD, REPLY_TO, REQUEST_ID, RETRIABLE, decode_reply};
+use super::wire::{HOLD, REPLY_TO, REQUEST_ID, RETRIABLE, STRICT, decode_reply};
 use crate::engine::output::key_hash;
 use crate::runtime::recorded_partitions;
 use crate::{BoxError, Client, Durable, DurableActor, Error, Key, RecordHeader, SECOND};
@@ -153,7 +153,7 @@ impl<A: DurableActor> Caller<A> {
         key: impl Into<A::Key>,
         command: A::Command,
     ) -> Result<(A::Reply, Vec<RecordHeader>), AskError> {
-        let record = self.record(key.into(), command)?;
+        let record = self.record(key.into(), command)?.header(STRICT, "");
         let (reply, headers) = self.in_time(self.connection.call(record)).await?;
         Ok((decode_reply(&reply)?, headers))
     }
@@ -231,7 +231,7 @@ impl<A: DurableActor> Caller<A> {
         let outcome = clock::timeout(&*self.connection.clock, self.timeout, call).await;
         outcome.map_err(|_| {
             unknown(format!(
-                "timed out after {:?}; check that the cluster and a host are running",
+                "timed out after {:?}; check that the cluster and a host are running, or raise `with_timeout`",
                 self.timeout
             ))
         })?

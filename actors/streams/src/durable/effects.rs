@@ -13,9 +13,10 @@ use super::call::{Call, Service};
 use super::call_control::{Argument, Cancellation};
 use super::identity::{EffectIds, with_id};
 use super::operator::{Actors, Command};
+use super::replies::{Replies, ReplyHandle};
 use super::rows::{self, CallRow, StoredHeaders};
 use super::timed_rows::row_key;
-use super::wire::{self, MAX_ERROR_BYTES, MAX_KEY_BYTES, MAX_NAME_BYTES, check_length};
+use super::wire::{self, MAX_ERROR_BYTES, MAX_KEY_BYTES, MAX_NAME_BYTES, Outcome, check_length};
 use crate::engine::program::{Fault, Flow, failed};
 use crate::engine::task::TaskState;
 use crate::key::encoded;
@@ -47,6 +48,7 @@ pub(super) struct Changes {
     /// Each with the index of its service.
     pub(super) calls: Vec<(usize, CallRow)>,
     pub(super) cancellations: Vec<Cancellation>,
+    pub(super) replies: Replies,
     pub(super) deletes_state: bool,
 }
 
@@ -163,7 +165,8 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             let service =
                 Service::find::<In, Out>(&this.actors.services, call.name).map_err(failed)?;
             let argument = serde_json::to_string(&argument).map_err(failed)?;
-            (this.actors.services[service].check_argument)(&argument).map_err(|error| {
+            let unread = this.actors.services[service].argument.unread(&argument);
+            let unread = unread.map_err(|error| {
                 failed(format!(
                     "the argument of call {} cannot be read back: {error}",
                     call.name
@@ -177,20 +180,13 @@ impl<'a, A: DurableActor> Effects<'a, A> {
                 requested_at: this.task.now,
                 failures: 0,
                 last_error: String::new(),
+                unread: Some(unread),
             };
             let bytes = rows::encode(&row).len();
-            this.task
-                .check_row(
-                    this.actors.timers.0,
-                    call.name.as_bytes(),
-                    bytes + CALL_OVERHEAD,
-                )
-                .map_err(|error| {
-                    failed(format!(
-                        "the argument of call {} is too large: {error}",
-                        call.name
-                    ))
-                })?;
+            this.task.check_size(
+                format_args!("the argument of call {}", call.name),
+                call.name.len() + bytes + CALL_OVERHEAD,
+            )?;
             this.bytes += size_of::<CallRow>() + bytes;
             this.changes.calls.push((service, row));
             Ok(())
@@ -308,11 +304,35 @@ impl<'a, A: DurableActor> Effects<'a, A> {
         let bytes = timer
             .as_ref()
             .map_or(0, |timer| timer.command.len() + timer.headers.len());
-        self.task
-            .check_row(self.actors.timers.0, &key, size_of::<i64>() + bytes)?;
+        self.task.check_size(
+            format_args!("the command of timer {name:?}"),
+            key.len() + size_of::<i64>() + bytes,
+        )?;
         self.bytes += size_of::<TimerChange>() + key.len() + bytes;
         self.changes.timers.push((key, timer));
         Ok(())
+    }
+
+    /// Makes the command's caller wait until this actor passes the handle to [`reply`](Self::reply). The value that
+    /// the handler returns is discarded, but an error still rejects the command.
+    pub fn reply_later(&mut self) -> ReplyHandle {
+        let mut handle = ReplyHandle::default();
+        self.add(|this| {
+            handle = this.changes.replies.defer(this.command, this.task)?;
+            Ok(())
+        });
+        handle
+    }
+
+    /// Answers a request of this actor, and remembers the reply under its request id. Only the first reply counts.
+    pub fn reply(&mut self, handle: &ReplyHandle, reply: A::Reply) {
+        self.add(|this| {
+            let outcome = Outcome::Ok(reply).encode()?;
+            this.bytes += size_of::<ReplyHandle>() + outcome.len();
+            this.changes
+                .replies
+                .add(handle, outcome, this.command, this.task)
+        });
     }
 
     /// Removes the actor's state, so that its next command finds the default. Its timers, calls and request ids stay.

@@ -7,10 +7,13 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::activity::ProblemKind;
+use super::effects::Changes;
+use super::json_fields::decode_whole;
+use super::moved_values::{Moved, Outgoing};
 use super::operator::{Actors, Command};
 use super::state::Loaded;
 use super::unknown_fields::Conflict;
-use super::wire::{Outcome, brief, key_text};
+use super::wire::{Outcome, brief, is_strict, key_text};
 use crate::engine::output::Placement;
 use crate::engine::program::{Fault, Flow, catch, failed};
 use crate::engine::task::{Task, TaskState};
@@ -66,7 +69,12 @@ fn apply<A: DurableActor>(
     task: &mut Task<'_>,
 ) -> Result<(), Failure> {
     let key = &command.key;
-    let decoded: A::Command = Json.decode(&command.value).map_err(Failure::Undecodable)?;
+    let decoded = if is_strict(&command.headers) {
+        decode_whole(&command.value)
+    } else {
+        Json.decode(&command.value)
+    };
+    let decoded: A::Command = decoded.map_err(Failure::Undecodable)?;
     let row = task.get(actors.state, key)?;
     let has_row = row.is_some();
     let mut state = catch(|| Loaded::<A>::new(row).map_err(failed)).map_err(|fault| {
@@ -82,24 +90,33 @@ fn apply<A: DurableActor>(
             Failure::Fault(fault)
         }
     })?;
+    let (first_output, _) = task.open.mark_outputs();
     let mut effects = Effects::new(A::Key::decode(key).map_err(failed)?, command, actors, task);
     let reply = state
         .actor
         .handle(decoded, &mut effects)
         .map_err(Failure::Rejected)?;
     let changes = effects.finish()?;
+    if state.is_partly_read() {
+        let returned = to
+            .caller
+            .as_ref()
+            .and_then(|_| serde_json::to_vec(&reply).ok());
+        let outgoing = outgoing(&changes, returned.as_deref(), first_output, task);
+        state
+            .check_moves(changes.deletes_state, &outgoing)
+            .map_err(unsaved)?;
+    }
 
     let (mut row, time) = (None, task.stream_time());
     if !changes.deletes_state {
-        row = state
-            .save(time)
-            .map_err(|error| match error.downcast::<Conflict>() {
-                Ok(conflict) => Failure::Waits(conflict.to_string()),
-                Err(error) => failed(error).into(),
-            })?;
-        task.check_row(actors.state, key, row.as_ref().map_or(0, Vec::len))?;
+        row = state.save(time).map_err(unsaved)?;
+        task.check_size(
+            "the actor's state",
+            key.len() + row.as_ref().map_or(0, Vec::len),
+        )?;
     }
-    actors.respond(&Outcome::Ok(reply), to, task)?;
+    actors.write_replies(command, &reply, changes.replies, to, task)?;
 
     // From here on, every error is fatal to the task.
     if row.is_some() || changes.deletes_state && has_row {
@@ -118,6 +135,37 @@ fn apply<A: DurableActor>(
     Ok(())
 }
 
+/// What becomes of a command whose state cannot be saved.
+fn unsaved(error: BoxError) -> Failure {
+    if error.is::<Conflict>() || error.is::<Moved>() {
+        Failure::Waits(error.to_string())
+    } else {
+        failed(error).into()
+    }
+}
+
+fn outgoing<'a>(
+    changes: &'a Changes,
+    returned: Option<&'a [u8]>,
+    first_output: usize,
+    task: &'a TaskState,
+) -> Outgoing<'a> {
+    let records = task.open.values_from(first_output);
+    let timers = changes
+        .timers
+        .iter()
+        .filter_map(|(_, timer)| Some(&timer.as_ref()?.command[..]));
+    let calls = changes
+        .calls
+        .iter()
+        .map(|(_, call)| call.argument.as_bytes());
+    let replies = changes.replies.outcomes.values().map(Vec::as_slice);
+    Outgoing {
+        effects: records.chain(timers).chain(calls).collect(),
+        replies: replies.chain(returned).collect(),
+    }
+}
+
 impl Actors {
     pub(super) fn respond(
         &self,
@@ -128,10 +176,7 @@ impl Actors {
         if to.caller.is_none() && to.request.is_none() {
             return Ok(());
         }
-        let outcome = serde_json::to_vec(outcome);
-        let outcome =
-            outcome.map_err(|error| failed(format!("the reply does not encode: {error}")))?;
-        self.write_outcome(&outcome, to, task)
+        self.write_outcome(&outcome.encode()?, to, task)
     }
 
     /// Writes the reply and stores the outcome, or does neither.
@@ -141,9 +186,11 @@ impl Actors {
         to: &Recipients,
         task: &mut TaskState,
     ) -> Flow {
-        if let Some((row, _)) = &to.request {
-            self.requests.check_size(row, outcome, task)?;
-        }
+        let row_bytes = to
+            .request
+            .as_ref()
+            .map_or(0, |(row, _)| row.len() + size_of::<i64>());
+        task.check_size("the reply", row_bytes + outcome.len())?;
         if let Some((partition, token)) = &to.caller {
             let key = |data: &mut Vec<u8>| Placement {
                 hash: Some(*partition),

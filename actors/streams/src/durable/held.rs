@@ -50,7 +50,7 @@ impl Actors {
         }
         let row = rows::encode(&held);
         // Its dead letter would be too large as well, so the command would be lost.
-        task.check_row(self.timers.0, &key, row.len())
+        task.check_size("the command", key.len() + row.len())
             .map_err(|fault| {
                 let actor = key_text(&command.key);
                 Error::Usage(format!(

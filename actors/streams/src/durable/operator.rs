@@ -12,6 +12,7 @@ use super::activity::ProblemKind;
 use super::call::Service;
 use super::handler::{Failure, Handler, Recipients};
 use super::identity::with_id;
+use super::json_fields::check_kept;
 use super::rows::{self, COUNTS, HELD};
 use super::timed_rows::{TimedRows, row_key};
 use super::wire::{
@@ -144,7 +145,7 @@ impl Actors {
         }
         // By the host's clock alone, an id could expire while its retry waits in the topic.
         self.requests.expire(record.timestamp.min(task.now), task)?;
-        let key = match catch(|| self.actor_key(record.key.as_deref())) {
+        let key = match catch(|| self.actor_key(record.key.as_deref(), &headers)) {
             Ok(key) => key,
             Err(fault) => return self.fail_unhandled(&headers, fault, task),
         };
@@ -189,10 +190,20 @@ impl Actors {
     }
 
     /// Returns the key in its one valid encoding.
-    fn actor_key(&self, key: Option<&[u8]>) -> Flow<Bytes> {
+    fn actor_key(&self, key: Option<&[u8]>, headers: &[RecordHeader]) -> Flow<Bytes> {
         let key = key.ok_or_else(|| failed("the command has no key"))?;
         wire::check_length("the key", key, MAX_KEY_BYTES)?;
-        let key = (self.handler.normalize_key)(key);
+        let normalize = self.handler.normalize_key;
+        let key = normalize(key).and_then(|kept| {
+            // Without one of its fields, a `JsonKey` would be that of another actor.
+            if kept != key
+                && wire::is_strict(headers)
+                && serde_json::from_slice::<serde_json::Value>(key).is_ok()
+            {
+                check_kept(key, &kept, &|key| Ok(normalize(key)?.len()))?;
+            }
+            Ok(kept)
+        });
         key.map_err(|error| {
             Box::new(FaultKind::Record(
                 Stage::Decode,
@@ -207,6 +218,7 @@ impl Actors {
     }
 
     fn write_command(&self, key: &[u8], command: &[u8], task: &mut TaskState) -> Flow {
+        task.check_size("the command", key.len() + command.len())?;
         let hash = Some(self.partition_of(key, task));
         let key = |data: &mut Vec<u8>| Placement {
             hash,
@@ -271,14 +283,14 @@ impl Actors {
         to.caller = wire::reply_address(&command.headers)?;
         if let Some(id) = wire::header(&command.headers, REQUEST_ID)? {
             let row = row_key(&command.key, &id);
-            if let Some((_, outcome)) = self.requests.get(&row, task)? {
+            if let Some(stored) = self.requests.get(&row, task)? {
                 // The command may have taken effect, so an error here must not be reported as its outcome.
                 let to = std::mem::take(to);
                 return match rejection {
                     Some(error) => {
                         Err(failed(format!("the stored reply cannot be sent: {error}")).into())
                     }
-                    None => Ok(self.write_outcome(&outcome, &to, task)?),
+                    None => Ok(self.repeat_outcome(&row, stored, &to, task)?),
                 };
             }
             to.request = Some((row, command.stored_at.max(task.now) + self.id_retention_ms));

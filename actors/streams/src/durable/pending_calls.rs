@@ -107,8 +107,13 @@ impl Actors {
 
     /// Why this host must not use the argument of a call, if so.
     fn unreadable(&self, service: usize, call: &CallRow) -> Option<String> {
-        let check = self.services[service].check_argument;
-        let error = catch(|| check(&call.argument).map_err(failed)).err()?;
+        let argument = &self.services[service].argument;
+        let error = catch(|| {
+            argument
+                .check(&call.argument, call.unread.as_ref())
+                .map_err(failed)
+        })
+        .err()?;
         Some(format!("can decode the argument: {error}"))
     }
 

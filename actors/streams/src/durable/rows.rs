@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::call::CallError;
 use super::call_queue::RowId;
+use super::json_fields::Unread;
 use crate::state::codec::{KeyBytes, Reader, put_sized, put_time};
 use crate::{BoxError, Key, RecordHeader};
 
@@ -123,6 +124,9 @@ pub(super) struct CallRow {
     pub(super) requested_at: i64,
     pub(super) failures: u32,
     pub(super) last_error: String,
+    /// A host of 0.1.2 does not write it.
+    #[serde(default)]
+    pub(super) unread: Option<Unread>,
 }
 
 /// What has happened to a call since its [`CallRow`] was written.

@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
+use super::moved_values::{self, Outgoing};
 use super::unknown_fields::{self, Tree, has_same_bytes};
 use crate::state::codec::{Reader, put_time, put_value};
 use crate::{BoxError, DurableActor, Key};
@@ -68,40 +69,72 @@ fn encode(actor: &impl DurableActor) -> Result<Vec<u8>, BoxError> {
     Ok(rmp_serde::to_vec_named(actor)?)
 }
 
+fn read_back<A: DurableActor>(value: &[u8]) -> Result<Vec<u8>, BoxError> {
+    encode(&Reader(value).value::<A>()?)
+}
+
 /// An actor during one command.
 pub(super) struct Loaded<A> {
     pub(super) actor: A,
     row: Option<Bytes>,
     /// The encoding of `actor` before the command. Unlike the row, it has only the fields that this release knows.
     before: Vec<u8>,
+    /// The value in `row`, if it has this version.
+    stored: Option<Bytes>,
+    is_read_whole: bool,
 }
 
 impl<A: DurableActor> Loaded<A> {
     pub(super) fn new(row: Option<Bytes>) -> Result<Self, BoxError> {
         let actor = read_or_default(row.as_deref())?;
+        let (before, mut stored) = (encode(&actor)?, None);
+        if let Some(row) = &row {
+            let state = OldState::of_row(row)?;
+            stored = (state.version == A::VERSION).then(|| row.slice_ref(state.value));
+        }
         Ok(Self {
-            before: encode(&actor)?,
+            is_read_whole: stored
+                .as_ref()
+                .is_some_and(|stored| has_same_bytes(stored, &before)),
             actor,
             row,
+            before,
+            stored,
         })
+    }
+
+    /// The stored value, if it can have fields that this release does not know.
+    fn partly_read(&self) -> Option<&[u8]> {
+        self.stored.as_deref().filter(|_| !self.is_read_whole)
+    }
+
+    pub(super) fn is_partly_read(&self) -> bool {
+        self.partly_read().is_some()
+    }
+
+    /// Fails if the command may have separated a value from its unknown fields.
+    pub(super) fn check_moves(
+        &self,
+        is_deleted: bool,
+        outgoing: &Outgoing<'_>,
+    ) -> Result<(), BoxError> {
+        let Some(stored) = self.partly_read() else {
+            return Ok(());
+        };
+        let after = rmp_serde::to_vec_named(&(!is_deleted).then_some(&self.actor))?;
+        moved_values::check([stored, &self.before, &after], outgoing, &read_back::<A>)
     }
 
     /// Returns the new row, or `None` if the command has changed nothing.
     pub(super) fn save(&self, time: i64) -> Result<Option<Vec<u8>>, BoxError> {
-        let stored = self.row.as_deref().map(OldState::of_row).transpose()?;
-        let stored = stored
-            .filter(|stored| stored.version == A::VERSION)
-            .map(|stored| stored.value);
-        let is_read_whole = stored.is_some_and(|stored| has_same_bytes(stored, &self.before));
         let after = encode(&self.actor)?;
-        if is_read_whole && after == self.before || self.is_unchanged(&after)? {
+        if self.is_read_whole && after == self.before || self.is_unchanged(&after)? {
             return Ok(None);
         }
         let mut value = Vec::new();
         put_value(&mut value, &self.actor)?;
-        if let Some(stored) = stored.filter(|_| !is_read_whole) {
-            let read_back = |bytes: &[u8]| encode(&Reader(bytes).value::<A>()?);
-            value = unknown_fields::carry(stored, &self.before, value, &read_back)?;
+        if let Some(stored) = self.partly_read() {
+            value = unknown_fields::carry(stored, &self.before, value, &read_back::<A>)?;
         }
         let mut row = Vec::with_capacity(value.len() + 13);
         put_time(&mut row, time);

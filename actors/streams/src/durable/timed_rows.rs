@@ -34,11 +34,7 @@ impl TimedRows {
         Ok(Some((due, row.slice(size_of::<i64>()..))))
     }
 
-    pub(super) fn check_size(self, key: &[u8], payload: &[u8], task: &TaskState) -> Flow {
-        task.check_row(self.0, key, size_of::<i64>() + payload.len())
-    }
-
-    /// Adds a row that does not exist.
+    /// Adds a row that does not exist, or replaces one with the same due time.
     pub(super) fn insert(
         self,
         key: &[u8],

@@ -11,11 +11,11 @@ use rmpv::Value;
 use crate::BoxError;
 
 /// The most fields that are tried one by one, each at the cost of decoding the state.
-const MAX_TRIALS: usize = 64;
+pub(super) const MAX_TRIALS: usize = 64;
 
 /// A field's depth and encoded name. All elements of a list share it.
 type Field = (usize, Vec<u8>);
-type Decode<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>, BoxError>;
+pub(super) type Decode<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<u8>, BoxError>;
 /// Decides whether an unknown field is carried.
 type Keep<'a> = &'a mut dyn FnMut(Field) -> bool;
 
@@ -32,20 +32,20 @@ pub(super) fn has_same_bytes(one: &[u8], other: &[u8]) -> bool {
     one == other || one.len() == other.len() && histogram(one) == histogram(other)
 }
 
-fn bytes(value: &Value) -> Vec<u8> {
+pub(super) fn bytes(value: &Value) -> Vec<u8> {
     let mut bytes = Vec::new();
     rmpv::encode::write_value(&mut bytes, value).expect("writing to a Vec cannot fail");
     bytes
 }
 
-fn by_name(map: &[(Value, Value)]) -> BTreeMap<Vec<u8>, &Value> {
+pub(super) fn by_name(map: &[(Value, Value)]) -> BTreeMap<Vec<u8>, &Value> {
     map.iter()
         .map(|(name, value)| (bytes(name), value))
         .collect()
 }
 
 /// An encoding that ignores the order of maps and lists, and the fields that `only` lacks.
-fn unordered(value: &Value, depth: usize, only: Option<&BTreeSet<Field>>) -> Vec<u8> {
+pub(super) fn unordered(value: &Value, depth: usize, only: Option<&BTreeSet<Field>>) -> Vec<u8> {
     let (marker, mut parts): (u8, Vec<Vec<u8>>) = match value {
         Value::Array(items) => (
             0xdd,
@@ -275,7 +275,7 @@ fn matches(from: &[Value], to: &[Value]) -> Vec<BTreeMap<usize, usize>> {
 }
 
 /// For each element of `to`, the index of an equal element of `from`, without regard to the fields that one list lacks.
-fn pair_equal(from: &[Value], to: &[Value]) -> Vec<Option<usize>> {
+pub(super) fn pair_equal(from: &[Value], to: &[Value]) -> Vec<Option<usize>> {
     let common = &fields_of(from) & &fields_of(to);
     let [old, new] = [from, to]
         .map(|items| Vec::from_iter(items.iter().map(|item| unordered(item, 0, Some(&common)))));
@@ -298,7 +298,7 @@ fn pair_equal(from: &[Value], to: &[Value]) -> Vec<Option<usize>> {
 ///
 /// Elements that are gone and elements that are new may be the same ones, edited. Only two cases are decided: they have
 /// the same positions, or they are at opposite ends of a queue. In both, no field that could be an id may contradict.
-fn pair(from: &[Value], to: &[Value]) -> Option<Vec<Option<usize>>> {
+pub(super) fn pair(from: &[Value], to: &[Value]) -> Option<Vec<Option<usize>>> {
     let mut pairs = pair_equal(from, to);
     let kept = BTreeSet::from_iter(pairs.iter().flatten().copied());
     let gone = Vec::from_iter((0..from.len()).filter(|index| !kept.contains(index)));

@@ -9,6 +9,8 @@ use odeon_client::RecordHeader;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::json_fields::decode_whole;
+use super::replies::Pending;
 use crate::engine::Headers;
 use crate::engine::program::{Flow, failed};
 use crate::engine::task::TaskState;
@@ -20,6 +22,8 @@ pub(crate) const REPLY_TO: &str = "reply-to";
 pub(crate) const REQUEST_ID: &str = "request-id";
 /// Marks a command that some release of the program has encoded. If it does not decode, it is held, not a dead letter.
 pub(super) const HOLD: &str = "odeon-hold";
+/// Marks a command that fails if the host would drop one of its fields. [`HOLD`] implies it.
+pub(crate) const STRICT: &str = "odeon-strict";
 /// Has the identity of a command that a host has written. Its position would differ if it were written again.
 pub(super) const ID: &str = "odeon-id";
 /// Has the sequence number of a held command that is to become a dead letter. An operator's request for a call has it
@@ -49,6 +53,15 @@ pub(super) enum Outcome<R> {
     Ok(R),
     Rejected(String),
     Failed(String),
+    /// The actor replies later. This is only stored, but a host of 0.1.2 sends it in reply to a repeated request.
+    Pending(Pending),
+}
+
+impl<R: Serialize> Outcome<R> {
+    pub(super) fn encode(&self) -> Flow<Vec<u8>> {
+        serde_json::to_vec(self)
+            .map_err(|error| failed(format!("the reply does not encode: {error}")))
+    }
 }
 
 pub(crate) fn decode_reply<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, AskError> {
@@ -56,6 +69,9 @@ pub(crate) fn decode_reply<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, AskEr
         Ok(Outcome::Ok(reply)) => Ok(reply),
         Ok(Outcome::Rejected(reason)) => Err(AskError::Rejected(reason)),
         Ok(Outcome::Failed(reason)) => Err(AskError::Failed(reason)),
+        Ok(Outcome::Pending(_)) => Err(AskError::OutcomeUnknown(
+            "the actor replies later, which needs a host of Odeon 0.1.3 or later".to_owned(),
+        )),
         Err(error) => Err(AskError::InvalidReply(error.to_string())),
     }
 }
@@ -86,15 +102,23 @@ pub(super) fn header(headers: &[RecordHeader], name: &str) -> Flow<Option<Bytes>
 
 /// The partition and the key for the reply, if the command has a caller.
 pub(super) fn reply_address(headers: &[RecordHeader]) -> Flow<Option<(u32, Bytes)>> {
-    let Some(value) = header(headers, REPLY_TO)? else {
-        return Ok(None);
-    };
+    header(headers, REPLY_TO)?.map(parse_address).transpose()
+}
+
+pub(super) fn parse_address(value: Bytes) -> Flow<(u32, Bytes)> {
     let partition = str::from_utf8(&value)
         .ok()
         .and_then(|text| text.split_once(':')?.0.parse().ok());
     let partition =
         partition.ok_or_else(|| failed(format!("{REPLY_TO} is not PARTITION:TOKEN")))?;
-    Ok(Some((partition, value)))
+    Ok((partition, value))
+}
+
+/// Whether a host must not ignore any field of a command.
+pub(super) fn is_strict(headers: &[RecordHeader]) -> bool {
+    headers
+        .iter()
+        .any(|header| header.key == HOLD || header.key == STRICT)
 }
 
 pub(crate) fn text_header<'a>(headers: &'a [RecordHeader], name: &str) -> Option<&'a str> {
@@ -108,7 +132,7 @@ pub(super) fn number_header<N: FromStr>(headers: &[RecordHeader], name: &str) ->
 /// Whether a header has a meaning for hosts, so that a handler must not set it.
 pub(super) fn is_reserved(name: &str) -> bool {
     [
-        REPLY_TO, REQUEST_ID, ID, HOLD, SKIP, TICK, RETRIABLE, ARGUMENT,
+        REPLY_TO, REQUEST_ID, ID, HOLD, STRICT, SKIP, TICK, RETRIABLE, ARGUMENT,
     ]
     .contains(&name)
 }
@@ -142,7 +166,7 @@ pub(super) fn encode_command<C: Serialize + DeserializeOwned>(
     command: &C,
 ) -> Result<Vec<u8>, BoxError> {
     let bytes = serde_json::to_vec(command)?;
-    serde_json::from_slice::<C>(&bytes)
+    decode_whole::<C>(&bytes)
         .map_err(|error| format!("the command cannot be read back: {error}"))?;
     Ok(bytes)
 }

@@ -24,6 +24,17 @@ impl TaskState {
         )))
     }
 
+    /// Like [`check_row`](Self::check_row) for the bytes of a key and a value, with an error in the user's terms.
+    pub(crate) fn check_size(&self, what: impl std::fmt::Display, bytes: usize) -> Flow {
+        let (size, limit) = (bytes + BATCH_OVERHEAD, self.config.max_record_bytes);
+        if size <= limit {
+            return Ok(());
+        }
+        Err(failed(format!(
+            "{what} is too large: it takes {size} bytes, but `max_record_bytes` is {limit}"
+        )))
+    }
+
     /// Adds an output with the current headers. `key` writes the key and returns the hash that places the
     /// record, and `value` writes the value and returns whether there is one.
     #[inline]

@@ -3,6 +3,8 @@
 mod call_keys;
 mod calls;
 mod releases;
+mod replies;
+mod rollbacks;
 
 use proptest::prelude::*;
 use serde::{Deserialize, Serialize};
@@ -143,8 +145,18 @@ fn a_command_that_fails_has_no_effect_and_reports_why() {
     for (ending, reason, dead_letters) in [
         (vec![Delete, Reject], "rejected the command: no", 0),
         (vec![Panic], "panicked: boom", 1),
-        (vec![Add('x', 1 << 20)], "of store state takes", 1),
-        (vec![Add('\0', 200_000)], "topic n-replies takes", 1),
+        (vec![Add('x', 1 << 20)], "the actor's state is too large", 1),
+        (vec![Add('\0', 200_000)], "the reply is too large", 1),
+        (
+            vec![Timer('t', 1, vec![Read("r".repeat(1 << 20))])],
+            r#"the command of timer "t" is too large"#,
+            1,
+        ),
+        (
+            vec![Send("b".into(), vec![Read("r".repeat(1 << 20))])],
+            "the command is too large",
+            1,
+        ),
         (vec![Emit("out".into(), 1 << 20)], "topic out takes", 1),
         (
             vec![Emit("out".into(), 1 << 19); 33],

@@ -10,20 +10,20 @@ use crate::{Call, OldState, ProblemKind, Stored};
 
 /// A partition's stores and command topic, which outlive its hosts.
 #[derive(Default)]
-struct Partition {
-    stores: MemoryStores,
+pub(super) struct Partition {
+    pub(super) stores: MemoryStores,
     offset: i64,
-    now: i64,
-    state_writes: usize,
-    dead_letters: u64,
+    pub(super) now: i64,
+    pub(super) state_writes: usize,
+    pub(super) dead_letters: u64,
     /// The rows of the stores `state` and `timers` that the last host wrote.
-    rows: Vec<String>,
-    problems: Vec<(ProblemKind, String)>,
+    pub(super) rows: Vec<String>,
+    pub(super) problems: Vec<(ProblemKind, String)>,
 }
 
 impl Partition {
     /// Starts a host, gives it records, and returns the replies.
-    fn host<A: DurableActor>(
+    pub(super) fn host<A: DurableActor>(
         &mut self,
         actors: Durable<A>,
         mut records: Vec<RawRecord>,
@@ -94,17 +94,24 @@ impl Partition {
         }
     }
 
-    fn run<A: DurableActor>(&mut self, records: impl Into<Vec<RawRecord>>) -> Vec<Value> {
+    pub(super) fn run<A: DurableActor>(
+        &mut self,
+        records: impl Into<Vec<RawRecord>>,
+    ) -> Vec<Value> {
         self.host(Durable::<A>::new("n"), records.into())
     }
 
     /// Makes a release with the state `T` replace it, or with `null` only read it. Returns the state as it was.
-    fn swap<T: Stored + Default>(&mut self, state: Value) -> Value {
+    pub(super) fn swap<T: Stored + Default>(&mut self, state: Value) -> Value {
         self.run::<Holder<T>>([asks("a", state)])[0]["ok"].take()
     }
 }
 
-fn command(key: &str, command: Value, headers: &[(&'static str, &'static str)]) -> RawRecord {
+pub(super) fn command(
+    key: &str,
+    command: Value,
+    headers: &[(&'static str, &'static str)],
+) -> RawRecord {
     RawRecord {
         headers: headers
             .iter()
@@ -118,17 +125,17 @@ fn command(key: &str, command: Value, headers: &[(&'static str, &'static str)]) 
     }
 }
 
-fn asks(key: &str, value: Value) -> RawRecord {
+pub(super) fn asks(key: &str, value: Value) -> RawRecord {
     command(key, value, &[("reply-to", "0:t")])
 }
 
-fn tells(key: &str, value: Value) -> RawRecord {
+pub(super) fn tells(key: &str, value: Value) -> RawRecord {
     command(key, value, &[("odeon-hold", "")])
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
-struct Holder<T>(T);
+pub(super) struct Holder<T>(T);
 
 impl<T: Stored + Default + DeserializeOwned> DurableActor for Holder<T> {
     type Key = String;
@@ -153,18 +160,18 @@ fn after_rollback<T: Stored + Default>(stored: Value, new: Value) -> Value {
     partition.swap::<Value>(Value::Null)
 }
 
-#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Line {
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Line {
     id: u8,
     n: u8,
 }
 
-fn line(id: u8, n: u8) -> Value {
+pub(super) fn line(id: u8, n: u8) -> Value {
     json!({"id": id, "n": n})
 }
 
 /// A line of the newer release, whose further field belongs to its id.
-fn wide(id: u8, n: u8) -> Value {
+pub(super) fn wide(id: u8, n: u8) -> Value {
     json!({"id": id, "n": n, "x": id})
 }
 
@@ -173,11 +180,11 @@ fn unknown_fields_stay_with_their_values_at_any_depth() {
     assert_eq!(after_rollback::<Line>(wide(1, 1), line(1, 2)), wide(1, 2));
     let (stored, new) = (
         json!({"a": wide(1, 1), "b": wide(2, 1)}),
-        json!({"b": line(2, 2), "c": line(3, 1)}),
+        json!({"a": line(1, 1), "b": line(2, 2)}),
     );
     assert_eq!(
         after_rollback::<HashMap<String, Line>>(stored, new),
-        json!({"b": wide(2, 2), "c": line(3, 1)})
+        json!({"a": wide(1, 1), "b": wide(2, 2)})
     );
 
     #[derive(Clone, Default, Serialize, Deserialize)]
@@ -199,18 +206,14 @@ fn unknown_fields_stay_with_their_values_at_any_depth() {
 }
 
 #[test]
-fn a_list_that_is_edited_in_place_or_is_a_queue_keeps_its_unknown_fields_and_a_doubtful_change_waits()
- {
+fn a_list_that_is_edited_in_place_keeps_its_unknown_fields_and_a_doubtful_change_waits() {
     let stored = || json!([wide(1, 1), wide(2, 2)]);
     for (new, expected) in [
         (
             json!([line(1, 2), line(2, 3)]),
             json!([wide(1, 2), wide(2, 3)]),
         ),
-        (
-            json!([line(2, 2), line(3, 3)]),
-            json!([wide(2, 2), line(3, 3)]),
-        ),
+        (json!([line(2, 2), line(3, 3)]), stored()),
         (
             json!([line(2, 2), line(3, 1), line(1, 1)]),
             json!([wide(2, 2), line(3, 1), wide(1, 1)]),
@@ -504,10 +507,10 @@ fn rows_of_format_11_keep_their_layout_and_a_host_without_the_service_leaves_its
         r#"\x80...\x01at=.......\x05\"add\""#,
         r#"\x80...\x01au=.......\x05\"add\""#,
         concat!(
-            r"\x82...\x01c...............\x01=\x87\xa5actor\xc4\x01a\xa8argument\xa17",
+            r"\x82...\x01c...............\x01=\x88\xa5actor\xc4\x01a\xa8argument\xa17",
             r"\xa7headers\x91\x92\xc4\x0btraceparent\xc4\x01p",
             r"\xafidempotency_key\xd9$2d8998a8-1579-435b-9ae9-f9d8191c04a5",
-            r"\xacrequested_at.\xa8failures.\xaalast_error\xa0"
+            r"\xacrequested_at.\xa8failures.\xaalast_error\xa0\xa6unread\x92\x90."
         ),
         r"\x83=\x83\xa8sequence\x01\xa4held.\xa5calls\x01",
         concat!(
