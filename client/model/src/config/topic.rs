@@ -379,7 +379,7 @@ pub fn validate_topic(
         || {
             "Tiered storage can be disabled only together with \
                  remote.log.delete.on.disable=true; to keep the remote data, set \
-                 remote.log.copy.disable=true instead"
+                 remote.log.copy.disable=true, local.retention.ms=-2 and local.retention.bytes=-2 instead"
                 .to_owned()
         },
     )

@@ -74,7 +74,7 @@ fn the_settings_of_a_restored_topic_are_changed_as_advised() {
     advises(
         &shell,
         &set("remote.storage.enable=false"),
-        "remote.log.copy.disable=true",
+        "remote.log.copy.disable=true, local.retention.ms=-2 and local.retention.bytes=-2",
     );
     advises(
         &shell,
