@@ -360,10 +360,7 @@ mod balancer {
         let stored = cluster
             .image
             .config_map(&ConfigResource::topic("odeon:balancer-moves"));
-        assert_eq!(
-            Vec::from_iter(stored.into_values()),
-            ["disk 1 4 reordered"]
-        );
+        assert_eq!(Vec::from_iter(stored.into_values()), ["disk 1 4 reordered"]);
         reassign(&mut cluster, Some(&[3, 4, 5]), true).unwrap();
         assert_eq!(balancer_moves::recorded(&cluster.image), []);
     }
