@@ -40,6 +40,7 @@ mod shell;
 mod spec;
 mod state;
 mod stop;
+mod task;
 #[cfg(test)]
 mod tests;
 mod tree;

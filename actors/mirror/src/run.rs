@@ -6,12 +6,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use odeon_client::{ClientError, NewTopic, Producer, ProducerConfig, Record};
-use odeon_kernel::supervisor::{
-    Restart, RootSupervisor, Shutdown, SupervisorOptions, spawn_counted,
-};
+use odeon_kernel::supervisor::{RootSupervisor, SupervisorOptions};
 use odeon_kernel::{ChildSpec, Supervisor};
 use odeon_model::mirror::{MirrorReport, REPORT_TOPIC};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use crate::copier::Copier;
 use crate::progress::{Area, Progress, request_problem};
@@ -63,12 +60,11 @@ impl Mirror {
         let child =
             |name: &'static str, work: fn(Mirror, Copier, Progress) -> BoxFuture<'static, ()>| {
                 let (mirror, copier, progress) = (self.clone(), copier.clone(), progress.clone());
-                let start = move |parent| {
-                    let work = work(mirror.clone(), copier.clone(), progress.clone());
-                    async move { Ok(spawn_counted(Looping, work, parent).await?) }
-                };
                 // Every step of a loop can be repeated, so none needs to finish.
-                ChildSpec::new(name, Restart::Permanent, start).shutdown(Shutdown::Kill)
+                ChildSpec::task(name, move || {
+                    let work = work(mirror.clone(), copier.clone(), progress.clone());
+                    work.map(|()| Err("the loop ended".to_owned()))
+                })
             };
         let children = vec![
             copier.spec(),
@@ -105,35 +101,6 @@ pub(crate) async fn supervise(
     started.map_err(|error| {
         MirrorError::Rejected(format!("cannot start the mirror's actors: {error}"))
     })
-}
-
-/// An actor that repeats some work on its own schedule.
-struct Looping;
-
-#[ractor::async_trait]
-impl Actor for Looping {
-    type Msg = ();
-    type State = BoxFuture<'static, ()>;
-    type Arguments = BoxFuture<'static, ()>;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<()>,
-        work: Self::State,
-    ) -> Result<Self::State, ActorProcessingErr> {
-        myself.cast(())?;
-        Ok(work)
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<()>,
-        (): (),
-        work: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        work.await;
-        Err("the loop ended".into())
-    }
 }
 
 async fn report(mirror: Mirror, progress: Progress) {

@@ -25,7 +25,7 @@ use std::sync::Mutex;
 
 pub use message::{MAX_REQUEST_BYTES, Request, Response, Right, Rights, Unrestricted};
 #[cfg(feature = "node")]
-pub use node::{ImportNotes, Reader, Registry, SavedSchemas, Statistics};
+pub use node::{ImportNotes, Registry, SavedSchemas, Statistics};
 pub use odeon_formats::client::Transport;
 
 /// A registry without a broker, for tests.

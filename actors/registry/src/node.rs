@@ -30,7 +30,6 @@ use crate::record::Record;
 use crate::state::State;
 use crate::{Request, Response, Rights, Transport, routes};
 use leader::{Command, Leadership};
-pub use reader::Reader;
 pub use restore::{ImportNotes, SavedSchemas};
 
 /// How long a request waits for the topic's leader.
@@ -98,7 +97,8 @@ impl fmt::Debug for Registry {
 }
 
 impl Registry {
-    /// Creates the registry on the current runtime, and serves the topic to other nodes. It needs a [`Reader`].
+    /// Creates the registry on the current runtime, and serves the topic to other nodes.
+    /// The caller must supervise [`run_reader`](Self::run_reader).
     pub fn new(node: NodeHandle) -> Self {
         leader::serve(&node);
         Self(Arc::new(Shared {

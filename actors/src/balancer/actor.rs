@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
-use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
-use odeon_kernel::task::catch_panic;
-use odeon_kernel::{Slot, TaskGuard};
+use odeon_kernel::supervisor::{Backoff, ChildSpec};
 use odeon_metadata::MetadataImage;
 use odeon_model::{BalancerStatus, ErrorCode};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::settings::Settings;
 use super::state::{Inputs, State};
@@ -26,22 +24,12 @@ pub struct Balancer {
     node: NodeHandle,
 }
 
-/// The actor's task has panicked.
-#[derive(Debug)]
-pub struct Panicked(String);
-
-impl ractor::Message for Panicked {}
-
 impl Balancer {
     /// Describes the actor to its supervisor.
     pub fn child_spec(node: &NodeHandle) -> ChildSpec {
-        let slot = Slot::new(node.clock.clone());
         let actor = Self { node: node.clone() };
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-        ChildSpec::actor("Balancer", Restart::Permanent, &slot, move || {
-            (actor.clone(), ())
-        })
-        .backoff(backoff)
+        ChildSpec::task("Balancer", move || actor.clone().run().map(Ok)).backoff(backoff)
     }
 
     /// The term in which this node is the active controller.
@@ -172,33 +160,4 @@ fn log(image: &MetadataImage, request: &BalancerRequest) {
         reason,
         "the Balancer {event} the move of a replica"
     );
-}
-
-#[ractor::async_trait]
-impl Actor for Balancer {
-    type Msg = Panicked;
-    type State = TaskGuard<()>;
-    type Arguments = ();
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<Panicked>,
-        (): (),
-    ) -> Result<TaskGuard<()>, ActorProcessingErr> {
-        let running = Box::pin(self.clone().run());
-        Ok(TaskGuard::spawn(async move {
-            if let Err(panic) = catch_panic(running).await {
-                let _ = myself.cast(Panicked(panic));
-            }
-        }))
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Panicked>,
-        Panicked(panic): Panicked,
-        _: &mut TaskGuard<()>,
-    ) -> Result<(), ActorProcessingErr> {
-        Err(panic.into())
-    }
 }

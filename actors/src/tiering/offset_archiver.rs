@@ -7,12 +7,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
-use odeon_kernel::task::catch_panic;
-use odeon_kernel::{Slot, StallKind, TaskGuard};
+use futures_util::FutureExt;
+use odeon_kernel::StallKind;
+use odeon_kernel::supervisor::{Backoff, ChildSpec};
 use odeon_metadata::MetadataImage;
 use odeon_model::PartitionId;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::group_offsets::GroupOffsets;
 use super::{SharedStore, TieringError, envelope};
@@ -36,25 +35,15 @@ pub struct OffsetArchiver {
     store: SharedStore,
 }
 
-/// The actor's task has panicked.
-#[derive(Debug)]
-pub struct Panicked(String);
-
-impl ractor::Message for Panicked {}
-
 impl OffsetArchiver {
     /// Describes the actor to its supervisor.
     pub fn child_spec(node: &TieringContext, store: &SharedStore) -> ChildSpec {
-        let slot = Slot::new(node.clock.clone());
         let actor = Self {
             node: node.clone(),
             store: store.clone(),
         };
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-        ChildSpec::actor("OffsetArchiver", Restart::Permanent, &slot, move || {
-            (actor.clone(), ())
-        })
-        .backoff(backoff)
+        ChildSpec::task("OffsetArchiver", move || actor.clone().run().map(Ok)).backoff(backoff)
     }
 
     async fn run(self) {
@@ -143,33 +132,4 @@ fn objects(
         }
     }
     objects
-}
-
-#[ractor::async_trait]
-impl Actor for OffsetArchiver {
-    type Msg = Panicked;
-    type State = TaskGuard<()>;
-    type Arguments = ();
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<Panicked>,
-        (): (),
-    ) -> Result<TaskGuard<()>, ActorProcessingErr> {
-        let running = self.clone().run();
-        Ok(TaskGuard::spawn(async move {
-            if let Err(panic) = catch_panic(running).await {
-                let _ = myself.cast(Panicked(panic));
-            }
-        }))
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Panicked>,
-        Panicked(panic): Panicked,
-        _: &mut TaskGuard<()>,
-    ) -> Result<(), ActorProcessingErr> {
-        Err(panic.into())
-    }
 }

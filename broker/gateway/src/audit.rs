@@ -1,7 +1,7 @@
 //! The audit log: logins, denied requests and administrative changes, as JSON lines.
 //!
 //! Recording an event only adds it to a bounded queue in memory, so a slow disk delays no request. The
-//! [`AuditWriter`] drains the queue. Without `odeon.audit.log.file`, only denials are recorded, in the node's log.
+//! writer drains the queue. Without `odeon.audit.log.file`, only denials are recorded, in the node's log.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,6 @@ mod writer;
 pub use event::{AuditEvent, Origin};
 pub use file::AuditFile;
 use queue::Queue;
-pub use writer::AuditWriter;
 
 /// Where a node's audit events go.
 #[derive(Debug)]
@@ -42,7 +41,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// An empty log. Unless the sink is [`AuditSink::Nowhere`], it needs an [`AuditWriter`].
+    /// An empty log. Unless the sink is [`AuditSink::Nowhere`], it needs its [`writer`](Self::writer).
     pub fn new(sink: AuditSink, clock: SharedClock) -> Self {
         Self {
             sink,

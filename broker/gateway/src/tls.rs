@@ -37,8 +37,8 @@ pub(crate) use alter::check_alteration;
 use failures::FailureLog;
 pub(crate) use link::LINK_PROTOCOL;
 pub use link::TlsLink;
-pub use reloader::TlsReloader;
 pub(crate) use reloader::keep_reloading;
+pub use reloader::reload_listeners;
 pub use stores::{ListenerTls, LoadedTls};
 
 /// The TLS state of all listeners of a node.

@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
+use futures_util::FutureExt;
 use odeon_client::ClientConfig;
 use odeon_connect::{Host, Plugin, Properties, Worker, WorkerConfig};
 use odeon_console::PortSecurity;
 use odeon_gateway::Listening;
 use odeon_gateway::http::WorkerTls;
 use odeon_kernel::supervisor::{RootExit, Supervisor, SupervisorOptions};
-use odeon_kernel::{Seams, TaskGuard};
+use odeon_kernel::{ChildSpec, Seams};
 use odeon_model::parse_properties;
 use serde_json::json;
 
@@ -154,7 +155,9 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
     if let Some(address) = address {
         check_rest(&config, address, requires_certificate)?;
     }
-    let _reloading = (tls.clone()).map(|tls| TaskGuard::spawn(tls.keep_reloading()));
+    let reloader = tls
+        .clone()
+        .map(|tls| ChildSpec::task("TlsReloader", move || tls.clone().keep_reloading().map(Ok)));
     let scheme = if tls.is_some() { "https" } else { "http" };
     let listening = listening.zip(Some(PortSecurity::Worker(tls)));
     let unnamed = || {
@@ -172,7 +175,8 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
     let plugins = crate::connectors::with_bundled(plugins);
     let worker = Worker::new(config, plugins, Arc::new(host), clock.clone());
     let options = SupervisorOptions::new("Worker", clock);
-    let children = vec![connect::child_spec(&worker, listening, &options)];
+    let mut children = vec![connect::child_spec(&worker, listening, &options)];
+    children.extend(reloader);
     let root = Supervisor::start_root(options, children).await;
     let mut root =
         root.map_err(|error| Failure::new(format!("failed to start the worker: {error}")))?;

@@ -5,13 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use odeon_gateway::tls::TlsListeners;
 use odeon_kernel::rng::unpredictable;
-use odeon_kernel::supervisor::RootExit;
-use odeon_kernel::{SharedClock, SharedDisk, TaskGuard, Watch};
+use odeon_kernel::{SharedClock, SharedDisk, Watch};
 use odeon_mesh::{ClusterMesh, ClusterOptions, LocalNetwork, Mesh, Secret, incarnation_of};
 use odeon_metadata::MetadataImage;
 use odeon_model::Uuid;
 use odeon_model::config::{BrokerConfig, Listener};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::NodeError;
 use super::links::{Links, SECRET, SECRET_FILE};
@@ -145,61 +143,36 @@ pub(super) async fn join(source: MeshSource, entry: Entry<'_>) -> Result<Joined,
 }
 
 /// Ends the node when the mesh ends, and tells the mesh where brokers are reached.
-#[derive(Debug)]
-pub(super) struct MeshGuard;
-
-/// What a [`MeshGuard`] is started with.
 #[derive(Debug, Clone)]
-pub(super) struct MeshGuardArguments {
+pub(super) struct MeshGuard {
     pub(super) mesh: ClusterMesh,
     pub(super) config: Arc<BrokerConfig>,
     pub(super) image: Watch<MetadataImage>,
     pub(super) quorum: odeon_quorum::Quorum,
 }
 
-/// The mesh has ended.
-#[derive(Debug)]
-pub(super) struct MeshEnded(RootExit);
-
-impl ractor::Message for MeshEnded {}
-
-#[ractor::async_trait]
-impl Actor for MeshGuard {
-    type Msg = MeshEnded;
-    type State = [TaskGuard<()>; 2];
-    type Arguments = MeshGuardArguments;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<MeshEnded>,
-        arguments: MeshGuardArguments,
-    ) -> Result<[TaskGuard<()>; 2], ActorProcessingErr> {
-        let mesh = arguments.mesh.clone();
-        let watches = TaskGuard::spawn(async move {
-            let exit = mesh.ended().await;
-            let _ = myself.cast(MeshEnded(exit));
-        });
-        Ok([watches, TaskGuard::spawn(teach(arguments))])
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<MeshEnded>,
-        MeshEnded(exit): MeshEnded,
-        _: &mut [TaskGuard<()>; 2],
-    ) -> Result<(), ActorProcessingErr> {
-        Err(format!("the network between nodes (mesh) stopped: {exit:?}").into())
+impl MeshGuard {
+    pub(super) async fn run(self) -> Result<(), String> {
+        let mesh = self.mesh.clone();
+        let exit = tokio::select! {
+            biased;
+            exit = mesh.ended() => exit,
+            () = teach(self) => mesh.ended().await,
+        };
+        Err(format!(
+            "the network between nodes (mesh) stopped: {exit:?}"
+        ))
     }
 }
 
 /// Passes on what brokers register. Voters are reached at their controller listeners.
-async fn teach(arguments: MeshGuardArguments) {
-    let MeshGuardArguments {
+async fn teach(guard: MeshGuard) {
+    let MeshGuard {
         mesh,
         config,
         mut image,
         quorum,
-    } = arguments;
+    } = guard;
     let voters = &config.quorum.voters;
     loop {
         let now = image.get();

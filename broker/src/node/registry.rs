@@ -7,13 +7,14 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use odeon_actors::schemas_topic;
 use odeon_console::RegistryRest;
 use odeon_gateway::http::{Caller, HttpAccess, HttpSettings};
 use odeon_gateway::{GatewayState, Listening};
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart, Supervisor, SupervisorHandle};
-use odeon_registry::{Reader, Transport};
+use odeon_registry::Transport;
 
 use super::open::bind_one;
 use super::{Node, NodeError, NodeOptions, acls};
@@ -98,14 +99,8 @@ impl NodeRegistry {
     }
 
     fn reader(&self) -> ChildSpec {
-        let (slot, registry) = (
-            Slot::new(self.gateway.node.clock.clone()),
-            self.gateway.registry.clone(),
-        );
-        ChildSpec::actor("Reader", Restart::Permanent, &slot, move || {
-            (Reader, registry.clone())
-        })
-        .backoff(backoff())
+        let registry = self.gateway.registry.clone();
+        ChildSpec::task("Reader", move || registry.clone().run_reader().map(Ok)).backoff(backoff())
     }
 
     fn rest(&self) -> Option<ChildSpec> {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use odeon_kernel::task::catch_panic;
 use odeon_kernel::{SupervisorHandle, TaskGuard, clock};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -37,7 +38,7 @@ pub(super) enum Message {
     Read(Read),
     /// The records that the topic had when the worker joined are read.
     CaughtUp,
-    /// The control topic can no longer be followed.
+    /// The control topic can no longer be followed, or a background job has panicked.
     Broken(String),
     /// Another worker's process has exited.
     Exited(String),
@@ -82,7 +83,8 @@ impl Actor for Membership {
         shared.state.send_replace(State::default());
         let (worker, membership) = (Arc::clone(&shared), myself.clone());
         let session = TaskGuard::spawn(async move {
-            let reason = Box::pin(session::run(&worker, &membership)).await;
+            let (Ok(reason) | Err(reason)) =
+                catch_panic(Box::pin(session::run(&worker, &membership))).await;
             drop(membership.cast(Message::Broken(reason)));
         });
         let missed = shared.config.keys.odeon_connect_worker_missed_heartbeats;
@@ -285,8 +287,8 @@ impl Member {
     ) -> TaskGuard<()> {
         let myself = self.myself.clone();
         TaskGuard::spawn(async move {
-            work.await;
-            drop(myself.cast(done));
+            let outcome = catch_panic(work).await;
+            drop(myself.cast(outcome.map_or_else(Message::Broken, |()| done)));
         })
     }
 

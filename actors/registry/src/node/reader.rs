@@ -2,7 +2,7 @@
 //!
 //! - Supervised by: `Edge/Registry`.
 //! - Owns: the published snapshot, which outlives the actor's restarts and never shows a partly loaded topic.
-//! - Receives: only the panic of its task.
+//! - Receives: no messages.
 //!
 //! It reads the topic from its start after an error or a change of leader, and if compaction has overtaken it. It can
 //! therefore miss neither a truncation nor a tombstone.
@@ -12,12 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_actors::schemas_topic::{self, NAME};
 use odeon_kernel::clock::timeout;
-use odeon_kernel::task::catch_panic;
-use odeon_kernel::{Backoff, Stall, StallKind, TaskGuard};
+use odeon_kernel::{Backoff, Stall, StallKind};
 use odeon_metadata::MetadataImage;
 use odeon_model::Offset;
 use odeon_records::{Limits, RecordsError, check_crc, records, split_batches};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::leader::{Command, Leadership};
 use super::{MAX_BACKOFF, Registry, Snapshot};
@@ -31,46 +29,16 @@ static READING: StallKind = StallKind {
     remedy: "The topic needs a leader that this node can reach. Repair any other cause that the error names.",
 };
 
-/// The actor that keeps a [`Registry`] up to date.
-#[derive(Debug)]
-pub struct Reader;
-
-#[ractor::async_trait]
-impl Actor for Reader {
-    type Msg = String;
-    type State = TaskGuard<()>;
-    type Arguments = Registry;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<String>,
-        registry: Registry,
-    ) -> Result<Self::State, ActorProcessingErr> {
-        Ok(TaskGuard::spawn(async move {
-            let work = async {
-                tokio::select! {
-                    biased;
-                    () = registry.read() => {}
-                    () = Box::pin(registry.archive()) => {}
-                }
-            };
-            if let Err(panic) = catch_panic(work).await {
-                let _ = myself.cast(panic);
-            }
-        }))
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<String>,
-        panic: String,
-        _: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        Err(panic.into())
-    }
-}
-
 impl Registry {
+    /// Keeps the registry up to date until the node stops.
+    pub async fn run_reader(self) {
+        tokio::select! {
+            biased;
+            () = self.read() => {}
+            () = Box::pin(self.archive()) => {}
+        }
+    }
+
     /// Runs until the node stops.
     async fn read(&self) {
         let (node, view) = (&self.0.node, &self.0.view);

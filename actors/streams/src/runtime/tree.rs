@@ -7,9 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use odeon_client::{ClientError, ErrorCode};
 use odeon_kernel::supervisor::{Backoff, Restart, RootSupervisor, Strategy, SupervisorOptions};
-use odeon_kernel::task::catch_panic;
-use odeon_kernel::{ChildSpec, Supervisor, SupervisorHandle, TaskGuard};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use odeon_kernel::{ChildSpec, Supervisor, SupervisorHandle};
 
 use super::directory::StateDirectory;
 use super::instance::Instance;
@@ -19,64 +17,14 @@ use crate::Error;
 
 type Work = BoxFuture<'static, Result<(), Error>>;
 
-/// An actor that runs one loop. Stopping it cancels the loop; an orderly stop of the instance happens before that.
-struct Worker;
-
-/// The only message of a [`Worker`]: its loop has failed or panicked.
-struct Failed(String);
-
-impl ractor::Message for Failed {}
-
-#[ractor::async_trait]
-impl Actor for Worker {
-    type Msg = Failed;
-    type State = Option<TaskGuard<()>>;
-    type Arguments = Work;
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<Failed>,
-        work: Work,
-    ) -> Result<Self::State, ActorProcessingErr> {
-        Ok(Some(TaskGuard::spawn(async move {
-            let outcome = catch_panic(work).await;
-            if let Err(reason) =
-                outcome.and_then(|outcome| outcome.map_err(|error| error.to_string()))
-            {
-                // An actor that is stopping does not need to know.
-                let _ = myself.cast(Failed(reason));
-            }
-        })))
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Failed>,
-        Failed(reason): Failed,
-        _: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        Err(reason.into())
-    }
-
-    async fn post_stop(
-        &self,
-        _: ActorRef<Failed>,
-        running: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        if let Some(running) = running.take() {
-            running.abort().await;
-        }
-        Ok(())
-    }
-}
-
+/// A child that runs one loop. Stopping it cancels the loop; an orderly stop of the instance happens before that.
 fn worker(
     name: &str,
     instance: &Arc<Instance>,
     start: impl Fn(Arc<Instance>) -> Work + Send + Sync + 'static,
 ) -> ChildSpec {
     let instance = Arc::clone(instance);
-    let spec = ChildSpec::new(name, Restart::Permanent, move |parent| {
+    let spec = ChildSpec::task(name, move || {
         let (instance, work) = (Arc::clone(&instance), start(Arc::clone(&instance)));
         let work = work.inspect(move |outcome| {
             if let Err(error @ Error::Client(cause)) = outcome
@@ -87,7 +35,7 @@ fn worker(
                     .send_modify(|fatal| *fatal = fatal.take().or_else(|| Some(error.clone())));
             }
         });
-        async move { Ok(Worker::spawn_linked(None, Worker, work.boxed(), parent).await?) }
+        work.map(|outcome| outcome.map_err(|error| error.to_string()))
     });
     spec.backoff(Backoff::new(
         Duration::from_millis(100),

@@ -9,8 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use odeon_kernel::clock::timeout;
-use odeon_kernel::{Blocking, TaskGuard, locks};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use odeon_kernel::{Blocking, ChildSpec, locks};
 
 use super::{AuditLog, AuditSink};
 
@@ -21,38 +20,21 @@ const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a stopping node waits for the last write.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The actor. See the module.
-#[derive(Debug)]
-pub struct AuditWriter;
-
-#[ractor::async_trait]
-impl Actor for AuditWriter {
-    type Msg = ();
-    type State = (Arc<AuditLog>, Blocking, Option<TaskGuard<()>>);
-    type Arguments = (Arc<AuditLog>, Blocking);
-
-    async fn pre_start(
-        &self,
-        _: ActorRef<()>,
-        (log, blocking): Self::Arguments,
-    ) -> Result<Self::State, ActorProcessingErr> {
-        let task = TaskGuard::spawn(run(log.clone(), blocking));
-        Ok((log, blocking, Some(task)))
-    }
-
-    async fn post_stop(
-        &self,
-        _: ActorRef<()>,
-        (log, blocking, task): &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        drop(task.take());
-        locks::lock(&log.queue).end_period(log.clock.now_ms());
-        let _ = timeout(&*log.clock, STOP_TIMEOUT, write(log, *blocking)).await;
-        Ok(())
+impl AuditLog {
+    /// The actor that writes this log to its sink.
+    pub fn writer(self: Arc<Self>, blocking: Blocking) -> ChildSpec {
+        ChildSpec::task_with_stop("Audit", move || {
+            (run(self.clone(), blocking), flush(self.clone(), blocking))
+        })
     }
 }
 
-async fn run(log: Arc<AuditLog>, blocking: Blocking) {
+async fn flush(log: Arc<AuditLog>, blocking: Blocking) {
+    locks::lock(&log.queue).end_period(log.clock.now_ms());
+    let _ = timeout(&*log.clock, STOP_TIMEOUT, write(&log, blocking)).await;
+}
+
+async fn run(log: Arc<AuditLog>, blocking: Blocking) -> Result<(), String> {
     let clock = &log.clock;
     let mut period_end = None;
     loop {
@@ -102,4 +84,64 @@ async fn write(log: &Arc<AuditLog>, blocking: Blocking) {
         }
     };
     blocking.run(work).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::AtomicBool;
+
+    use futures_util::future::BoxFuture;
+    use odeon_kernel::clock::{Clock, SystemClock};
+    use odeon_kernel::supervisor::{Supervisor, SupervisorOptions};
+
+    use super::*;
+    use crate::audit::{AuditEvent, AuditFile, Origin};
+
+    /// Its first sleep panics, and later ones never end.
+    #[derive(Debug, Default)]
+    struct PanicsOnce(AtomicBool, tokio::sync::Notify);
+
+    impl Clock for PanicsOnce {
+        fn now_ms(&self) -> i64 {
+            0
+        }
+
+        fn monotonic(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
+            assert!(self.0.swap(true, Ordering::Relaxed), "injected");
+            self.1.notify_one();
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test]
+    async fn the_writer_is_restarted_after_a_panic_and_flushes_when_it_stops() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let sink = AuditFile::create(file.path().into(), 1 << 20).unwrap();
+        let clock = Arc::new(PanicsOnce::default());
+        let log = Arc::new(AuditLog::new(AuditSink::File(sink.into()), clock.clone()));
+        let real = Arc::new(SystemClock::new());
+        let children = vec![log.clone().writer(Blocking::Inline)];
+        let root = Supervisor::start_root(SupervisorOptions::new("Edge", real.clone()), children);
+        let root = root.await.unwrap();
+
+        let restarted = timeout(&*real, Duration::from_secs(30), clock.1.notified());
+        restarted.await.expect("the writer runs again");
+        let (children, _) = root.handle().which_children(1).await.unwrap();
+        assert_eq!(children[0].last_exit.as_deref(), Some("injected"));
+
+        let origin = Origin {
+            principal: "User:a",
+            host: "127.0.0.1",
+            listener: "SSL",
+            client_id: "",
+        };
+        log.record(AuditEvent::new("create_topic", origin));
+        root.shutdown().await;
+        let written = std::fs::read_to_string(file.path()).unwrap();
+        assert!(written.contains("create_topic"), "{written}");
+    }
 }

@@ -8,8 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::{SharedClock, TaskGuard};
-use ractor::{Actor, ActorProcessingErr, ActorRef};
+use odeon_kernel::SharedClock;
 
 use super::TlsListeners;
 use crate::context::GatewayState;
@@ -24,30 +23,14 @@ static RELOADING: odeon_kernel::StallKind = odeon_kernel::StallKind {
 };
 
 /// Reloads the stores of all TLS listeners when their settings or files change.
-#[derive(Debug)]
-pub struct TlsReloader;
-
-#[ractor::async_trait]
-impl Actor for TlsReloader {
-    type Msg = ();
-    type State = TaskGuard<()>;
-    type Arguments = Arc<GatewayState>;
-
-    async fn pre_start(
-        &self,
-        _: ActorRef<()>,
-        gateway: Arc<GatewayState>,
-    ) -> Result<TaskGuard<()>, ActorProcessingErr> {
-        Ok(TaskGuard::spawn(async move {
-            // Each listener logs its own failure.
-            let stall = std::sync::Mutex::new(gateway.node.stalls.track(&RELOADING));
-            let refresh = || async {
-                let refreshed = gateway.tls.refresh(&gateway.node).await;
-                odeon_kernel::locks::lock(&stall).record("TLS", &refreshed);
-            };
-            keep_reloading(&gateway.tls, &gateway.node.clock, refresh).await;
-        }))
-    }
+pub async fn reload_listeners(gateway: Arc<GatewayState>) {
+    // Each listener logs its own failure.
+    let stall = std::sync::Mutex::new(gateway.node.stalls.track(&RELOADING));
+    let refresh = || async {
+        let refreshed = gateway.tls.refresh(&gateway.node).await;
+        odeon_kernel::locks::lock(&stall).record("TLS", &refreshed);
+    };
+    keep_reloading(&gateway.tls, &gateway.node.clock, refresh).await;
 }
 
 /// Calls `refresh` at every interval, and repeats the listeners' warnings daily.

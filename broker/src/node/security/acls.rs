@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use odeon_actors::controller::ImageObserver;
 use odeon_actors::node::NodeHandle;
-use odeon_gateway::audit::{AuditFile, AuditLog, AuditSink, AuditWriter};
+use odeon_gateway::audit::{AuditFile, AuditLog, AuditSink};
 use odeon_gateway::{AclAuthorizer, Authorizer, GatewayState};
-use odeon_kernel::supervisor::{ChildSpec, Restart};
-use odeon_kernel::{SharedClock, Slot, watch};
+use odeon_kernel::supervisor::ChildSpec;
+use odeon_kernel::{SharedClock, watch};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{BrokerConfig, Value};
 use odeon_model::{NodeId, Uuid};
@@ -137,10 +137,7 @@ async fn catch_up(node: &NodeHandle) -> Option<()> {
 
 /// The actor that writes the audit log, if the node has one.
 pub(in crate::node) fn audit_writer(gateway: &GatewayState) -> Option<ChildSpec> {
-    let arguments = (gateway.audit.clone(), gateway.node.blocking);
-    let slot = Slot::new(gateway.node.clock.clone());
-    let make = move || (AuditWriter, arguments.clone());
-    let spec = ChildSpec::actor("Audit", Restart::Permanent, &slot, make);
+    let spec = gateway.audit.clone().writer(gateway.node.blocking);
     gateway.audit.is_enabled().then_some(spec)
 }
 

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use odeon_gateway::GatewayState;
 use odeon_gateway::audit::AuditLog;
-use odeon_gateway::tls::{TlsListeners, TlsReloader};
-use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
-use odeon_kernel::{Blocking, SharedClock, Slot};
+use odeon_gateway::tls::{TlsListeners, reload_listeners};
+use odeon_kernel::supervisor::{Backoff, ChildSpec};
+use odeon_kernel::{Blocking, SharedClock};
 use odeon_model::config::{BrokerConfig, SecurityInUse};
 
 use crate::node::NodeError;
@@ -50,9 +51,9 @@ pub(in crate::node) fn reloader(gateway: &Arc<GatewayState>) -> Option<ChildSpec
     if gateway.tls.is_empty() {
         return None;
     }
-    let (slot, gateway) = (Slot::new(gateway.node.clock.clone()), gateway.clone());
-    let spec = ChildSpec::actor("TlsReloader", Restart::Permanent, &slot, move || {
-        (TlsReloader, gateway.clone())
+    let gateway = gateway.clone();
+    let spec = ChildSpec::task("TlsReloader", move || {
+        reload_listeners(gateway.clone()).map(Ok)
     });
     Some(spec.backoff(Backoff::new(
         Duration::from_millis(100),

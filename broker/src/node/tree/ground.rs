@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use odeon_actors::cleaner::{Cleaner, CleanerArguments};
 use odeon_actors::mover::{Mover, MoverArguments};
-use odeon_actors::quorum_guard::QuorumGuard;
+use odeon_actors::quorum_guard;
 use odeon_actors::quota::{BrokerQuota, ReplicationQuotas};
 use odeon_actors::storage::{Storage, StorageArguments};
 use odeon_kernel::Slot;
@@ -14,7 +14,7 @@ use odeon_kernel::supervisor::{
 };
 
 use super::TreeArguments;
-use crate::node::mesh::{MeshGuard, MeshGuardArguments};
+use crate::node::mesh::MeshGuard;
 
 pub(super) fn ground(
     parts: &TreeArguments,
@@ -43,7 +43,7 @@ pub(super) fn ground(
     let cleaner = cleaner_arguments(parts);
     let quorum = parts.quorum.clone();
     let clock = parts.clock.clone();
-    let mesh = parts.cluster.clone().map(|mesh| MeshGuardArguments {
+    let mesh = parts.cluster.clone().map(|mesh| MeshGuard {
         mesh,
         config: parts.config.clone(),
         image: parts.image.clone(),
@@ -57,12 +57,9 @@ pub(super) fn ground(
                 (Cleaner, arguments.clone())
             })
         });
-        let mesh = mesh.clone().map(|arguments| {
-            let slot = Slot::new(clock.clone());
-            ChildSpec::actor("Mesh", Restart::Permanent, &slot, move || {
-                (MeshGuard, arguments.clone())
-            })
-        });
+        let mesh = mesh
+            .clone()
+            .map(|guard| ChildSpec::task("Mesh", move || guard.clone().run()));
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
         let storage = ChildSpec::actor(
             "Storage",
@@ -76,12 +73,7 @@ pub(super) fn ground(
             &Slot::new(clock.clone()),
             move || (Mover, mover.clone()),
         );
-        let quorum = ChildSpec::actor(
-            "Quorum",
-            Restart::Permanent,
-            &Slot::new(clock.clone()),
-            move || (QuorumGuard, quorum.clone()),
-        );
+        let quorum = ChildSpec::task("Quorum", move || quorum_guard::run(quorum.clone()));
         // Storage and the quorum fail for good: without pauses, the node soon ends.
         let others = [storage, mover.backoff(backoff), quorum];
         let cleaner = cleaner.map(|cleaner| cleaner.backoff(backoff));

@@ -8,14 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use odeon_actors::node::NodeHandle;
 use odeon_gateway::login::ListenerSasl;
 use odeon_kernel::clock::timeout;
-use odeon_kernel::supervisor::{Backoff, ChildSpec, Restart};
-use odeon_kernel::task::catch_panic;
-use odeon_kernel::{Blocking, SharedClock, Slot, Stall, StallKind, TaskGuard};
+use odeon_kernel::supervisor::{Backoff, ChildSpec};
+use odeon_kernel::{Blocking, SharedClock, Stall, StallKind};
 use odeon_security::sasl::jwt::Issuer;
-use ractor::{Actor, ActorProcessingErr, ActorRef};
 
 use super::fetch::Endpoint;
 use crate::NodeError;
@@ -36,12 +35,6 @@ pub(in crate::node) struct KeySetRefresher {
     interval: Duration,
     backoff: Backoff,
 }
-
-/// The actor's task has panicked.
-#[derive(Debug)]
-pub(in crate::node) struct Panicked(String);
-
-impl ractor::Message for Panicked {}
 
 impl KeySetRefresher {
     pub(super) fn new(sasl: Arc<ListenerSasl>, endpoint: Endpoint, issuer: Issuer) -> Self {
@@ -65,16 +58,10 @@ impl KeySetRefresher {
 
     pub(in crate::node) fn child_spec(&self, node: &NodeHandle) -> ChildSpec {
         let (clock, blocking, stalls) = (&node.clock, node.blocking, node.stalls.clone());
-        let (name, slot) = (
-            format!("KeySet {}", self.sasl.name),
-            Slot::new(clock.clone()),
-        );
         let (actor, clock) = (self.clone(), clock.clone());
-        ChildSpec::actor(name, Restart::Permanent, &slot, move || {
-            (
-                actor.clone(),
-                (clock.clone(), blocking, stalls.track(&FETCHING)),
-            )
+        ChildSpec::task(format!("KeySet {}", self.sasl.name), move || {
+            let stall = stalls.track(&FETCHING);
+            actor.clone().run(clock.clone(), blocking, stall).map(Ok)
         })
         .backoff(self.backoff)
     }
@@ -102,34 +89,5 @@ impl KeySetRefresher {
             }
             self.sasl.keys.fetched(fetched.ok());
         }
-    }
-}
-
-#[ractor::async_trait]
-impl Actor for KeySetRefresher {
-    type Msg = Panicked;
-    type State = TaskGuard<()>;
-    type Arguments = (SharedClock, Blocking, Stall);
-
-    async fn pre_start(
-        &self,
-        myself: ActorRef<Panicked>,
-        (clock, blocking, stall): Self::Arguments,
-    ) -> Result<TaskGuard<()>, ActorProcessingErr> {
-        let running = self.clone().run(clock, blocking, stall);
-        Ok(TaskGuard::spawn(async move {
-            if let Err(panic) = catch_panic(running).await {
-                let _ = myself.cast(Panicked(panic));
-            }
-        }))
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Panicked>,
-        Panicked(panic): Panicked,
-        _: &mut TaskGuard<()>,
-    ) -> Result<(), ActorProcessingErr> {
-        Err(panic.into())
     }
 }
