@@ -45,7 +45,7 @@ pub use machine::{SnapshotJob, StateMachine};
 pub use members::MemberError;
 pub use network::{CallError, CallFuture, Handler, MeshPeers, NoPeers, Peers};
 pub use propose::{ProposeError, Proposed, Proposer};
-pub use quorum::{Quorum, Stopped};
+pub use quorum::{Quorum, ReadError, Stopped};
 pub use role::{QuorumRole, QuorumStatus, ReplicaProgress};
 pub use store::offline;
 pub use types::ReplicaId;

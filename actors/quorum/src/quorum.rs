@@ -27,10 +27,12 @@ use crate::store::LogStore;
 use crate::types::ReplicaId;
 
 mod boot;
+mod deprecated;
 mod members;
 mod succession;
 
 use boot::{engine_config, open};
+pub use deprecated::ReadError;
 
 /// The error of a request to a replica that has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -245,3 +245,18 @@ async fn an_entry_the_state_machine_refuses_stops_the_replica_with_its_message()
     assert!(why.contains("an entry of an unknown kind"), "{why}");
     until(&quorum, |role| !role.ready && role.leader.is_none()).await;
 }
+
+#[tokio::test]
+#[expect(deprecated, reason = "tests them")]
+async fn the_methods_of_release_0_1_1_still_work() {
+    let (dir, recorder) = (temporary(), Recorder::default());
+    let quorum = Quorum::start(alone(dir.path(), &recorder)).await.unwrap();
+    let term = ready(&quorum).await;
+    let entries = vec![text("a"), text("b")];
+    let indexes = quorum.propose_many(term, entries).await.unwrap();
+    assert_eq!(recorder.texts(), ["a", "b"]);
+    let read = quorum.read_index().await.unwrap();
+    assert!(indexes[0] < indexes[1] && indexes[1] <= read);
+    assert!(quorum.barrier(term).await.unwrap() > read);
+    quorum.shutdown().await;
+}
