@@ -1,6 +1,6 @@
 //! Connectors that are a user's own actors.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -200,23 +200,17 @@ async fn bookkeeper_process() {
 /// Both ends get a process of their own, because a process is one node of a ractor cluster.
 #[test]
 fn a_bare_actor_is_restarted_and_talks_to_an_actor_in_another_process() {
-    let mut ledger = process("ledger_process")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(ledger.stdout.take().unwrap())
-        .lines()
-        .map(Result::unwrap);
-    let port = lines
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let ledger =
+        odeon_launcher::Process::start(process("ledger_process").stdin(Stdio::piped()), log.path())
+            .unwrap();
+    let port = std::iter::from_fn(|| ledger.next_line(odeon_launcher::READY_LIMIT).ok())
         .find_map(|line| Some(line.split_once("ready ")?.1.to_owned()))
         .unwrap();
     let output = process("bookkeeper_process")
         .env("LEDGER_PORT", port)
         .output()
         .unwrap();
-    ledger.kill().unwrap();
-    ledger.wait().unwrap();
     let (printed, errors) = (
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr),

@@ -1,6 +1,6 @@
 //! A producer that is an actor of another process.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::{Command, Stdio};
 
@@ -49,21 +49,17 @@ async fn a_producer_is_reached_from_another_process() {
         "--exact",
         "--ignored",
         "--nocapture",
-        // With more threads, the harness reports a slow test after 60 s, and exits because the pipe is closed.
-        "--test-threads=1",
     ];
-    let mut service = Command::new(std::env::current_exe().unwrap())
-        .args(inner)
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let lines = BufReader::new(service.stdout.take().unwrap()).lines();
-    let ready = lines.map(Result::unwrap).find_map(|line| {
-        let (_, ready) = line.split_once("ready ")?;
-        let (port, bootstrap) = ready.split_once(' ')?;
-        Some((port.parse::<u16>().unwrap(), bootstrap.to_owned()))
-    });
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut command = Command::new(std::env::current_exe().unwrap());
+    command.args(inner).stdin(Stdio::piped());
+    let mut service = odeon_launcher::Process::start(&mut command, log.path()).unwrap();
+    let ready = std::iter::from_fn(|| service.next_line(odeon_launcher::READY_LIMIT).ok())
+        .find_map(|line| {
+            let (_, ready) = line.split_once("ready ")?;
+            let (port, bootstrap) = ready.split_once(' ')?;
+            Some((port.parse::<u16>().unwrap(), bootstrap.to_owned()))
+        });
     let (port, bootstrap) = ready.expect("the service starts");
 
     let server = node_server(0, "caller").await;

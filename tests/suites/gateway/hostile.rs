@@ -4,7 +4,7 @@
 //! memory can be measured and its log read. The bound on memory: after all frames, at most
 //! [`GROWTH_LIMIT_MIB`] more than after the first hundreds.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
@@ -95,32 +95,21 @@ struct Target {
 }
 
 impl Target {
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "the log of a process that a test starts"
-    )]
     fn start() -> Self {
         let dir = tempfile::TempDir::new().unwrap();
         let log = dir.path().join("stderr");
-        let mut child = Command::new(std::env::current_exe().unwrap())
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command
             .args([
                 "--exact",
                 "gateway::hostile::the_node",
                 "--ignored",
                 "--nocapture",
-                // With more threads, the harness reports a slow test after 60 s, and exits because the pipe is closed.
-                "--test-threads=1",
             ])
             .env("RUST_BACKTRACE", "0")
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(std::fs::File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
-        let output = BufReader::new(child.stdout.take().unwrap());
-        let line = output
-            .lines()
-            .map_while(Result::ok)
+            .stdin(Stdio::piped());
+        let child = odeon_launcher::Process::start(&mut command, &log).unwrap();
+        let line = std::iter::from_fn(|| child.next_line(odeon_launcher::READY_LIMIT).ok())
             .find(|line| line.starts_with(MARK));
         let line = line.expect("the node starts");
         let mut words = line.split(' ').skip(1);
@@ -130,7 +119,7 @@ impl Target {
             topic_id: odeon_model::Uuid(id.to_be_bytes()),
         };
         Self {
-            child: child.into(),
+            child,
             address,
             world,
             log,
