@@ -59,6 +59,8 @@ pub struct GatewayState {
     pub logins: Logins,
     /// Limits warnings that clients can trigger.
     pub warnings: crate::warnings::Warnings,
+    /// Exists once this node has failed to create a coordinator's topic.
+    pub topic_creation: Mutex<Option<odeon_kernel::Stall>>,
     /// Limits how many large requests are handled concurrently.
     pub large_requests: crate::request_limits::LargeRequests,
     /// Incremental fetch sessions.

@@ -240,6 +240,7 @@ fn gateway_state(parts: &TreeArguments, node: NodeHandle) -> GatewayState {
         logins: Logins::new(parts.sasl.logins.clone(), parts.clock.clone()),
         pace: std::sync::Mutex::default(),
         warnings: odeon_gateway::warnings::Warnings::default(),
+        topic_creation: std::sync::Mutex::default(),
         large_requests: odeon_gateway::request_limits::LargeRequests::default(),
         fetch_sessions: FetchSessions::new(
             slots,

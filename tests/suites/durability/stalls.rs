@@ -120,3 +120,28 @@ fn a_reassignment_whose_target_cannot_reach_the_leader_is_reported() {
         assert_eq!(stalls_after(&cluster, 15).await, "");
     });
 }
+
+#[test]
+fn an_internal_topic_that_cannot_be_created_is_reported_while_clients_wait() {
+    let key = "offsets.topic.replication.factor";
+    simulate(
+        ClusterBuilder::new(1).set(key, "3"),
+        move |cluster| async move {
+            let request = odeon_protocol::messages::FindCoordinatorRequest {
+                key: "billing".to_owned(),
+                ..Default::default()
+            };
+            for _ in 0..8 {
+                cluster
+                    .client("consumer")
+                    .call(1, 3, &request)
+                    .await
+                    .unwrap();
+                pass(&cluster, 5).await;
+            }
+            let message = stalls_after(&cluster, 0).await;
+            assert!(message.contains(&format!("lower {key}")), "{message}");
+            assert_eq!(stalls_after(&cluster, 6).await, "");
+        },
+    );
+}

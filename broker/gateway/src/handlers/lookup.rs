@@ -3,16 +3,25 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use odeon_actors::controller::{NewTopic, Refusal};
 use odeon_actors::internal_topics::CoordinatorTopic;
 use odeon_actors::partition::Route;
+use odeon_kernel::{StallKind, locks};
 use odeon_metadata::{MetadataImage, PartitionImage, TopicImage, directory};
 use odeon_model::{ErrorCode, LeaderEpoch, NodeId, PartitionId, Uuid};
 
 use crate::authorizer::Operation;
 use crate::context::RequestContext;
 use crate::session::TopicRef;
+
+static CREATING: StallKind = StallKind {
+    symptom: "cannot create an internal topic, so groups or transactions wait",
+    remedy: "The node retries while clients need the topic.",
+};
+/// Clients retry about once a second, so the stall ends when none has failed for this long.
+const QUIET: Duration = Duration::from_secs(10);
 
 /// Returns a coordinator's topic. A missing one is created, and returned once its partitions have leaders.
 ///
@@ -56,6 +65,10 @@ pub async fn internal_topic(
         }
         _ => cause.to_owned(),
     };
+    let mut stall = locks::lock(&context.gateway.topic_creation);
+    let stall = stall.get_or_insert_with(|| node.stalls.track(&CREATING));
+    stall.fail(name, &cause);
+    stall.lapse_after(QUIET);
     if context
         .gateway
         .warnings
