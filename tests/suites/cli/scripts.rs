@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
-use odeon_tests::process::binary;
+use odeon_tests::process::{NodeProcess, binary};
 
 use super::Shell;
 
@@ -160,4 +160,16 @@ fn links_never_replace_or_hide_another_program() {
         .output()
         .unwrap();
     assert!(String::from_utf8_lossy(&help.stdout).contains("--if-not-exists"));
+}
+
+#[test]
+fn a_consumer_without_a_coordinator_does_not_report_an_empty_topic() {
+    let node = NodeProcess::start(&[("offsets.topic.replication.factor", "3")]);
+    let consume = "kafka-console-consumer --topic jobs --timeout-ms 100 --bootstrap-server";
+    let (code, _, errors) = run(&format!("{consume} {}", node.address()), "");
+    assert_eq!(code, 1, "{errors}");
+    assert!(
+        errors.contains("offsets.topic.replication.factor"),
+        "{errors}"
+    );
 }

@@ -37,7 +37,7 @@ pub(in crate::cli) enum Cub {
         )]
         bootstrap_broker_list: Option<String>,
         /// A Kafka client's properties file.
-        #[arg(short, long)]
+        #[arg(short, long, alias = "command-config")]
         config: Option<PathBuf>,
     },
 }

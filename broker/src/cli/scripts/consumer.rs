@@ -200,13 +200,26 @@ impl Reader {
         let (clock, mut out) = (self.client.config().clock.clone(), Output::new());
         let mut outage = OutageCheck::new(self.client.admin(), false);
         let mut idle_since = clock.monotonic();
+        // The client reports a coordinator's error only after its timeout.
+        let join_deadline = idle_since + self.client.config().api_timeout + Duration::from_secs(2);
+        let mut has_joined = false;
         while self.count < max && !out.is_closed() {
             let records = self.consumer.poll(POLL).await?;
             outage
                 .polled(|| self.consumer.assignment(), records.is_empty())
                 .await?;
+            if !has_joined {
+                has_joined = self.consumer.is_assigned() || !records.is_empty();
+                idle_since = clock.monotonic();
+            }
             let Some(first) = records.first() else {
-                if idle_limit(args).is_some_and(|limit| clock.monotonic() - idle_since > limit) {
+                if !has_joined && idle_limit(args).is_some() && idle_since > join_deadline {
+                    self.consumer.coordinator_error().map_or(Ok(()), Err)?;
+                    return Err(Failure::new("the consumer did not join its group in time"));
+                }
+                if has_joined
+                    && idle_limit(args).is_some_and(|limit| clock.monotonic() - idle_since > limit)
+                {
                     output::note("No record arrived within --timeout-ms.");
                     return self.check_reachable(args).await;
                 }
