@@ -123,8 +123,14 @@ impl Volumes {
         if is_offline && !self.found.is_empty() {
             return Ok(self.own.clone());
         }
-        if let Some(dir) = self.holding(Contents::Kafka).next() {
-            return Err(holds_kafka(dir));
+        let mut of_kafka = self.holding(Contents::Kafka);
+        if let Some(dir) = of_kafka.next() {
+            return Err(of_kafka.fold(holds_kafka(dir), |failure, other| {
+                let other = other.display();
+                failure.also_hint(&format!(
+                    "{other} also holds Kafka's files. Import the one that Kafka used last."
+                ))
+            }));
         }
         // It may be this node's data, so the node must not start empty elsewhere.
         if let Some(dir) = self.holding(Contents::Unknown).next() {
@@ -205,9 +211,10 @@ fn holds_kafka(dir: &Path) -> Failure {
         "{dir} is a directory of Apache Kafka, and Odeon cannot run on it. No file was changed"
     );
     Failure::new(message).hint(format!(
-        "To start empty, mount a new volume in its place. To import its topics, also mount a named volume at\n\
-         /var/lib/odeon, remove KAFKA_LOG_DIRS if it is set, and run\n\
-         `docker compose run --rm --user root SERVICE sh -c {import}`."
+        "To start empty, mount a new volume in its place. To import a single broker's topics, also mount a named\n\
+         volume at /var/lib/odeon, remove KAFKA_LOG_DIRS if it is set, and run\n\
+         `docker compose run --rm --user root SERVICE sh -c {import}`.\n\
+         A node of a cluster cannot import them: copy the topics from the running Kafka with a mirror."
     ))
 }
 

@@ -251,8 +251,8 @@ impl Environment {
         topics: &[NewTopic],
     ) -> Option<String> {
         const REMEDY: &str = "For a cluster, give every node KAFKA_NODE_ID, KAFKA_PROCESS_ROLES, \
-            KAFKA_CONTROLLER_QUORUM_VOTERS, KAFKA_CONTROLLER_LISTENER_NAMES, that listener in KAFKA_LISTENERS, and \
-            KAFKA_ODEON_CLUSTER_SECRET";
+            KAFKA_CONTROLLER_QUORUM_VOTERS, KAFKA_CONTROLLER_LISTENER_NAMES, that listener in KAFKA_LISTENERS and in \
+            any KAFKA_LISTENER_SECURITY_PROTOCOL_MAP, and KAFKA_ODEON_CLUSTER_SECRET";
         self.value("ZOOKEEPER_CONNECT")?;
         let variable = self
             .variable("zookeeper.connect")

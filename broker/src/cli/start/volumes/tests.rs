@@ -58,6 +58,11 @@ fn existing_data_is_used_or_stops_the_start() {
     assert_eq!(choose(&[(OWN, Odeon), (CONFLUENT, Unknown)]), OWN);
     assert!(choose(&[(OWN, Odeon), (CONFLUENT, Odeon)]).contains("both"));
     assert!(choose(&[(CONFLUENT, Kafka)]).contains("topic adopt"));
+    let two = choose(&[
+        ("/kafka/kafka-logs-a", Kafka),
+        ("/kafka/kafka-logs-b", Kafka),
+    ]);
+    assert!(two.contains("kafka-logs-b also holds"), "{two}");
 }
 
 #[test]
