@@ -19,6 +19,7 @@ mod held;
 mod identity;
 pub mod inspect;
 pub(crate) mod json_fields;
+mod json_trace;
 mod moved_values;
 mod operator;
 pub(crate) mod pending_calls;

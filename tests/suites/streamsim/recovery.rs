@@ -21,12 +21,12 @@ use crate::mirrorsim::{HandOver, Pair};
 /// The charges of an order: two from its command, and one each from a timer, a result, a `send` and an ask.
 const CHARGES: [&str; 6] = ["first", "second", "timer", "result", "sent", "asked"];
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct OldItem {
     order: u32,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Item {
     order: u32,
     #[serde(default)]
@@ -357,4 +357,56 @@ fn no_seed_changes_an_idempotency_key_or_loses_a_field() {
         });
         assert!(broken.is_empty(), "seed {seed}: {broken:?}");
     }
+}
+
+/// Replies with an item. With `true`, it also asks the actors `catalog` for theirs.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Shelf<I>(I);
+
+impl<I: Stored + Default> Shelf<I> {
+    const ASK: Call<Self, (String, bool), I> = Call::new("ask", |_, _| false);
+
+    async fn start(simulation: &Simulation, name: &'static str) -> Process {
+        let actors = Durable::<Self>::new(name)
+            .partitions(1)
+            .asks(&Self::ASK, &Durable::<Self>::new("catalog"));
+        let start =
+            |client, config| async move { actors.configure(|_| config).start(&client).await };
+        simulation
+            .site(name)
+            .start_with(Config::default(), start)
+            .await
+            .unwrap()
+    }
+}
+
+impl<I: Stored + Default> DurableActor for Shelf<I> {
+    type Key = String;
+    type Command = bool;
+    type Reply = I;
+
+    fn handle(&mut self, asks: bool, effects: &mut Effects<'_, Self>) -> Result<I, BoxError> {
+        if asks {
+            effects.call(&Self::ASK, ("a".into(), false));
+        }
+        Ok(self.0.clone())
+    }
+}
+
+#[test]
+fn an_old_host_does_not_take_the_reply_of_an_actor_without_its_new_field() {
+    simulate(1, 0, async |simulation| {
+        let _catalog = Shelf::<Item>::start(&simulation, "catalog").await;
+        let shop = Shelf::<OldItem>::start(&simulation, "shop").await;
+        let caller = Durable::<Shelf<OldItem>>::new("shop")
+            .connect(&simulation.client)
+            .await
+            .unwrap();
+        caller.tell("a", true).await.unwrap();
+        let names_field =
+            || async { format!("{:?}", shop.application.status()).contains("/ok/currency") };
+        simulation
+            .until("the attempt has failed", names_field)
+            .await;
+    });
 }

@@ -19,7 +19,8 @@ use odeon_kernel::{Ambient, SharedClock, TaskGuard, clock, locks};
 use tokio::sync::oneshot;
 
 use super::call::{Attempt, CallError};
-use super::wire::{HOLD, REPLY_TO, REQUEST_ID, RETRIABLE, STRICT, decode_reply};
+use super::json_fields::decode_whole;
+use super::wire::{HOLD, Outcome, REPLY_TO, REQUEST_ID, RETRIABLE, STRICT, decode_reply};
 use crate::engine::output::key_hash;
 use crate::runtime::recorded_partitions;
 use crate::{BoxError, Client, Durable, DurableActor, Error, Key, RecordHeader, SECOND};
@@ -190,6 +191,8 @@ impl<A: DurableActor> Caller<A> {
             .header(HOLD, "")
             .header(REQUEST_ID, attempt.idempotency_key);
         let (reply, headers) = self.connection.call(record).await?;
+        decode_whole::<Outcome<A::Reply>>(&reply)
+            .map_err(|error| AskError::InvalidReply(error.to_string()))?;
         let is_final = headers.iter().all(|header| header.key != RETRIABLE);
         decode_reply(&reply).map_err(|error| match error {
             AskError::Rejected(reason) | AskError::Failed(reason) if is_final => {

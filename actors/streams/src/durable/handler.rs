@@ -7,13 +7,12 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use super::activity::ProblemKind;
-use super::effects::Changes;
 use super::json_fields::decode_whole;
-use super::moved_values::{Moved, Outgoing};
+use super::moved_values::{Exchange, Moved};
 use super::operator::{Actors, Command};
 use super::state::Loaded;
 use super::unknown_fields::Conflict;
-use super::wire::{Outcome, brief, is_strict, key_text};
+use super::wire::{HOLD, Outcome, brief, is_strict, key_text};
 use crate::engine::output::Placement;
 use crate::engine::program::{Fault, Flow, catch, failed};
 use crate::engine::task::{Task, TaskState};
@@ -98,13 +97,22 @@ fn apply<A: DurableActor>(
         .map_err(Failure::Rejected)?;
     let changes = effects.finish()?;
     if state.is_partly_read() {
-        let returned = to
-            .caller
-            .as_ref()
-            .and_then(|_| serde_json::to_vec(&reply).ok());
-        let outgoing = outgoing(&changes, returned.as_deref(), first_output, task);
+        let is_asked_by_actor =
+            to.caller.is_some() && command.headers.iter().any(|header| header.key == HOLD);
+        let exchange = Exchange {
+            command: &command.value,
+            reply: to
+                .caller
+                .as_ref()
+                .and_then(|_| serde_json::to_vec(&reply).ok()),
+            has_effects: is_asked_by_actor
+                || task.open.mark_outputs().0 > first_output
+                || changes.timers.iter().any(|(_, timer)| timer.is_some())
+                || !changes.calls.is_empty()
+                || !changes.replies.outcomes.is_empty(),
+        };
         state
-            .check_moves(changes.deletes_state, &outgoing)
+            .check_moves(changes.deletes_state, &exchange)
             .map_err(unsaved)?;
     }
 
@@ -141,28 +149,6 @@ fn unsaved(error: BoxError) -> Failure {
         Failure::Waits(error.to_string())
     } else {
         failed(error).into()
-    }
-}
-
-fn outgoing<'a>(
-    changes: &'a Changes,
-    returned: Option<&'a [u8]>,
-    first_output: usize,
-    task: &'a TaskState,
-) -> Outgoing<'a> {
-    let records = task.open.values_from(first_output);
-    let timers = changes
-        .timers
-        .iter()
-        .filter_map(|(_, timer)| Some(&timer.as_ref()?.command[..]));
-    let calls = changes
-        .calls
-        .iter()
-        .map(|(_, call)| call.argument.as_bytes());
-    let replies = changes.replies.outcomes.values().map(Vec::as_slice);
-    Outgoing {
-        effects: records.chain(timers).chain(calls).collect(),
-        replies: replies.chain(returned).collect(),
     }
 }
 

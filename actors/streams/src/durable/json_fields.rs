@@ -1,7 +1,7 @@
 //! Finds the fields of a command or of a call's argument that this release would drop.
 //!
-//! Serde does not report them, and a service's argument need not implement `Serialize`. So each field in doubt is
-//! *probed*: it is unread if the JSON still decodes with values in its place that no single type accepts.
+//! A service's argument need not implement `Serialize`, and a [`Trace`] does not see into serde's buffers. So a field
+//! in doubt is *probed*: it is unread if the JSON decodes the same with values in its place that no type accepts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::json_trace::{Trace, field_path, trace};
 use super::unknown_fields::has_same_bytes;
 use crate::BoxError;
 
@@ -17,7 +18,7 @@ use crate::BoxError;
 const OBJECT: &[u8] = br#"{"$serde_json::private::RawValue":0}"#;
 /// Invalid UTF-8, which decodes only where it is skipped.
 const INVALID: &[u8] = b"\"\xff\"";
-/// After probes have decoded this much, only the first of the objects with the same path and fields is probed.
+/// After probes have decoded this much, only the first of the objects with the same path, tags and fields is probed.
 const THOROUGH_BYTES: usize = 256 << 10;
 /// The most that the probes of one value decode.
 const MAX_BYTES: usize = 256 << 20;
@@ -26,17 +27,19 @@ const MAP_FIELDS: usize = 16;
 /// The limit of `serde_json`. Only a raw value is deeper.
 const MAX_DEPTH: usize = 128;
 
-/// Decodes JSON. Returns the length of the value's own encoding, or 0 if it has none.
+/// Decodes JSON. Returns a number that changes if another variant fits, such as the length of the value's encoding.
 type Decode<'a> = &'a dyn Fn(&[u8]) -> Result<usize, BoxError>;
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 enum Finding {
     #[error("this host does not know the field {0:?}")]
     Skipped(String),
-    /// A buffer has dropped it, or its type tolerates errors, as an untagged enum does.
+    /// A buffer has dropped it.
     #[error("this host does not read the field {0:?}")]
     Unread(String),
-    #[error("it has too many different fields to check that this host knows them")]
+    #[error(
+        "it has too many different fields to check that this host knows them; pass free-form data as a string"
+    )]
     TooLarge,
 }
 
@@ -56,29 +59,38 @@ struct Probes<'a> {
     /// What `decode` returns for `json`.
     length: usize,
     decoded_bytes: usize,
-    /// The paths and field names of the objects that were probed.
-    shapes: BTreeSet<(String, Vec<String>)>,
+    /// The paths, tags and field names of the objects that were probed.
+    shapes: BTreeSet<(String, String, Vec<String>)>,
+    /// The paths of the fields that select the variant of an enum.
+    tags: BTreeSet<String>,
     findings: BTreeSet<Finding>,
 }
 
 impl Probes<'_> {
     /// Decodes the JSON with `text` in place of `part`, which is a slice of it.
-    fn decode_with(&mut self, part: &str, text: &[u8]) -> Option<usize> {
+    fn decode_with(&mut self, part: &str, text: &[u8]) -> Result<usize, BoxError> {
         self.decoded_bytes += self.json.len();
         if self.decoded_bytes > MAX_BYTES {
             self.findings.insert(Finding::TooLarge);
-            return None;
+            return Err(Finding::TooLarge.into());
         }
         let start = part.as_ptr().addr() - self.json.as_ptr().addr();
-        (self.decode)(&[&self.json[..start], text, &self.json[start + part.len()..]].concat()).ok()
+        (self.decode)(&[&self.json[..start], text, &self.json[start + part.len()..]].concat())
     }
 
     fn probe(&mut self, value: &str, path: &str) -> Option<Finding> {
-        let length = self.decode_with(value, OBJECT)?;
-        if self.decode_with(value, INVALID).is_some() {
+        let decoded = self.decode_with(value, OBJECT);
+        if decoded
+            .as_ref()
+            .is_err_and(|error| error.to_string().contains("expected variant identifier"))
+        {
+            self.tags.insert(path.to_owned());
+        }
+        let length = decoded.ok()?;
+        if self.decode_with(value, INVALID).is_ok() {
             return Some(Finding::Skipped(path.to_owned()));
         }
-        let is_unread = length == self.length && self.decode_with(value, b"true")? == length;
+        let is_unread = length == self.length && self.decode_with(value, b"true").ok()? == length;
         is_unread.then(|| Finding::Unread(path.to_owned()))
     }
 
@@ -86,16 +98,17 @@ impl Probes<'_> {
     fn is_map(&mut self, object: &str) -> bool {
         [OBJECT, b"true"].into_iter().any(|value| {
             let start = [br#"{"\u0000":"#, value, b","].concat();
-            self.decode_with(&object[..1], &start).is_none()
+            self.decode_with(&object[..1], &start).is_err()
         })
     }
 
-    /// `kept` is what this release encodes for the value. Its fields are not in doubt.
+    /// `kept` is what this release encodes for the value. Its fields are not in doubt. `tags` has the variants
+    /// of the enums around it.
     fn visit(
         &mut self,
         value: &str,
         kept: &Value,
-        path: &str,
+        (path, tags): (&str, &str),
         depth: usize,
     ) -> Result<(), BoxError> {
         if depth < MAX_DEPTH && value.starts_with('[') {
@@ -103,7 +116,7 @@ impl Probes<'_> {
                 .into_iter()
                 .enumerate()
             {
-                self.visit(item.get(), &kept[index], path, depth + 1)?;
+                self.visit(item.get(), &kept[index], (path, tags), depth + 1)?;
             }
         } else if depth < MAX_DEPTH && value.starts_with('{') {
             let fields: BTreeMap<String, &RawValue> = serde_json::from_str(value)?;
@@ -113,18 +126,26 @@ impl Probes<'_> {
                     .filter(|name| kept.get(name).is_none())
                     .cloned(),
             );
-            let is_due = self.shapes.insert((path.to_owned(), in_doubt))
+            let own_tags = fields
+                .iter()
+                .filter(|(name, _)| self.tags.contains(&field_path(path, name)));
+            let tags = own_tags.fold(tags.to_owned(), |tags, (_, tag)| {
+                field_path(&tags, tag.get())
+            });
+            let is_due = self
+                .shapes
+                .insert((path.to_owned(), tags.clone(), in_doubt))
                 || self.decoded_bytes < THOROUGH_BYTES;
             let is_map = fields.len() > MAP_FIELDS && (!is_due || self.is_map(value));
             for (name, field) in &fields {
-                let path = format!("{path}/{}", if is_map { "*" } else { name });
+                let path = field_path(path, if is_map { "*" } else { name });
                 let needs_probe = is_due && !is_map && kept.get(name).is_none();
                 match needs_probe
                     .then(|| self.probe(field.get(), &path))
                     .flatten()
                 {
                     Some(finding) => _ = self.findings.insert(finding),
-                    None => self.visit(field.get(), &kept[name], &path, depth + 1)?,
+                    None => self.visit(field.get(), &kept[name], (&path, &tags), depth + 1)?,
                 }
             }
         }
@@ -139,9 +160,10 @@ fn find(json: &[u8], kept: &Value, decode: Decode<'_>) -> Result<BTreeSet<Findin
         length: decode(json)?,
         decoded_bytes: 0,
         shapes: BTreeSet::new(),
+        tags: BTreeSet::new(),
         findings: BTreeSet::new(),
     };
-    probes.visit(str::from_utf8(json)?.trim(), kept, "", 0)?;
+    probes.visit(str::from_utf8(json)?.trim(), kept, ("", ""), 0)?;
     Ok(probes.findings)
 }
 
@@ -168,47 +190,49 @@ pub(crate) fn decode_whole<C: Serialize + DeserializeOwned>(json: &[u8]) -> Resu
     Ok(command)
 }
 
-/// The findings of the release that requested a call, as checksums, and the size of its argument's type if it had any.
+/// The findings of the release that requested a call, as checksums.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Unread(Vec<u32>, usize);
+pub(crate) struct Unread(BTreeSet<u32>);
 
 /// The type of a call's argument.
-pub(crate) struct ArgumentType {
-    decode: fn(&[u8]) -> Result<usize, BoxError>,
-    size: usize,
-}
+pub(crate) struct ArgumentType(fn(&[u8]) -> Result<Trace, BoxError>);
 
 impl ArgumentType {
     pub(crate) fn of<In: DeserializeOwned>() -> Self {
-        Self {
-            decode: |json| Ok(serde_json::from_slice::<In>(json).map(|_| 0)?),
-            size: size_of::<In>(),
+        Self(|json| {
+            serde_json::from_slice::<In>(json)?;
+            Ok(trace::<In>(&String::from_utf8_lossy(json)))
+        })
+    }
+
+    fn findings(&self, json: &str) -> Result<BTreeSet<Finding>, BoxError> {
+        let trace = self.0(json.as_bytes())?;
+        let mut findings = BTreeSet::from_iter(trace.skipped.into_iter().map(Finding::Skipped));
+        if trace.is_incomplete {
+            findings.extend(find(json.as_bytes(), &Value::Null, &|json| {
+                Ok(self.0(json)?.hidden_errors)
+            })?);
         }
+        Ok(findings)
     }
 
     /// Reads back an argument that this release has encoded.
     pub(crate) fn unread(&self, json: &str) -> Result<Unread, BoxError> {
-        let findings = find(json.as_bytes(), &Value::Null, &self.decode)?;
-        let size = if findings.is_empty() { 0 } else { self.size };
-        Ok(Unread(
-            findings.iter().map(Finding::checksum).collect(),
-            size,
-        ))
+        let findings = self.findings(json)?;
+        if findings.contains(&Finding::TooLarge) {
+            return Err(Finding::TooLarge.into());
+        }
+        Ok(Unread(findings.iter().map(Finding::checksum).collect()))
     }
 
-    /// Fails if this release reads less of an argument than its author did. Where probes prove nothing in either
-    /// release, a smaller type counts as reading less. A call of 0.1.2 has no `author`, so only certain findings count.
+    /// Fails if this release reads less of an argument than its author did. A call of 0.1.2 has no `author`, so only
+    /// certain findings count.
     pub(crate) fn check(&self, json: &str, author: Option<&Unread>) -> Result<(), BoxError> {
-        let is_loss = |finding: &Finding| {
-            let is_certain = matches!(finding, Finding::Skipped(_));
-            author.map_or(is_certain, |Unread(checksums, size)| {
-                !checksums.contains(&finding.checksum()) || !is_certain && self.size < *size
-            })
+        let is_loss = |finding: &Finding| match author {
+            Some(Unread(checksums)) => !checksums.contains(&finding.checksum()),
+            None => matches!(finding, Finding::Skipped(_)),
         };
-        let findings = find(json.as_bytes(), &Value::Null, &self.decode)?;
-        findings
-            .into_iter()
-            .find(is_loss)
-            .map_or(Ok(()), |finding| Err(finding.into()))
+        let loss = self.findings(json)?.into_iter().find(is_loss);
+        loss.map_or(Ok(()), |finding| Err(finding.into()))
     }
 }

@@ -4,36 +4,41 @@
 //! place or removed. The host cannot see what the handler did, so whatever looks like anything else is a conflict.
 
 use std::collections::BTreeMap;
-use std::ptr;
+use std::{ptr, slice};
 
 use rmpv::Value;
 use serde_json::Value as Json;
 
 use super::unknown_fields::{
-    Decode, MAX_TRIALS, Tree, by_name, bytes, pair, pair_equal, unordered,
+    Decode, MAX_TRIALS, Tree, by_name, bytes, fields_of, pair, pair_equal, unordered,
 };
 use crate::BoxError;
 
 /// The most pairs of values that are compared for one command.
 const MAX_COMPARISONS: usize = 1_000_000;
+/// How much is decoded to find out whether fields are unknown, if that allows more than [`MAX_TRIALS`].
+const MAX_TRIAL_BYTES: usize = 16 << 20;
 /// A value that no type expects.
 const PROBE: &str = "\0odeon-probe";
 
 /// Why a command must wait for a release that knows a field.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this host does not know {name} in the state and cannot keep it, because {cause}; to drop it, raise `VERSION`"
+    "this host does not know {name} in the state and cannot keep it, because {cause}; deploy a release that has \
+     it, or to drop it, raise `VERSION`"
 )]
 pub(super) struct Moved {
     name: String,
     cause: &'static str,
 }
 
-/// What leaves the actor with a command.
-pub(super) struct Outgoing<'a> {
-    /// The values of records, timers and calls.
-    pub(super) effects: Vec<&'a [u8]>,
-    pub(super) replies: Vec<&'a [u8]>,
+/// What enters and leaves the actor with a command.
+pub(super) struct Exchange<'a> {
+    pub(super) command: &'a [u8],
+    pub(super) reply: Option<Vec<u8>>,
+    /// Whether it makes a record, a timer, a call, or a reply that another actor may get. Nothing shows from which
+    /// parts of the state these were computed.
+    pub(super) has_effects: bool,
 }
 
 /// How well a value can be told from the others in its collection, without its unknown fields.
@@ -74,7 +79,12 @@ fn find_carriers<'a>(
                 match (names.get(&bytes(name)), known_fields.first()) {
                     (Some(known), _) => find_carriers(unknown, known, identity, found),
                     (None, Some((key, _))) if !name.is_str() => {
-                        find_carriers(name, key, Identity::Lost, found)
+                        let [stored, known] =
+                            [name, key].map(|key| fields_of(slice::from_ref(key)));
+                        // A key also differs if this release has added a field to it.
+                        if stored == known || !stored.is_subset(&known) {
+                            find_carriers(name, key, Identity::Lost, found);
+                        }
                     }
                     (None, _) => found.push(Carrier {
                         stored,
@@ -145,19 +155,18 @@ fn with_probe(value: &Value, target: &Value, probe: &Value) -> Value {
     }
 }
 
-impl Carrier<'_> {
-    /// Whether this release knows the field after all: as an alias, as a text that it converts, as a default that it
-    /// leaves out, or as part of a value that it writes and never reads.
-    fn is_known(&self, state: &Value, decode: Decode<'_>) -> bool {
-        let read =
-            |target: &Value, probe: Value| decode(&bytes(&with_probe(state, target, &probe)));
-        let is_probe = |part: &[u8]| part.eq_ignore_ascii_case(PROBE.as_bytes());
-        let is_ignored = |target: &Value| {
-            read(target, PROBE.into()).is_ok_and(|read| !read.windows(PROBE.len()).any(is_probe))
-        };
-        !is_ignored(self.unknown)
-            || is_ignored(self.stored) && read(self.stored, true.into()).is_ok()
-    }
+/// Whether this release drops a node of the stored state. It does not if the node is an alias, a text that it converts,
+/// or a default that it leaves out.
+fn is_ignored(state: &Value, node: &Value, decode: Decode<'_>) -> bool {
+    let is_probe = |part: &[u8]| part.eq_ignore_ascii_case(PROBE.as_bytes());
+    decode(&bytes(&with_probe(state, node, &PROBE.into())))
+        .is_ok_and(|read| !read.windows(PROBE.len()).any(is_probe))
+}
+
+/// Whether this release never reads a node that it writes.
+fn is_write_only(state: &Value, node: &Value, decode: Decode<'_>) -> bool {
+    is_ignored(state, node, decode)
+        && decode(&bytes(&with_probe(state, node, &true.into()))).is_ok()
 }
 
 /// The fields of a struct. Any other value is one field, whose name is that value.
@@ -201,17 +210,43 @@ struct Arrival<'a> {
     unchanged: Option<usize>,
 }
 
+/// Whether a value counts as the one that was at its path. A struct with another text, or with several other numbers,
+/// may be a replacement, which must not get the unknown fields of its predecessor.
+fn is_edit(known: &Value, new: &Value) -> bool {
+    let (Value::Map(known), Value::Map(new)) = (known, new) else {
+        return known.is_array() && new.is_array() || bytes(known) == bytes(new);
+    };
+    let known = by_name(known);
+    let mut changed = new.iter().filter_map(|(name, new)| {
+        let known = *known.get(&bytes(name))?;
+        (!known.is_map() && !known.is_array() && bytes(known) != bytes(new)).then_some(known)
+    });
+    changed
+        .next()
+        .is_none_or(|known| !known.is_str() && !known.is_bin())
+        && changed.next().is_none()
+}
+
 /// What a command has changed.
 #[derive(Default)]
 struct Difference<'a> {
     /// For each node of the known state, the node at its path in the new state.
     successors: BTreeMap<*const Value, &'a Value>,
     arrivals: Vec<Arrival<'a>>,
+    /// The nodes of the new state that have no predecessor, unless they are empty.
+    additions: Vec<&'a Value>,
 }
 
 impl<'a> Difference<'a> {
     fn add(&mut self, known: Option<&Value>, value: &'a Value) {
-        let known = known.filter(|known| known.is_map() == value.is_map());
+        // The fields of the outermost struct belong to the actor, whatever else changes.
+        let is_root = self.successors.is_empty() && value.is_map();
+        let known = known.filter(|known| is_root && known.is_map() || is_edit(known, value));
+        let is_empty = value.is_nil()
+            || value.as_map().is_some_and(Vec::is_empty)
+            || value.as_array().is_some_and(Vec::is_empty);
+        self.additions
+            .extend((known.is_none() && !is_empty).then_some(value));
         self.successors
             .extend(known.map(|known| (ptr::from_ref(known), value)));
         if (value.is_map() || value.is_str()) && known != Some(value) {
@@ -256,9 +291,7 @@ impl<'a> Difference<'a> {
             let equal = arrival.fields.count_equal(&fields);
             match (successor, arrival.unchanged) {
                 (Some(successor), _) if ptr::eq(successor, arrival.value) => false,
-                // It is gone, and may have become any new struct or variant.
-                (None, None) => has_type || arrival.value.is_map(),
-                (None, Some(_)) => has_type,
+                (None, _) => has_type,
                 (Some(_), unchanged) if is_edited => {
                     has_type && unchanged.is_none_or(|unchanged| equal > unchanged)
                 }
@@ -268,9 +301,9 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// The objects and strings in the messages that are JSON.
-fn parts(messages: &[Json]) -> Vec<&Json> {
-    let (mut parts, mut next) = (Vec::from_iter(messages), 0);
+/// The objects and strings in a message.
+fn parts(message: &Json) -> Vec<&Json> {
+    let (mut parts, mut next) = (vec![message], 0);
     while let Some(&part) = parts.get(next) {
         parts.extend(part.as_array().into_iter().flatten());
         parts.extend(
@@ -306,7 +339,7 @@ fn is_copy(json: &Json, value: &Value) -> bool {
 /// [`Moved`] if an unknown field may be lost, or may pass to another value.
 pub(super) fn check(
     states: [&[u8]; 3],
-    outgoing: &Outgoing<'_>,
+    exchange: &Exchange<'_>,
     decode: Decode<'_>,
 ) -> Result<(), BoxError> {
     let [stored, known, new] = states.map(Tree::parse);
@@ -318,30 +351,31 @@ pub(super) fn check(
     }
     let mut difference = Difference::default();
     difference.add(Some(&known), &new);
-    let [effects, replies] = [&outgoing.effects, &outgoing.replies].map(|messages| {
-        Vec::from_iter(
-            messages
-                .iter()
-                .filter_map(|message| serde_json::from_slice::<Json>(message).ok()),
-        )
-    });
-    let (effects, replies) = (parts(&effects), parts(&replies));
-    let (mut comparisons, mut read_fields) = (0, Vec::new());
+    let [command, reply] = [
+        exchange.command,
+        exchange.reply.as_deref().unwrap_or_default(),
+    ]
+    .map(|message| serde_json::from_slice(message).unwrap_or(Json::Null));
+    let (command, reply) = (parts(&command), parts(&reply));
+    let mut comparisons = 0;
+    let builds_struct = difference
+        .additions
+        .iter()
+        .filter(|value| value.is_map())
+        .any(|value| {
+            comparisons += command.len();
+            comparisons > MAX_COMPARISONS || !command.iter().any(|json| is_copy(json, value))
+        });
+    let (mut read_fields, mut write_only) = (Vec::new(), Vec::new());
+    let max_trials = MAX_TRIALS.max(MAX_TRIAL_BYTES / states[0].len());
     for carrier in carriers {
         let successor = difference
             .successors
             .get(&ptr::from_ref(carrier.known))
             .copied();
         // A reply can show a value that stays in the state.
-        let messages = if successor.is_some() {
-            &effects
-        } else {
-            &replies
-        };
-        let has_copy = |json: &&Json| {
-            is_copy(json, carrier.known) || successor.is_some_and(|new| is_copy(json, new))
-        };
-        comparisons += difference.arrivals.len() + messages.len();
+        let reply = if successor.is_some() { &[][..] } else { &reply };
+        comparisons += difference.arrivals.len() + reply.len();
         let cause = match carrier.identity {
             _ if comparisons > MAX_COMPARISONS => "the command changes too many values",
             Identity::Lost if !new.is_nil() && states[1] != states[2] => {
@@ -353,9 +387,13 @@ pub(super) fn check(
             _ if difference.has_moved(carrier.known, successor) => {
                 "the command may move or copy its value"
             }
-            _ if successor.is_none() && !outgoing.effects.is_empty()
-                || messages.iter().any(has_copy) =>
-            {
+            _ if successor.is_none() && !difference.additions.is_empty() => {
+                "the command may move or replace its value"
+            }
+            _ if builds_struct && !ptr::eq(carrier.known, &known) => {
+                "the command may build another value from its value"
+            }
+            _ if exchange.has_effects || reply.iter().any(|json| is_copy(json, carrier.known)) => {
                 "the command may send its value elsewhere"
             }
             _ => continue,
@@ -367,10 +405,13 @@ pub(super) fn check(
             .flatten()
             .map(|(name, _)| name);
         let field = (carrier.name, Vec::from_iter(siblings));
-        if read_fields.contains(&field) {
+        if read_fields.contains(&field) || write_only.contains(&ptr::from_ref(carrier.stored)) {
             continue;
         }
-        if read_fields.len() == MAX_TRIALS || !carrier.is_known(&stored, decode) {
+        let has_trial = read_fields.len() < max_trials;
+        if has_trial && is_write_only(&stored, carrier.stored, decode) {
+            write_only.push(ptr::from_ref(carrier.stored));
+        } else if !has_trial || is_ignored(&stored, carrier.unknown, decode) {
             let name = carrier.name.to_string().chars().take(100).collect();
             return Err(Moved { name, cause }.into());
         }

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use super::moved_values::{self, Outgoing};
+use super::moved_values::{self, Exchange};
 use super::unknown_fields::{self, Tree, has_same_bytes};
 use crate::state::codec::{Reader, put_time, put_value};
 use crate::{BoxError, DurableActor, Key};
@@ -92,10 +92,15 @@ impl<A: DurableActor> Loaded<A> {
             let state = OldState::of_row(row)?;
             stored = (state.version == A::VERSION).then(|| row.slice_ref(state.value));
         }
+        // Some types are stored in their human-readable form.
+        let is_written_back = |stored: &[u8]| {
+            let mut written = Vec::new();
+            put_value(&mut written, &actor).is_ok() && has_same_bytes(stored, &written)
+        };
         Ok(Self {
             is_read_whole: stored
                 .as_ref()
-                .is_some_and(|stored| has_same_bytes(stored, &before)),
+                .is_some_and(|stored| has_same_bytes(stored, &before) || is_written_back(stored)),
             actor,
             row,
             before,
@@ -116,13 +121,13 @@ impl<A: DurableActor> Loaded<A> {
     pub(super) fn check_moves(
         &self,
         is_deleted: bool,
-        outgoing: &Outgoing<'_>,
+        exchange: &Exchange<'_>,
     ) -> Result<(), BoxError> {
         let Some(stored) = self.partly_read() else {
             return Ok(());
         };
         let after = rmp_serde::to_vec_named(&(!is_deleted).then_some(&self.actor))?;
-        moved_values::check([stored, &self.before, &after], outgoing, &read_back::<A>)
+        moved_values::check([stored, &self.before, &after], exchange, &read_back::<A>)
     }
 
     /// Returns the new row, or `None` if the command has changed nothing.

@@ -231,7 +231,7 @@ fn merge(
     })
 }
 
-fn fields_of(items: &[Value]) -> BTreeSet<Field> {
+pub(super) fn fields_of(items: &[Value]) -> BTreeSet<Field> {
     let mut fields = BTreeSet::new();
     items
         .iter()

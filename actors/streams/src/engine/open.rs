@@ -139,12 +139,6 @@ impl Open {
         (self.outputs.len(), self.data.len())
     }
 
-    /// The values of the outputs from this index on, without tombstones.
-    pub(crate) fn values_from(&self, first: usize) -> impl Iterator<Item = &[u8]> {
-        let outputs = self.outputs[first..].iter();
-        outputs.filter_map(|output| Some(&self.data[output.value.clone()?]))
-    }
-
     /// Removes the outputs after a mark.
     pub(crate) fn truncate_outputs(&mut self, (outputs, bytes): (usize, usize)) {
         self.outputs.truncate(outputs);

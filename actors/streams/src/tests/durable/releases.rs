@@ -156,7 +156,9 @@ fn after_rollback<T: Stored + Default>(stored: Value, new: Value) -> Value {
     partition.swap::<Value>(stored);
     assert_ne!(partition.swap::<T>(Value::Null), Value::Null);
     assert_eq!(partition.state_writes, 1, "reading wrote the state");
-    partition.swap::<T>(new);
+    // If the command is held, the newer release must not handle it.
+    let skip = command("a", Value::Null, &[("odeon-skip", "1")]);
+    partition.run::<Holder<T>>([tells("a", new), skip]);
     partition.swap::<Value>(Value::Null)
 }
 
@@ -510,7 +512,7 @@ fn rows_of_format_11_keep_their_layout_and_a_host_without_the_service_leaves_its
             r"\x82...\x01c...............\x01=\x88\xa5actor\xc4\x01a\xa8argument\xa17",
             r"\xa7headers\x91\x92\xc4\x0btraceparent\xc4\x01p",
             r"\xafidempotency_key\xd9$2d8998a8-1579-435b-9ae9-f9d8191c04a5",
-            r"\xacrequested_at.\xa8failures.\xaalast_error\xa0\xa6unread\x92\x90."
+            r"\xacrequested_at.\xa8failures.\xaalast_error\xa0\xa6unread\x90"
         ),
         r"\x83=\x83\xa8sequence\x01\xa4held.\xa5calls\x01",
         concat!(

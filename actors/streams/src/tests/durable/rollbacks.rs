@@ -68,6 +68,10 @@ fn a_command_that_may_move_or_copy_a_value_with_unknown_fields_waits() {
         json!([{"a": one, "b": two}, {"a": line(2, 3), "b": line(1, 3)}]),
         json!([{"a": one}, {"a": line(3, 3), "b": line(1, 2)}]),
         json!([{"a": one}, {"a": line(1, 1), "items": [line(1, 1)]}]),
+        json!([{"a": one}, {"a": line(3, 3)}]),
+        json!([{"items": [one, two]}, {"items": [line(1, 1), line(3, 3)]}]),
+        json!([{"items": [one, two]}, {"items": [line(2, 2)], "total": 1}]),
+        json!([{"map": {"k": one}}, {"stage": "Other"}]),
         json!([{"items": [one, twin]}, {"items": [line(1, 1)]}]),
         json!([{"set": [one, twin]}, {"set": [line(1, 1)], "total": 1}]),
     ] {
@@ -80,7 +84,8 @@ fn edits_additions_removals_and_moves_of_known_values_do_not_wait() {
     let (one, two) = (wide(1, 1), wide(2, 2));
     for case in [
         json!([{"stage": {"Open": one}}, {"stage": {"Open": line(1, 2)}}]),
-        json!([{"items": [one, two]}, {"items": [line(2, 2)], "total": 1}]),
+        json!([{"items": [one, two]}, {"items": [line(2, 2)]}]),
+        json!([{"a": one}, {"a": line(1, 2), "total": 2}]),
         json!([{"items": [one]}, {"items": [line(1, 1), line(2, 1)]}]),
         json!([{"map": {"k": one}}, {}]),
         json!([{"x": 1, "stage": {"Open": line(1, 1)}}, {"stage": {"Paid": line(1, 1)}}]),
@@ -161,6 +166,80 @@ fn a_value_with_unknown_fields_does_not_leave_its_actor_without_them() {
         );
     }
     assert_eq!(partition.swap::<Value>(Value::Null), wide(1, 1));
+}
+
+/// Computes values from its first line.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Builder<T>(Vec<T>);
+
+impl<T: Stored + Default> Builder<T> {
+    const CALL: Call<Self, usize, ()> = Call::new("c", |_, _| "read".into());
+}
+
+impl<T: Stored + Default> DurableActor for Builder<T> {
+    type Key = String;
+    type Command = String;
+    type Reply = ();
+
+    fn handle(&mut self, way: String, effects: &mut Effects<'_, Self>) -> Result<(), BoxError> {
+        let mut copy = json!(self.0[0]);
+        copy["id"] = 9.into();
+        match &*way {
+            "copy" => self.0.push(serde_json::from_value(copy)?),
+            "call" => effects.call(&Self::CALL, copy.to_string().len()),
+            "emit" => effects.emit(
+                &Topic::<String, String>::new("out", crate::Text),
+                "k",
+                format!("line {copy}"),
+            ),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// Whether each way of using a stored value succeeds with the type `T`.
+fn builds<T: Stored + Default>(stored: Value) -> Vec<bool> {
+    let mut partition = Partition::default();
+    partition.swap::<Value>(json!([stored]));
+    let actors = Durable::<Builder<T>>::new("n")
+        .output(&Topic::<String, String>::new("out", crate::Text))
+        .service(&Builder::CALL, |_, _| async { Ok(()) });
+    let mut commands = vec![command(
+        "a",
+        json!("read"),
+        &[("reply-to", "0:t"), ("odeon-hold", "")],
+    )];
+    commands.extend(["call", "emit", "copy"].map(|way| asks("a", json!(way))));
+    let replies = partition.host(actors, commands);
+    replies
+        .iter()
+        .map(|reply| reply.get("ok").is_some())
+        .collect()
+}
+
+#[test]
+fn nothing_is_computed_from_a_value_with_unknown_fields_unless_its_type_collects_them() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Open {
+        id: u8,
+        #[serde(flatten)]
+        rest: serde_json::Map<String, Value>,
+    }
+    assert_eq!(builds::<Line>(wide(1, 1)), [false; 4]);
+    assert_eq!(builds::<Open>(wide(1, 1)), [true; 4]);
+}
+
+#[test]
+fn a_new_default_and_a_large_cache_are_not_unknown_fields() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Cached {
+        added: Option<u8>,
+        #[serde(skip_deserializing)]
+        cache: BTreeMap<String, u32>,
+    }
+    let cache = BTreeMap::from_iter((0..2_000).zip(0..));
+    assert_eq!(builds::<Cached>(json!({"cache": cache})), [true; 4]);
 }
 
 #[test]
@@ -269,6 +348,27 @@ fn unknown_fields_are_found_in_tagged_flattened_and_large_values() {
 }
 
 #[test]
+fn a_field_that_only_another_variant_has_is_found_at_the_end_of_a_long_list() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Entry {
+        Sale { id: u8, n: u8, x: u8 },
+        Refund(Line),
+    }
+    let entry = |tag| json!({"type": tag, "id": 1, "n": 1, "x": 1});
+    let mut entries = vec![entry("Sale"); 500];
+    assert!(keeps::<Vec<Entry>>(json!(entries)));
+    entries.push(entry("Refund"));
+    assert!(!keeps::<Vec<Entry>>(json!(entries)));
+}
+
+#[test]
+fn large_free_form_json_needs_no_probes() {
+    let objects = Value::from_iter((0..20_000).map(|name| json!({name.to_string(): 1})));
+    assert!(keeps::<(Line, Value)>(json!([line(1, 1), objects])));
+}
+
+#[test]
 fn an_argument_that_tolerates_any_value_runs_on_its_own_release_and_waits_on_an_older_one() {
     #[derive(Serialize, Deserialize)]
     struct Wide<X> {
@@ -283,8 +383,8 @@ fn an_argument_that_tolerates_any_value_runs_on_its_own_release_and_waits_on_an_
             ArgumentType::of::<Line>(),
         ),
         (
-            ArgumentType::of::<Either<Wide<u8>, Line>>(),
-            ArgumentType::of::<Either<u8, Line>>(),
+            ArgumentType::of::<Box<Either<Wide<u8>, Line>>>(),
+            ArgumentType::of::<Box<Either<u8, Line>>>(),
         ),
     ] {
         let author = new.unread(&json).unwrap();
@@ -293,7 +393,7 @@ fn an_argument_that_tolerates_any_value_runs_on_its_own_release_and_waits_on_an_
     }
     assert!(ArgumentType::of::<Line>().check(&json, None).is_err());
     let format_14 = json!(ArgumentType::of::<Line>().unread(&json).unwrap());
-    assert_eq!(format_14, json!([[crc32fast::hash(b"/x")], 2]));
+    assert_eq!(format_14, json!([crc32fast::hash(b"/x")]));
 }
 
 fn any_json() -> impl Strategy<Value = Value> {
@@ -317,6 +417,9 @@ proptest! {
     fn any_value_is_kept_in_a_known_field_and_found_in_an_unknown_one(value in any_json()) {
         let known = json!({"type": "Free", "any": value});
         let unknown = json!({"type": "Free", "any": value, "x": value});
+        prop_assert!(keeps::<BTreeMap<String, Value>>(known.clone()));
+        let line = json!({"id": 1, "n": 1, "x": value});
+        prop_assert!(!keeps::<Line>(line));
         prop_assert!(keeps::<Tagged>(known) && !keeps::<Tagged>(unknown));
     }
 }
