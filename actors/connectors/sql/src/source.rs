@@ -76,9 +76,12 @@ async fn check(settings: &Settings, task: &TaskContext) -> Result<Vec<ConfigErro
         };
         errors.push(ConfigError::invalid("table.whitelist", entry, problem));
     }
-    let inputs = input::list(&mut database, settings)
+    let mut inputs = input::list(&mut database, settings)
         .await
-        .map_err(|error| error.for_key(URL_KEY))??;
+        .map_err(|error| error.for_key(URL_KEY))?;
+    if let Some(conflict) = input::remove_conflicts(&mut inputs, |_| false).pop() {
+        return Err(ConfigError::new("table.whitelist", conflict));
+    }
     for input in inputs.iter().take(MAX_CHECKED_TABLES) {
         errors.extend(
             match (input.shape(&mut database, settings).await, &input.table) {

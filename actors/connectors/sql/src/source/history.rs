@@ -120,6 +120,14 @@ impl History {
     }
 }
 
+pub(super) fn describe_gap((table, position): (&TableName, i64)) -> String {
+    format!(
+        "the table {:?} seems to use its numbers again, as after a restore or a truncation, so new rows up to \
+         {position} are skipped. To read all tables again, stop the connector, reset its offsets and resume it",
+        table.to_string()
+    )
+}
+
 async fn sample(database: &mut Database, sql: &str, id_column: &str) -> SqlResult<Option<Sample>> {
     let (columns, mut rows) = database.read(sql).await?;
     let (mut id, mut values) = (None, BTreeMap::new());

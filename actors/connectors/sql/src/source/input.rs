@@ -1,6 +1,6 @@
 //! The tables, or the one query, that a source reads.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use odeon_connect::{ConfigError, json};
@@ -28,32 +28,21 @@ pub(super) struct Shape {
     pub(super) decoder: Decoder,
 }
 
-/// Lists the inputs. The inner error is a problem of the configuration.
-pub(super) async fn list(
-    database: &mut Database,
-    settings: &Settings,
-) -> SqlResult<Result<Vec<Input>, ConfigError>> {
+pub(super) async fn list(database: &mut Database, settings: &Settings) -> SqlResult<Vec<Input>> {
     let prefix = &settings.config.topic_prefix;
     if settings.config.query().is_some() {
-        return Ok(Ok(vec![Input {
+        return Ok(vec![Input {
             table: None,
             topic: prefix.as_str().into(),
             partitions: vec![json!({"query": "query"})],
-        }]));
+        }]);
     }
-    let (mut inputs, mut topics) = (Vec::new(), HashMap::new());
+    let mut inputs = Vec::new();
     for listed in database.list(settings.pattern()).await? {
         if !settings.selects(&listed) {
             continue;
         }
         let topic = topic(prefix, &listed.name.table);
-        if let Some(other) = topics.insert(topic.clone(), listed.name.clone()) {
-            let message = format!(
-                "the tables {other} and {} would both have the topic {topic}; select one with table.whitelist",
-                listed.name
-            );
-            return Ok(Err(ConfigError::new("table.whitelist", message)));
-        }
         let names = settings.names(&listed).into_iter();
         let mut partitions: Vec<_> = names
             .map(|name| json!({"protocol": "1", "table": name}))
@@ -65,7 +54,31 @@ pub(super) async fn list(
             partitions,
         });
     }
-    Ok(Ok(inputs))
+    Ok(inputs)
+}
+
+/// Removes the tables that would share a topic, and describes the conflicts. A table stays if only it `is_started`.
+pub(super) fn remove_conflicts(
+    inputs: &mut Vec<Input>,
+    is_started: impl Fn(&Input) -> bool,
+) -> Vec<String> {
+    let mut topics: BTreeMap<Arc<str>, (Vec<String>, usize)> = BTreeMap::new();
+    for input in inputs.iter() {
+        let (tables, started) = topics.entry(Arc::clone(&input.topic)).or_default();
+        tables.extend(input.table.as_ref().map(TableName::to_string));
+        *started += usize::from(is_started(input));
+    }
+    topics.retain(|_, (tables, _)| tables.len() > 1);
+    inputs.retain(|input| {
+        topics
+            .get(&input.topic)
+            .is_none_or(|(_, started)| *started == 1 && is_started(input))
+    });
+    let conflicts = topics.iter().map(|(topic, (tables, _))| {
+        let (first, second) = (&tables[0], &tables[1]);
+        format!("the tables {first} and {second} would both have the topic {topic}; select one with table.whitelist")
+    });
+    conflicts.collect()
 }
 
 /// A character that a topic cannot have becomes an underscore.

@@ -13,10 +13,10 @@ use tokio::sync::mpsc;
 
 use super::config::{Mode, Settings};
 use super::cursor::{Cursor, Order};
-use super::history::History;
+use super::history::{self, History};
 use super::input::{self, Input, Shape};
 use super::resume::resume;
-use crate::database::{Database, Row, SqlError};
+use crate::database::{Database, Row};
 use crate::dialect::Dialect;
 use crate::time;
 
@@ -40,8 +40,10 @@ pub(super) struct Reader {
     batches: mpsc::Sender<SourceBatch>,
     /// By the input's first partition.
     progress: HashMap<String, Progress>,
-    /// By topic.
+    /// The problem of each table, by topic.
     problems: BTreeMap<Arc<str>, String>,
+    /// The topics that several tables would share.
+    conflicts: Vec<String>,
 }
 
 /// Connects with a session that cannot write.
@@ -81,6 +83,7 @@ impl Reader {
             batches,
             progress: HashMap::new(),
             problems: BTreeMap::new(),
+            conflicts: Vec::new(),
         })
     }
 
@@ -90,10 +93,7 @@ impl Reader {
         let (mut inputs, mut next_listing) = (Vec::new(), Duration::ZERO);
         loop {
             if clock.monotonic() >= next_listing {
-                inputs = input::list(&mut self.database, &self.settings)
-                    .await?
-                    .map_err(ConnectError::fatal)?;
-                inputs.retain(|input| is_assigned(input, &self.task));
+                inputs = self.list().await?;
                 next_listing = after(self.settings.config.table_poll_interval_ms);
             }
             let next_poll = after(self.settings.config.poll_interval_ms.max(10));
@@ -108,6 +108,44 @@ impl Reader {
                 self.batches.send(SourceBatch::new()).await?;
             }
         }
+    }
+
+    async fn list(&mut self) -> Result<Vec<Input>> {
+        let mut inputs = input::list(&mut self.database, &self.settings).await?;
+        inputs.retain(|input| is_assigned(input, &self.task));
+        self.conflicts = input::remove_conflicts(&mut inputs, |input| {
+            let partition = &input.partitions[0];
+            self.progress.contains_key(&partition.to_string())
+                || self.task.position(partition).is_some()
+        });
+        self.problems
+            .retain(|topic, _| inputs.iter().any(|input| input.topic == *topic));
+        self.show_problems();
+        Ok(inputs)
+    }
+
+    /// Begins a transaction that locks the input. Returns `None` for a table that cannot be read now.
+    async fn begin(&mut self, input: &Input) -> Result<Option<Shape>> {
+        self.database.run("BEGIN").await?;
+        let error = match input.shape(&mut self.database, &self.settings).await {
+            Ok(Ok(shape)) => return Ok(Some(shape)),
+            Ok(Err(error)) => ConnectError::fatal(error),
+            Err(error) => error.into(),
+        };
+        // A lost connection is not the table's problem.
+        let (Some(table), Ok(())) = (&input.table, self.database.run("ROLLBACK").await) else {
+            return Err(error);
+        };
+        self.report(
+            input,
+            Some(format!(
+                "the table {:?} is not read: {error}",
+                table.to_string()
+            )),
+        );
+        // The waits for several locks must not add up to `query.timeout.ms`.
+        self.batches.send(SourceBatch::new()).await?;
+        Ok(None)
     }
 
     /// Where an input starts: at its committed position, or at `timestamp.initial`.
@@ -147,13 +185,8 @@ impl Reader {
     async fn poll(&mut self, input: &Input) -> Result<()> {
         // This precedes the transaction, whose snapshot then has every row that was committed by that time.
         let now = self.database.now().await?;
-        self.database.run("BEGIN").await?;
-        let mut shape = match input.shape(&mut self.database, &self.settings).await {
-            Err(SqlError::Schema(reason)) if input.table.is_some() => {
-                tracing::warn!(topic = %input.topic, reason, "SQL source skipped a table that was dropped");
-                return Ok(self.database.run("ROLLBACK").await?);
-            }
-            shape => shape?.map_err(ConnectError::fatal)?,
+        let Some(mut shape) = self.begin(input).await? else {
+            return Ok(());
         };
         let end = shape
             .order
@@ -179,7 +212,10 @@ impl Reader {
                 .is_some_and(|now| old.is_rewritten(now, self.database.dialect()));
             start.incrementing.filter(|_| is_rewritten).or(old.gap)
         });
-        self.report(input, gap);
+        self.report(
+            input,
+            input.table.as_ref().zip(gap).map(history::describe_gap),
+        );
         let (cursor, mut batch) = self.read(input, &shape, start, end, gap).await?;
         if cursor != start {
             history = self.history(input, &shape, cursor).await?;
@@ -239,24 +275,27 @@ impl Reader {
         }
     }
 
-    fn report(&mut self, input: &Input, gap: Option<i64>) {
-        let Some((table, position)) = input.table.as_ref().zip(gap) else {
+    /// Sets or ends the problem of a table.
+    fn report(&mut self, input: &Input, problem: Option<String>) {
+        if self.problems.get(&input.topic) == problem.as_ref() {
             return;
-        };
-        let problem = format!(
-            "the table {:?} seems to use its numbers again, as after a restore or a truncation, so new rows up to \
-             {position} are skipped. To read all tables again, stop the connector, reset its offsets and resume it",
-            table.to_string()
-        );
-        if self
-            .problems
-            .insert(Arc::clone(&input.topic), problem.clone())
-            .is_none()
-        {
-            tracing::warn!(connector = self.task.connector(), "SQL source: {problem}");
         }
-        self.task
-            .set_problems(self.problems.values().cloned().collect());
+        if let Some(problem) = problem {
+            tracing::warn!(
+                connector = self.task.connector(),
+                ?problem,
+                "SQL source cannot deliver all rows"
+            );
+            self.problems.insert(Arc::clone(&input.topic), problem);
+        } else {
+            self.problems.remove(&input.topic);
+        }
+        self.show_problems();
+    }
+
+    fn show_problems(&self) {
+        let problems = self.problems.values().chain(&self.conflicts);
+        self.task.set_problems(problems.cloned().collect());
     }
 
     /// Sends the rows after `cursor`. Returns the cursor after them, and the last batch, which has no position yet.
