@@ -304,7 +304,10 @@ async fn a_promoted_replica_that_lacks_what_was_read_is_a_gap() {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn a_restored_volume_whose_binlog_has_grown_again_is_a_gap_also_after_a_purge() {
-    for flavor in FLAVORS {
+    for (flavor, purges_first) in FLAVORS
+        .into_iter()
+        .flat_map(|flavor| [(flavor, false), (flavor, true)])
+    {
         let mut pipeline = Pipeline::start(flavor, &[]).await;
         pipeline.db.sql(TABLE).await;
         pipeline.capture(json!({})).await;
@@ -325,6 +328,9 @@ async fn a_restored_volume_whose_binlog_has_grown_again_is_a_gap_also_after_a_pu
         pipeline.db.directory.copy("backup", "data");
         pipeline.db.restart().await;
         let (db, odeon) = (&pipeline.db, &pipeline.odeon);
+        if purges_first {
+            purge(db).await;
+        }
         db.sql("INSERT INTO t VALUES (1, 0)").await;
         odeon.resume_connector(NAME).await;
         let error = odeon.wait_fatal(NAME).await;

@@ -13,6 +13,7 @@ use crate::binlog::event::FORMAT_DESCRIPTION;
 use crate::capture::Capture;
 use crate::position::{BinlogPosition, Checkpoint, Progress};
 use crate::protocol::Client;
+use crate::server::Server;
 
 /// Detects a position that the server would accept although it is not a point in its history.
 pub(super) async fn foreign_position(
@@ -30,7 +31,7 @@ pub(super) async fn foreign_position(
     // A replica that has lost the end of its binlog gets the same transactions again.
     let is_replica = start.position.gtids.is_some() && is_replicating(client).await?;
     let is_own = start.server.as_deref() == Some(server.identity());
-    if is_own && !is_replica && is_file_truncated(client, start).await? {
+    if is_own && !is_replica && is_file_truncated(server, client, start).await? {
         return Ok(Some(Gap(
             "its binlog was reset or restored, and lacks that position".to_owned(),
         )));
@@ -91,11 +92,31 @@ async fn is_file_replaced(capture: &Capture, start: &Checkpoint) -> Result<bool>
 }
 
 /// Whether the binlog of the position's server ends before the position, or continues in another file before it.
-async fn is_file_truncated(client: &mut Client, start: &Checkpoint) -> Result<bool> {
+async fn is_file_truncated(
+    server: &Server,
+    client: &mut Client,
+    start: &Checkpoint,
+) -> Result<bool> {
     let (position, files) = (&start.position, client.query("SHOW BINARY LOGS").await?);
     if let Some(file) = files.iter().find(|file| file.get(0) == position.file) {
         let is_inside = start.progress != Progress::default();
         return Ok(file.get(1).parse::<u64>()? < position.offset.saturating_add(is_inside.into()));
+    }
+    // The position's file had the last of its transactions, so a later file can have them only after a restore.
+    if let (Some(gtids), Some(first), Some(_)) =
+        (&position.gtids, files.first(), start.file_created)
+    {
+        let purged = if server.is_mariadb {
+            let head = BinlogPosition::in_file(first.get(0), 4);
+            server.with_gtids(client, head).await?.gtids
+        } else {
+            let row = client.query_row("SELECT @@GLOBAL.gtid_purged").await?;
+            Some(row.get(0).parse().map_err(ConnectError::fatal)?)
+        };
+        let executed = server.position(client).await?.gtids.unwrap_or_default();
+        if executed.includes(gtids) && purged.is_some_and(|purged| !purged.includes(gtids)) {
+            return Ok(true);
+        }
     }
     // The base name may follow the host's name.
     Ok(files.last().is_some_and(|last| {
