@@ -364,6 +364,14 @@ fn stored_records_keep_their_format() {
             "worker/w",
             r#"{"name":"h","location":{"host":"h","dir":null,"node":null},"plugins":[],"format":7}"#,
         ),
+        // Since format version 14.
+        (
+            "status/a/b/0",
+            concat!(
+                r#"{"epoch":4,"state":"RUNNING","error":null,"is_retrying":false,"counters":{"restarts":0,"#,
+                r#""records":0,"skipped":0,"last_commit_ms":null,"lag":null,"report":{"problems":["p"]}}}"#
+            ),
+        ),
     ];
     for (key, value) in records {
         for value in [Some(value.as_bytes()), None] {
