@@ -70,7 +70,8 @@ async fn stop(database: &Postgres, odeon: &Odeon) {
 async fn offset(odeon: &Odeon) -> Value {
     let offsets = odeon.offsets("pg").await;
     offsets
-        .first()
+        .iter()
+        .find(|one| one["partition"]["server"] == "pg")
         .map_or(Value::Null, |one| one["offset"].clone())
 }
 

@@ -86,15 +86,19 @@ async fn a_partitioned_table_is_captured_with_later_partitions() {
     };
     tokio::join!(database.sql(later), release);
     let [first, high, low] = ["r {id:1,n:1}", "c {id:11,n:2}", "c {id:2,n:3}"];
+    // An incremental snapshot of the attached partition follows these events.
     for topic in ["parent.public.orders", "root.public.orders"] {
-        assert_eq!(summary(&odeon.consume(topic, 3).await), [first, high, low]);
+        assert_eq!(
+            summary(&odeon.consume(topic, 3).await[..3]),
+            [first, high, low]
+        );
     }
     assert_eq!(
         summary(&odeon.consume("leaves.public.orders_low", 2).await),
         [first, low]
     );
     assert_eq!(
-        summary(&odeon.consume("leaves.public.orders_high", 1).await),
+        summary(&odeon.consume("leaves.public.orders_high", 1).await[..1]),
         [high]
     );
 }
