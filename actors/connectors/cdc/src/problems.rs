@@ -20,8 +20,8 @@ const MAX_VACATED: usize = 500;
 struct State {
     /// The cause for each table. `None` stands for all tables.
     incomplete: BTreeMap<Option<TableId>, String>,
-    /// The latest names that tables have given up, each with the table's id if the database has such ids.
-    vacated: VecDeque<(TableId, Option<u32>)>,
+    /// The latest names that tables have given up.
+    vacated: VecDeque<TableId>,
     /// Whether those two differ from their stored form.
     has_changes: bool,
     left_out: Vec<(TableId, String)>,
@@ -101,33 +101,29 @@ impl Problems {
         true
     }
 
-    /// Notes that a captured table was dropped or renamed, so that its rows remain in the topic of this name.
-    pub fn vacate(&self, name: TableId, id: Option<u32>) {
+    /// Notes that a captured table was dropped, renamed or excluded, so that its rows remain in the topic of this name.
+    pub fn vacate(&self, name: TableId) {
         let mut state = self.state();
-        match state.vacated.iter_mut().find(|(other, _)| *other == name) {
-            Some((_, earlier)) => *earlier = id.filter(|_| id == *earlier),
-            None => state.vacated.push_back((name, id)),
-        }
+        state.vacated.retain(|other| *other != name);
+        state.vacated.push_back(name);
         if state.vacated.len() > MAX_VACATED {
             state.vacated.pop_front();
         }
         state.has_changes = true;
     }
 
-    /// Notes that a captured table has this name. Its topic is incomplete if another table had the name before.
-    pub fn occupy(&self, name: &TableId, id: Option<u32>) {
+    /// Notes that a captured table has this name. Its topic is incomplete if the name was given up before, even by the
+    /// same table.
+    pub fn occupy(&self, name: &TableId) {
         let mut state = self.state();
-        let index = state.vacated.iter().position(|(other, _)| other == name);
-        let Some((_, earlier)) = index.and_then(|index| state.vacated.remove(index)) else {
+        let Some(index) = state.vacated.iter().position(|other| other == name) else {
             return;
         };
+        state.vacated.remove(index);
         state.has_changes = true;
         drop(state);
-        if id.is_none() || id != earlier {
-            let cause =
-                "the table was replaced, and no event removes the rows that the new one lacks";
-            self.mark_incomplete(Some(name), cause);
-        }
+        let cause = "the table was replaced or has returned, and no event removes the rows that it now lacks";
+        self.mark_incomplete(Some(name), cause);
     }
 
     /// Ends the reports of incomplete topics for the tables that are no longer captured.
@@ -264,12 +260,12 @@ mod tests {
     fn the_stored_form_of_format_14_outlasts_a_restart_until_it_is_acknowledged() {
         let (table, mut batch) = (TableId::new("s", "it's"), SourceBatch::new());
         let problems = load(&batch);
-        problems.vacate(table.clone(), Some(7));
+        problems.vacate(table.clone());
         problems.mark_incomplete(None, "restored");
         problems.store(&mut batch);
         let offset = json!({
             "incomplete": r#"[[null,"restored"]]"#,
-            "vacated": r#"[[{"namespace":"s","table":"it's"},7]]"#,
+            "vacated": r#"[{"namespace":"s","table":"it's"}]"#,
         });
         assert_eq!(
             json!(batch.positions()),
@@ -277,10 +273,7 @@ mod tests {
         );
 
         let problems = load(&batch);
-        problems.occupy(&table, Some(7));
-        assert_eq!(problems.texts().len(), 1, "the same table has returned");
-        let problems = load(&batch);
-        problems.occupy(&table, Some(8));
+        problems.occupy(&table);
         assert!(problems.texts()[1].ends_with(r"acknowledge c 's.it'\''s'`"));
 
         problems.set_left_out(vec![(table, "no key".to_owned())]);
@@ -299,7 +292,7 @@ mod tests {
         for number in 0..600 {
             let table = TableId::new(&"表".repeat(64), &format!("{number:表>64}"));
             problems.mark_incomplete(Some(&table), &"é".repeat(900));
-            problems.vacate(table, None);
+            problems.vacate(table);
         }
         problems.store(&mut batch);
         assert!(batch.positions()[0].offset.to_string().len() < 512 << 10);

@@ -112,10 +112,13 @@ async fn collect(
     if catalog.databases.is_empty()
         && is_denied(&mut client, "SELECT 1 FROM mysql.db LIMIT 0").await?
     {
-        let problem = lacks("SELECT", "DATABASE_NAME.*");
+        let problem = lacks("SELECT", "*.*");
         problems.push(ConfigError::new(
             USER,
-            format!("no database to capture is visible; {}", problem.message),
+            format!(
+                "no database to capture is visible; {}, or grant it on the captured databases",
+                problem.message
+            ),
         ));
     }
 

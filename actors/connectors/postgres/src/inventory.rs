@@ -82,7 +82,7 @@ pub(crate) struct Inventory {
     /// The pages that the next batch must store.
     changed: BTreeSet<u32>,
     /// The tables that have given up the name of a topic since [`Self::report_vacated`].
-    vacated: Vec<(TableName, u32)>,
+    vacated: Vec<TableName>,
     /// Whether a state waits for [`Self::review`].
     pub(crate) needs_review: bool,
 }
@@ -158,13 +158,13 @@ impl Inventory {
             && new_name != Some(&old.name)
         {
             let name = old.name.clone();
-            self.vacated.push((name, oid));
+            self.vacated.push(name);
         }
     }
 
     pub(crate) fn report_vacated(&mut self, problems: &Problems) {
-        for (name, oid) in self.vacated.drain(..) {
-            problems.vacate(name.id(), Some(oid));
+        for name in self.vacated.drain(..) {
+            problems.vacate(name.id());
         }
     }
 
@@ -177,6 +177,20 @@ impl Inventory {
                 && !entry.is_partitioned
                 && (entry.state == State::Unpublished || has_returned)
         })
+    }
+
+    /// Has the streamed tables that the publication lacks read again, and returns their names. In a restored database,
+    /// adding one again can give it the same membership, so no review would notice.
+    pub(crate) fn mark_unpublished(&mut self, layout: &Layout) -> Vec<TableName> {
+        let mut names = Vec::new();
+        for (table, root) in layout.captured() {
+            let entry = Entry::new(layout, table, root, State::Unpublished);
+            if layout.is_deferred(table) && self.is_interrupted(table.oid, &entry) {
+                names.push(entry.name);
+            }
+        }
+        self.mark_missing(|entry| entry.state == State::Complete && names.contains(&entry.name));
+        names
     }
 
     /// Whether a table had a parent that is not captured, at the last review.

@@ -12,7 +12,6 @@ use crate::chunks::ONLY_TABLE;
 use crate::config::Autocreate;
 use crate::inventory::{Entry, State};
 use crate::layout::Layout;
-
 use crate::reader::Reader;
 use crate::relations::Relations;
 use crate::unpublished;
@@ -82,7 +81,7 @@ impl Review {
             .inventory
             .report_vacated(reader.incremental.problems());
         for (_, root) in layout.captured() {
-            reader.problems().occupy(&root.name.id(), Some(root.oid));
+            reader.problems().occupy(&root.name.id());
         }
         relations.retry_failed();
         // The stream lacks what an open transaction wrote before the table was published.

@@ -112,3 +112,10 @@ async fn the_advice_of_each_warning_keeps_the_value() {
         json!({"id": u64::MAX, "day": -719_162, "mood": "😀"})
     );
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn scenarios() {
+    let database = SourceDatabase::MySql(MySql::start(Flavor::MySql).await);
+    crate::scenarios::run("sources", crate::scenarios::Server::Sql(database)).await;
+}

@@ -220,3 +220,12 @@ async fn the_advice_on_nulls_and_truncates_makes_the_copy_right() {
         copy_has(["2", "NULL"]).await;
     }
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn scenarios() {
+    let database = SourceDatabase::Postgres(
+        Postgres::start_with(&["max_prepared_transactions=1"], None).await,
+    );
+    crate::scenarios::run("sources", crate::scenarios::Server::Sql(database)).await;
+}

@@ -279,8 +279,7 @@ fn check_size(bytes: usize) -> Result<(), String> {
     match bytes <= MAX_QUEUE_BYTES {
         true => Ok(()),
         false => Err(format!(
-            "the names and filters of the queued incremental snapshots would exceed {MAX_QUEUE_BYTES} bytes; \
-             add fewer tables at a time"
+            "the names and filters of the queued incremental snapshots would exceed {MAX_QUEUE_BYTES} bytes"
         )),
     }
 }

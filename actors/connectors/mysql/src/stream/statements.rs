@@ -209,7 +209,7 @@ impl Stream<'_> {
         // `DROP TABLE IF EXISTS` is logged for a table that never existed too.
         let existed = self.capture.definitions.names().any(|name| name == from);
         if existed && self.capture.options.captures(from) {
-            self.capture.incremental.problems().vacate(from.id(), None);
+            self.capture.incremental.problems().vacate(from.id());
         }
         if let Some(to) = to {
             self.occupy(to);
@@ -223,7 +223,7 @@ impl Stream<'_> {
 
     fn occupy(&self, name: &TableName) {
         if self.capture.options.captures(name) {
-            self.capture.incremental.problems().occupy(&name.id(), None);
+            self.capture.incremental.problems().occupy(&name.id());
         }
     }
 

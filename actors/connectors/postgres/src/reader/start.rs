@@ -79,6 +79,10 @@ impl Reader {
                 }
             }
         }
+        for name in self.inventory.mark_unpublished(&layout) {
+            self.problems()
+                .mark_incomplete(Some(&name.id()), unpublished::INTERRUPTED);
+        }
         match publication {
             Some(_) => _ = Box::pin(unpublished::publish(self, session, &layout)).await?,
             None => self.create_publication(session, &layout).await?,
