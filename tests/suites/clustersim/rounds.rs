@@ -116,6 +116,7 @@ pub async fn run(world: World) -> Result<(), String> {
         Box::pin(round.run(world)).await?;
     }
     world.known().calm_since = None;
+    let _operator = TaskGuard::spawn(Box::pin(keep_lifting_throttles(world.clone())));
     if setup.has_groups {
         groups::check(world).await?;
     }
@@ -142,6 +143,14 @@ pub async fn run(world: World) -> Result<(), String> {
     }
     tiered::check_at_rest(world).await?;
     Box::pin(invariants::check(world)).await
+}
+
+/// The Balancer plans to even out only after a calm spell, so a throttled move can begin after the last round.
+async fn keep_lifting_throttles(world: World) {
+    loop {
+        world.clock.sleep(Duration::from_secs(1)).await;
+        world.operator.lift_throttles().await;
+    }
 }
 
 /// Ends the run at its first violation, and turns a panic into a result.
