@@ -10,7 +10,7 @@ use odeon_model::{NodeId, TopicPartition};
 use serde_json::{Value, json};
 
 use super::reassignment::{
-    ExecuteArgs, INTERRUPTED, Layout, Move, Mover, copied_bytes, replica_sizes, throttle,
+    ExecuteArgs, INTERRUPTED, Layout, Move, Mover, copied_bytes, replica_sizes, space, throttle,
 };
 use super::selection::{self, PARTITIONS};
 use super::units::parse_bytes;
@@ -108,10 +108,10 @@ async fn reassign(args: ReassignArgs) -> Result<(), Failure> {
     let mover = Mover::new(client.admin(), &args.cluster);
     let layout = Layout::fetch(&mover.admin).await?;
     let partitions = check(&plan, &layout)?;
+    let moves = layout.moves_to(&plan);
+    space::check(&mover.admin, &moves, args.cluster.node_timeout()).await?;
     layout.warn_of_risks(&plan);
-    let result = mover
-        .execute(layout.moves_to(&plan), &partitions, &args.execute)
-        .await?;
+    let result = mover.execute(moves, &partitions, &args.execute).await?;
     match args.execute.json {
         true => output::json(&result),
         false if args.execute.dry_run || args.execute.no_wait => Ok(()),

@@ -18,6 +18,7 @@ use super::{ClusterArgs, Failure, output};
 
 mod layout;
 mod progress;
+pub(super) mod space;
 pub(super) mod throttle;
 
 pub(super) use layout::Layout;

@@ -1,4 +1,4 @@
-//! Directed tests of `drain`, `decommission` and `accept-loss`. Node 1 is the only voter.
+//! Directed tests of `reassign`, `drain`, `decommission` and `accept-loss`. Node 1 is the only voter.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -48,6 +48,12 @@ async fn losses(cluster: &TestCluster) -> Vec<&'static str> {
     kinds
         .filter(|kind| ["data_loss", "replica_conflict"].contains(kind))
         .collect()
+}
+
+/// The messages of health.
+async fn problems(cluster: &TestCluster) -> String {
+    let problems = Box::pin(commands::health(cluster)).await.unwrap().problems;
+    problems.into_iter().map(|one| one.message).collect()
 }
 
 /// The last line of node 2's reports of other replicas, which pins format 14.
@@ -163,4 +169,32 @@ fn a_conflict_is_reported_without_its_broker_until_it_is_accepted() {
             assert_eq!(losses(&cluster).await, [""; 0]);
         });
     }
+}
+
+#[test]
+fn a_copy_that_does_not_fit_leaves_the_disk_to_other_partitions() {
+    scenario(|cluster| async move {
+        let other = cluster.create_topic("other", 1, 1).await;
+        run(&cluster, "partition reassign other:0 --replicas 4").await;
+        let reassign = "partition reassign t:0 --replicas 4 --no-wait";
+        cluster.set_volume(4, "/data", 100 << 20, 100);
+        let error = Command::start(&cluster, reassign).await.unwrap_err();
+        assert!(error.contains("to node 4, which has 0 B free"), "{error}");
+
+        cluster.set_volume(4, "/data", 100 << 20, 92);
+        run(&cluster, reassign).await;
+        pass(&cluster, 32).await;
+        let text = problems(&cluster).await;
+        assert!(text.contains("t-0: its reassignment has paused"), "{text}");
+        other.produce(0, "fits").await;
+        run(&cluster, "partition cancel").await;
+        pass(&cluster, 1).await;
+        assert_eq!(problems(&cluster).await, "");
+
+        run(&cluster, reassign).await;
+        pass(&cluster, 1).await;
+        cluster.set_volume(4, "/data", 100 << 20, 50);
+        run(&cluster, "partition reassignments --wait").await;
+        assert_eq!(cluster.topic("t").leader(0).await, 4);
+    });
 }

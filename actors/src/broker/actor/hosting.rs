@@ -106,6 +106,7 @@ impl BrokerState {
         let Opened { log, config } = self.open(wanted, which).await?;
         let view = self.view(which, leader_epoch, &log, &config);
         let (spec, follower) = follower::child(FollowerArguments {
+            logs: Arc::downgrade(&arguments.logs),
             node_id: arguments.node_id,
             image: arguments.image.clone(),
             key: (topic_id, which.partition),

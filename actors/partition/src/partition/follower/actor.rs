@@ -2,13 +2,13 @@
 //!
 //! A reported position never includes corrupt records, and the high watermark is taken only from a matching log.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Stall, StallKind, Stalls, Watch, spawn};
-use odeon_log::{Lease, Log, LogError, LogWriter, Origin};
+use odeon_log::{Lease, Log, LogError, LogManager, LogWriter, Origin};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{LeaderEpoch, NodeId, Offset};
@@ -32,6 +32,7 @@ use crate::partition::writing::write;
 use crate::settings::log_config;
 
 mod provenance;
+mod space;
 mod syncing;
 mod truncating;
 
@@ -59,6 +60,8 @@ pub struct FollowerArguments {
     pub key: Key,
     /// Its log.
     pub log: Log,
+    /// The node's logs, which know the free space.
+    pub logs: Weak<LogManager>,
     /// The epoch to follow in.
     pub leader_epoch: LeaderEpoch,
     /// The node's lease counter, which makes each new lease fence the earlier ones.
@@ -357,6 +360,14 @@ impl Following {
         part: &Part,
         reporting: Reporting,
     ) -> Result<(), LogError> {
+        // An in-sync replica is never below the high watermark, so it skips this.
+        if self.arguments.log.view().log_end() < part.high_watermark
+            && let Err(cause) = self.arguments.check_space(part.records.len() as u64).await
+        {
+            self.stall.fail(self.arguments.log.partition(), cause);
+            self.retry_later(myself);
+            return Ok(());
+        }
         let first = batches.first().map(|batch| batch.header().base_offset);
         if let Some(base) = first.filter(|base| *base < self.arguments.log.view().log_end()) {
             self.start_at(base).await?;
