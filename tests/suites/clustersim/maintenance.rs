@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use odeon_kernel::sim::{self, SimClock};
+use odeon_kernel::sim::{self, DiskFault, DiskOp, SimClock};
 use odeon_kernel::{Disk, Rng, spawn};
 use odeon_mesh::LinkFault;
 use odeon_tests::damage::Backup;
@@ -196,5 +196,35 @@ fn a_copy_that_does_not_fit_leaves_the_disk_to_other_partitions() {
         cluster.set_volume(4, "/data", 100 << 20, 50);
         run(&cluster, "partition reassignments --wait").await;
         assert_eq!(cluster.topic("t").leader(0).await, 4);
+    });
+}
+
+#[test]
+fn a_leader_that_cannot_write_is_reported_until_it_is_reassigned() {
+    scenario(|cluster| async move {
+        run(&cluster, "partition reassign t:0 --replicas 2").await;
+        // As with a quota, the free space shows nothing.
+        cluster.disk(2).fail(DiskFault {
+            path_contains: "t-0/0".to_owned(),
+            times: u64::MAX,
+            error: std::io::ErrorKind::StorageFull,
+            ..DiskFault::next(DiskOp::Write)
+        });
+        for _ in 0..4 {
+            let (mut client, batch) = (cluster.client("writer"), batch_of((-1, -1, -1), &["a"]));
+            client
+                .produce_for_leader(2, "t", 0, batch)
+                .await
+                .unwrap_err();
+            pass(&cluster, 10).await;
+        }
+        let text = problems(&cluster).await;
+        assert!(
+            text.contains("Node 2 cannot write producers' records"),
+            "{text}"
+        );
+        run(&cluster, "partition reassign t:0 --replicas 3").await;
+        cluster.topic("t").produce(0, "second").await;
+        assert_eq!(problems(&cluster).await, "");
     });
 }

@@ -64,6 +64,7 @@ impl BrokerState {
         let view = self.view(which, leader_epoch, &log, &config);
         let lag_max_ms = arguments.config.replication.lag_time_max_ms;
         let (spec, leader) = leader::child(LeaderArguments {
+            stalls: arguments.stalls.clone(),
             log,
             archived,
             leader_epoch,

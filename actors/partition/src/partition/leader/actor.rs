@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{Blocking, SharedClock};
+use odeon_kernel::{Blocking, SharedClock, Stall, Stalls};
 use odeon_log::{Lease, Log, LogWriter};
 use odeon_metadata::PartitionImage;
 use odeon_model::config::TopicConfig;
@@ -67,6 +67,8 @@ pub struct LeaderArguments {
     pub settings: Settings,
     /// Logs the events that many partitions have together.
     pub summaries: Summaries,
+    /// Where writes that keep failing are reported.
+    pub stalls: Stalls,
     /// Lets the node's replicas share journal commits and responses.
     pub batcher: Batcher,
     /// The batches that the node has rejected.
@@ -118,6 +120,7 @@ pub(super) struct Leading {
     isr_check_scheduled: bool,
     /// Whether the last write failed for lack of disk space.
     is_full: bool,
+    stall: Stall,
     /// The latest `LogAppendTime` assigned to a batch. It never decreases.
     appended_ms: i64,
     lost: DroppedBatches,
@@ -225,6 +228,7 @@ impl Actor for PartitionLeader {
         };
         let has_predecessor = is_restart || arguments.leader_epoch > 0;
         let mut leading = Leading {
+            stall: arguments.stalls.track(&writing::WRITING),
             arguments,
             writer,
             decide,

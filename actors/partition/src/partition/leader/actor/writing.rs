@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use odeon_kernel::StallKind;
 use odeon_log::LogError;
 use odeon_model::{ErrorCode, Offset};
 use odeon_records::{PreparedBatch, TimestampType};
@@ -17,6 +18,14 @@ use crate::partition::log_error_code;
 use crate::partition::rejected::{BatchId, FirstBatch};
 use crate::partition::summaries::Event;
 use crate::partition::writing::write;
+
+/// The stall of a leader that cannot append.
+pub(super) static WRITING: StallKind = StallKind {
+    symptom: "cannot write producers' records to a partition",
+    remedy: "Free space if the disk is full, or reassign the partition.",
+};
+/// The stall ends if no producer has tried for this long.
+const STALL_LAPSE: Duration = Duration::from_secs(60);
 
 impl Leading {
     pub(super) fn append(
@@ -157,6 +166,7 @@ impl Leading {
             Err(error) => return self.failed_write(myself, unwritten, error),
         };
         if std::mem::take(&mut self.is_full) {
+            self.stall.clear();
             let partition = self.arguments.log.partition();
             tracing::debug!(%partition, "partition accepts writes again");
             let event = Event::Info("partitions accept writes again");
@@ -224,6 +234,8 @@ impl Leading {
         self.complete_write(log_end, written);
         self.sync(myself);
         self.is_full = true;
+        self.stall.fail(self.arguments.log.partition(), error);
+        self.stall.lapse_after(STALL_LAPSE);
         self.check_isr(myself);
         Ok(())
     }
