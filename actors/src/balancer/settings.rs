@@ -94,7 +94,7 @@ impl Settings {
     pub(super) fn need_surveys(&self, image: &MetadataImage) -> bool {
         let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
         match self.mode {
-            Mode::Off => false,
+            Mode::Off => partitions.any(|one| one.is_reassigning()),
             Mode::Repair => {
                 partitions.any(|one| one.isr.len() < one.replicas.len() || one.is_reassigning())
             }

@@ -21,6 +21,7 @@ use crate::restrictions::Restrictions;
 
 mod goals;
 mod moves;
+mod reassignments;
 mod repairs;
 
 /// A move whose replica comes no closer to its leader for this long is cancelled, and retried as long after.
@@ -81,6 +82,8 @@ struct Term {
     is_stuck: bool,
     /// The smallest lag of each new replica, and when it was reached.
     progress: BTreeMap<Key, (Offset, Duration)>,
+    /// The same for the replicas that operators' reassignments wait for.
+    awaited: BTreeMap<(NodeId, Key), (Offset, Duration)>,
     /// Why and when moves were given up.
     postponed: BTreeMap<Key, (String, Duration)>,
     /// When the copy of a partition to a node was given up.
@@ -154,13 +157,17 @@ impl State {
             self.term.queue.clear();
         }
         self.term.last = Some((settings.clone(), inputs.now));
+        let mut problems = self.term.stuck_reassignments(inputs);
         let off = || "The Balancer is off.".to_owned();
         if settings.mode == Mode::Off && balancer_moves::recorded(&inputs.image).is_empty() {
             self.term.image = None;
             self.term.stranded_at.clear();
             return Decision {
                 requests: Vec::new(),
-                status: settings.status(off()),
+                status: BalancerStatus {
+                    problems,
+                    ..settings.status(off())
+                },
             };
         }
         self.term.follow(inputs);
@@ -176,7 +183,7 @@ impl State {
         };
         let ends = round.requests.iter().filter(|one| one.step == Step::End);
         self.term.ended = ends.map(|one| one.key).collect();
-        let mut problems = std::mem::take(&mut round.problems);
+        problems.append(&mut round.problems);
         problems.extend(self.term.postponements(&round.cluster));
         let status = BalancerStatus {
             moves: round

@@ -66,7 +66,8 @@ impl State {
         }
         let fenced = round.inputs.image.brokers().filter(|broker| broker.fenced);
         let mut ids = fenced.map(|broker| broker.id);
-        match ids.find(|id| self.until_lost(round, *id).is_zero()) {
+        let is_empty = |id| round.inputs.image.replica_count(id) == 0;
+        match ids.find(|id| is_empty(*id) && self.until_lost(round, *id).is_zero()) {
             Some(node) => format!(
                 "Nothing needs to move. Node {node} is down and has no replicas; `odeon node decommission {node}` \
                  removes it."

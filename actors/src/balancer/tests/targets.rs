@@ -125,3 +125,29 @@ fn a_disk_that_a_repair_takes_just_below_the_limit_is_still_relieved() {
     model.run(20);
     assert_eq!(model.used(1, true), 69);
 }
+
+#[test]
+fn an_operators_reassignment_is_reported_while_it_does_not_advance() {
+    for mode in ["off", "repair", "balance"] {
+        let mut model = Model::new(mode, 3, 1);
+        model.broker(4).capacity = 1_000;
+        model.partitions[0].size = 100;
+        model.partitions[0].moving = Some((3, 4, 0));
+        model.speed = 0;
+        model.run(STALL + 2);
+        assert_problem(&model, "t-0 waits for node 4, which has come no closer");
+        model.speed = 1;
+        for _ in 0..STALL + 2 {
+            model.run(1);
+            assert_eq!(model.status.problems, [""; 0]);
+        }
+        model.speed = 0;
+        lose(&mut model, 4);
+        model.run(1);
+        assert_problem(&model, "t-0 waits for node 4, which is down");
+        assert!(!model.status.summary.contains("no replicas"));
+        model.partitions[0].moving = None;
+        model.run(1);
+        assert_eq!((model.status.problems.len(), model.requests), (0, 0));
+    }
+}
