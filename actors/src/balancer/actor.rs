@@ -12,6 +12,7 @@ use super::settings::Settings;
 use super::state::{Inputs, State};
 use super::survey::{self, Surveys};
 use crate::balancer_moves::{self, BalancerRequest, Step};
+use crate::broker::transfer;
 use crate::node::NodeHandle;
 use crate::restrictions::Restrictions;
 
@@ -79,7 +80,13 @@ impl Balancer {
             let decision = state.decide(&inputs);
             (state, decision)
         };
-        let (mut state, decision) = node.blocking.run(decide).await;
+        let (mut state, mut decision) = node.blocking.run(decide).await;
+        let elections = Vec::from_iter(decision.requests.iter().filter_map(|one| {
+            let leader = image.partition_by_id(one.key.0, one.key.1)?.leader;
+            matches!(one.step, Step::Prefer(id) if id != leader).then_some(one.key)
+        }));
+        let behind = transfer::prepare(&*node.mesh, &image, &elections).await;
+        decision.requests.retain(|one| !behind.contains(&one.key));
         // An operator may have drained a node or switched the Balancer off meanwhile.
         if self.active_term() != term || !state.has_used(&Settings::read(node)) {
             return state;

@@ -42,7 +42,29 @@ pub async fn elect_preferred(
         .await?;
     let image = image.get();
     let mut names = partitions.unwrap_or_else(|| with_other_leader(&image));
-    let behind = prepare(mesh, &image, &names).await;
+    let (mut keys, mut behind) = (Vec::new(), BTreeSet::new());
+    for (name, index) in &names {
+        if let Some(topic) = image.topic(name)
+            && let Some(one) = topic.partition(*index)
+            && let Some(preferred) = one.preferred_leader()
+            && one.has_leader()
+            && preferred != one.leader
+        {
+            if one.isr.contains(&preferred) {
+                keys.push((topic.id, *index));
+            } else {
+                // It could join the ISR just before the election, for which the leader would not be prepared.
+                behind.insert((name.clone(), *index));
+            }
+        }
+    }
+    let name_of = |(id, index): Key| Some((image.topic_by_id(id)?.name.to_string(), index));
+    behind.extend(
+        prepare(mesh, &image, &keys)
+            .await
+            .into_iter()
+            .filter_map(name_of),
+    );
     names.retain(|name| !behind.contains(name));
     let mut results = controller
         .elect_leaders(Election::Preferred, Some(names))
@@ -53,7 +75,7 @@ pub async fn elect_preferred(
             partition,
             error: ErrorCode::PreferredLeaderNotAvailable,
             message: Some(
-                "The in-sync replicas do not have the leader's latest records yet. Try again."
+                "The preferred replica is not in sync, or the ISR lacks the leader's latest records."
                     .to_owned(),
             ),
         }
@@ -73,20 +95,11 @@ fn with_other_leader(image: &MetadataImage) -> Vec<Name> {
 
 /// Returns the partitions whose ISR is still behind. A leader that does not reply, as in release 0.1.2, is replaced as
 /// in a failover.
-async fn prepare(mesh: &dyn Mesh, image: &MetadataImage, names: &[Name]) -> BTreeSet<Name> {
+pub(crate) async fn prepare(mesh: &dyn Mesh, image: &MetadataImage, keys: &[Key]) -> BTreeSet<Key> {
     let mut by_leader: BTreeMap<NodeId, Vec<Key>> = BTreeMap::new();
-    for (name, index) in names {
-        if let Some(topic) = image.topic(name)
-            && let Some(one) = topic.partition(*index)
-            && one.has_leader()
-            && one
-                .preferred_leader()
-                .is_some_and(|id| id != one.leader && one.isr.contains(&id))
-        {
-            by_leader
-                .entry(one.leader)
-                .or_default()
-                .push((topic.id, *index));
+    for key in keys {
+        if let Some(one) = image.partition_by_id(key.0, key.1) {
+            by_leader.entry(one.leader).or_default().push(*key);
         }
     }
     let mut calls = Vec::new();
@@ -102,9 +115,11 @@ async fn prepare(mesh: &dyn Mesh, image: &MetadataImage, names: &[Name]) -> BTre
             ));
         }
     }
-    let behind = join_all(calls).await.into_iter().flatten().flatten();
-    behind
-        .filter_map(|(id, index)| Some((image.topic_by_id(id)?.name.to_string(), index)))
+    join_all(calls)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
         .collect()
 }
 

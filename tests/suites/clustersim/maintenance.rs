@@ -70,22 +70,31 @@ fn stored(cluster: &TestCluster) -> Option<String> {
 
 #[test]
 fn a_drain_keeps_the_records_that_were_written_with_acks_1() {
-    scenario(|cluster| async move {
+    write_with_acks_1_during("node drain 2");
+}
+
+#[test]
+fn a_reassignment_that_keeps_the_old_leader_keeps_its_acks_1_records() {
+    write_with_acks_1_during("partition reassign t:0 --replicas 3,2,4");
+}
+
+fn write_with_acks_1_during(line: &'static str) {
+    scenario(move |cluster| async move {
         let slow = LinkFault {
             delay: Duration::from_millis(30),
             ..LinkFault::default()
         };
         cluster.set_fault(2, 3, slow);
         cluster.set_fault(1, 2, slow);
-        let drain = spawn(Command::start(&cluster, "node drain 2"));
+        let command = spawn(Command::start(&cluster, line));
         let (mut client, mut acknowledged) = (cluster.client("writer"), 0);
         let batch = batch_of((-1, -1, -1), &["a"]);
         while let Ok(offset) = client.produce_for_leader(2, "t", 0, batch.clone()).await {
-            assert!(offset < 1_000, "the drain does not complete under load");
+            assert!(offset < 1_000, "the command does not complete under load");
             acknowledged = offset;
             cluster.clock().sleep(Duration::from_millis(10)).await;
         }
-        assert_eq!(drain.await.unwrap(), Ok(()));
+        assert_eq!(command.await.unwrap(), Ok(()));
         pass(&cluster, 2).await;
         assert!(acknowledged > 10 && cluster.topic("t").end(0).await > acknowledged);
     });
