@@ -148,9 +148,11 @@ impl Mover {
             output::note("Nothing was changed. Leave out --dry-run to carry out this plan.");
         } else if args.no_wait {
             self.start(&moves, args.throttle).await?;
-            output::note(
-                "Started. `odeon partition reassignments --wait` shows the progress and cleans up.",
-            );
+            if !moves.is_empty() {
+                output::note(
+                    "Started. `odeon partition reassignments --wait` shows the progress and cleans up.",
+                );
+            }
         } else {
             self.run(moves, args.throttle).await?;
             self.settle_leaders(to_elect).await?;
@@ -162,6 +164,8 @@ impl Mover {
     pub(super) async fn start(&self, moves: &[Move], throttle: Option<u64>) -> Result<(), Failure> {
         if let Some(rate) = throttle {
             throttle::apply(&self.admin, moves, rate).await?;
+        } else {
+            throttle::note_earlier(&self.admin, moves).await?;
         }
         let new = moves.iter().filter(|one| !one.is_started);
         let placements: Vec<Placement> = new.map(Move::placement).collect();

@@ -41,6 +41,38 @@ pub(super) async fn apply(admin: &Admin, moves: &[Move], rate: u64) -> Result<()
     alter_nodes(admin, |node| nodes.contains(&node), &set).await
 }
 
+/// Says so if the throttle of an earlier command applies to one of these moves.
+pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
+    let copying = || moves.iter().filter(|one| one.added().next().is_some());
+    let topics = BTreeSet::from_iter(copying().map(|one| &*one.partition.topic));
+    if topics.is_empty() {
+        return Ok(());
+    }
+    for (topic, configs) in admin
+        .topics_configs(&Vec::from_iter(topics), &LISTS)
+        .await?
+    {
+        let lists = configs
+            .iter()
+            .flatten()
+            .filter_map(|one| one.value.as_deref());
+        let entries = lists.flat_map(|list| list.split(','));
+        let listed: BTreeSet<i32> = entries
+            .filter_map(|entry| entry.split_once(':')?.0.parse().ok())
+            .collect();
+        let mut partitions = copying().map(|one| &one.partition);
+        if let Some(one) =
+            partitions.find(|one| *one.topic == *topic && listed.contains(&one.partition))
+        {
+            output::note(&format!(
+                "An earlier throttle still applies to {one}. `odeon partition reassignments --throttle` changes it."
+            ));
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Takes finished moves off the lists, whose length is limited.
 pub(super) async fn release(admin: &Admin, moves: &[Move]) -> Result<(), Failure> {
     edit_lists(admin, moves, ConfigChange::Subtract).await
