@@ -60,6 +60,7 @@ fn find_in_swarm(planted: impl Into<Plant>, needs: &str, first: u64, symptom: Sy
 fn search(planted: Plant, suite: Suite, seeds: impl Iterator<Item = u64>, symptom: Symptom) {
     for seed in seeds.take(number("ODEON_SIM_FIND", SEEDS_TO_FIND) as usize) {
         let Some(failure) = run(seed, false, Some(planted), suite).failure else {
+            println!("{planted:?}: seed {seed} passes");
             continue;
         };
         println!("{planted:?}: seed {seed} fails with {failure}");
@@ -250,19 +251,34 @@ fn a_journal_file_that_is_reused_too_early_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_election_without_a_comparison_of_logs_is_found() {
-    find_in_swarm(Bug::UncomparedLogs, "Damage", 0, COMMITTED_RECORD_LOST);
+    find_in_swarm(
+        Bug::UncomparedLogs,
+        "damage=rollback stale-majority",
+        0,
+        COMMITTED_RECORD_LOST,
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovery_that_overlooks_lost_files_is_found() {
-    find_in_swarm(Bug::UnreportedLoss, "Damage", 0, &["replicas differ"]);
+    find_in_swarm(
+        Bug::UnreportedLoss,
+        "damage=bit",
+        0,
+        &["replicas differ", "is corrupt on node"],
+    );
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_rolled_back_voter_that_votes_is_found() {
-    find_in_swarm(Bug::RolledBackVoter, "Damage", 0, METADATA_LOST);
+    find_in_swarm(
+        Bug::RolledBackVoter,
+        "damage=rollback stale-majority",
+        0,
+        METADATA_LOST,
+    );
 }
 
 #[test]
@@ -281,7 +297,7 @@ fn a_leader_with_a_hanging_disk_is_found() {
 fn removing_a_tombstone_that_a_replica_lacks_is_found() {
     find_in_swarm(
         Bug::EarlyTombstoneRemoval,
-        "compaction tombstones=short redundant",
+        "compaction tombstones=short Damage",
         0,
         DELETED_KEY_RETURNS,
     );

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use odeon_tests::damage::Damage;
+
 use super::faults::Fault;
 use super::operator::{Action, MODES};
 use super::rounds::Round;
@@ -15,6 +17,7 @@ pub type Features = BTreeMap<String, bool>;
 pub fn of(setup: &Setup, actions: &[Action], faults: &[Fault]) -> Features {
     let plain = || setup.topics.iter().filter(|topic| topic.is_plain);
     let has = |setting| plain().any(|topic| topic.configs.contains(&setting));
+    let has_damage = setup.rounds.contains(&Round::Damage);
     let fixed = [
         ("nodes=1", setup.nodes == 1),
         ("nodes=2", setup.nodes == 2),
@@ -47,6 +50,12 @@ pub fn of(setup: &Setup, actions: &[Action], faults: &[Fault]) -> Features {
         ("retention-by-time", has(EXPIRY)),
         ("bandwidth", setup.bandwidth.is_some()),
         ("separate-controllers", setup.separate_controllers > 0),
+        ("damage=bit", has_damage && setup.damage == Damage::FlipBit),
+        (
+            "damage=rollback",
+            has_damage && setup.damage == Damage::RollBackAll,
+        ),
+        ("stale-majority", has_damage && setup.has_stale_majority),
         ("tiering", has(TIERED)),
     ];
     let mut all = Features::from(fixed.map(|(name, is_on)| (name.to_owned(), is_on)));

@@ -6,6 +6,7 @@ use odeon_actors::node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use odeon_kernel::Rng;
 use odeon_model::NodeId;
 use odeon_tests::ClusterBuilder;
+use odeon_tests::damage::Damage;
 
 use super::faults::Fault;
 use super::operator::{Action, MODES, THROTTLES};
@@ -98,6 +99,10 @@ pub struct Setup {
     pub has_short_retention: bool,
     /// Elections do not wait for absent replicas, so the run may contain only damage that a node can detect alone.
     pub has_short_wait: bool,
+    /// What a `Damage` round does to its victim's files.
+    pub damage: Damage,
+    /// In such a round, a minority falls behind first, and then forms a majority with the victim.
+    pub has_stale_majority: bool,
     pub has_transactions: bool,
     pub has_groups: bool,
     pub has_queue: bool,
@@ -122,6 +127,8 @@ impl Setup {
             voters,
             separate_controllers: 0,
             bandwidth: None,
+            damage: Damage::DeleteDirectory,
+            has_stale_majority: false,
             spare: (nodes < 7 && rng.one_in(3)).then_some(nodes + 1),
             racks: rng.one_of(&[Racks::None, Racks::Some, Racks::All]),
             log_dirs: rng.one_of(&["/data", "/data,/more"]),
@@ -173,6 +180,10 @@ impl Setup {
         if rng.one_in(4) {
             setup.topics[1].configs.extend([EXPIRY, ANY_TIMESTAMP]);
         }
+        if !setup.has_short_wait {
+            setup.damage = Damage::random(&rng);
+        }
+        setup.has_stale_majority = rng.one_in(4);
         setup
     }
 

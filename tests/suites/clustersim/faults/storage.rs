@@ -37,12 +37,13 @@ pub async fn lose_data(world: &World) {
     let (cluster, rng) = (&world.cluster, &world.rng);
     let backup = back_up(world, victim).await;
     let mut stale = vec![victim];
-    match rng.below(4) {
-        0 => match rng.one_of(&world.setup.faults) {
+    let is_worst_case = world.setup.has_stale_majority;
+    match rng.below(8) {
+        0 | 1 if !is_worst_case => match rng.one_of(&world.setup.faults) {
             Fault::FailedSync | Fault::NoSpace => {}
             fault => Box::pin(super::one(world, fault)).await,
         },
-        1 => {
+        choice if is_worst_case || choice == 2 => {
             // A minority falls behind, so that the victim's copy counts for what is acknowledged next.
             let others = shuffled_nodes(world).into_iter().filter(|id| *id != victim);
             for id in others.take((world.setup.voters as usize - 1) / 2) {
@@ -62,8 +63,6 @@ pub async fn lose_data(world: &World) {
         let is_segment = |path: &Path| path.extension() == Some("log".as_ref());
         return damage(world, victim, Damage::FlipBit, &backup, is_segment);
     }
-    // In the worst case, the victim and the nodes that fell behind return first, and form a majority.
-    let is_worst_case = stale.len() > 1 && rng.below(3) > 0;
     let restarts_all = is_worst_case || rng.below(2) == 0;
     for id in shuffled_nodes(world) {
         if restarts_all || id == victim {
@@ -131,10 +130,7 @@ async fn start_in_any_order(world: &World) {
 
 fn damage_at_random(world: &World, id: NodeId, backup: &Backup) {
     let setup = &world.setup;
-    let kind = match setup.has_short_wait {
-        true => Damage::DeleteDirectory,
-        false => Damage::random(&world.rng),
-    };
+    let kind = setup.damage;
     // A node that misses one of several directories exits by design, because the disk may not be mounted yet.
     let keeps_mounts = kind == Damage::DeleteDirectory && setup.log_dirs != setup.metadata_dir;
     let is_allowed = |path: &Path| !(keeps_mounts && path.parent() == Some(Path::new("/")));
