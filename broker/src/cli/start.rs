@@ -201,7 +201,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
     let metadata_dir = settings.config.metadata_log_dir.clone();
     let log_dirs = settings.config.log_dirs.clone();
     let options = NodeOptions {
-        mesh: MeshSource::of_process(&settings.config),
+        mesh: settings.mesh,
         console: settings.console.map(|one| (one.host, one.port)),
         request_log: args.request_log,
         memory_bytes: args.ephemeral.then_some(MEMORY_BYTES),

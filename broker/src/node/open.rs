@@ -263,6 +263,11 @@ fn waiting_for(voters: &[(i32, String)], missing: &[i32]) -> String {
         .collect();
     match missing.is_empty() {
         true => "waiting for the voter with the lowest id to bootstrap the cluster".to_owned(),
+        false if voters.len() == 1 => format!(
+            "waiting for the quorum voters {}. If that node is running, give both nodes the same \
+             odeon.cluster.secret: a single node may accept no others without one",
+            missing[0]
+        ),
         false => format!(
             "waiting for the quorum voters {}. This node joins a cluster as soon as one of them has one; a new \
              cluster needs all of them",

@@ -1,6 +1,8 @@
 //! From arguments, the environment and a file to a node's settings.
 
 use odeon_client::NewTopic;
+use odeon_client::https::is_loopback;
+use odeon_model::config::SecurityProtocol;
 
 use super::volumes::{self, Volumes};
 use super::*;
@@ -22,6 +24,7 @@ const CLUSTER_KEYS: [&str; 7] = [
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) config: BrokerConfig,
+    pub(super) mesh: MeshSource,
     pub(super) console: Option<HostPort>,
     pub(super) ports: DefaultPorts,
     /// The topics of `KAFKA_CREATE_TOPICS`.
@@ -139,8 +142,12 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     if has_defaults && !names_quorum && !args.ephemeral {
         unsupported.extend(environment.zookeeper_cluster(&config, &topics));
     }
+    let mesh = match args.cluster.is_some() && needs_no_secret(&config) {
+        true => MeshSource::Cluster,
+        false => MeshSource::of_process(&config),
+    };
     // No broker can join such a node, so a topic with more than one replica could never be created.
-    if matches!(MeshSource::of_process(&config), MeshSource::Alone) {
+    if matches!(mesh, MeshSource::Alone) {
         unsupported.splice(..0, super::topics::remove_replicated(&mut topics));
         if has_defaults && names_quorum {
             let mut single = replica_properties(1);
@@ -155,10 +162,18 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
     let console_port = if address.port == 0 { 0 } else { ports.console };
     Ok(Settings {
         config,
+        mesh,
         console: console(args.console.as_deref(), console_port)?,
         ports,
         topics,
     })
+}
+
+/// Whether other nodes may connect without a cluster secret: nothing is secured, and all listeners are on loopback.
+fn needs_no_secret(config: &BrokerConfig) -> bool {
+    let mut listeners = config.network.listeners.iter();
+    listeners.all(|one| one.protocol == SecurityProtocol::Plaintext && is_loopback(&one.host))
+        && !config.properties.contains_key("authorizer.class.name")
 }
 
 /// Stops a new node whose container asks for something unsupported. Earlier releases ignored these requests, so a

@@ -184,6 +184,19 @@ fn a_node_of_many_has_its_address_its_data_and_three_replicas() {
 }
 
 #[test]
+fn a_cluster_of_one_node_can_be_joined_unless_it_lacks_a_required_secret() {
+    for (line, is_joinable) in [
+        ("127.0.0.1:9092", true),
+        ("a:9092", false),
+        ("a:9092 --set odeon.cluster.secret.file=secret", true),
+    ] {
+        let line = format!("--node 1 --cluster {line}");
+        let mesh = start(&Vec::from_iter(line.split(' '))).unwrap().mesh;
+        assert_eq!(matches!(mesh, MeshSource::Cluster), is_joinable, "{line}");
+    }
+}
+
+#[test]
 fn the_file_that_kafka_ships_for_one_node_needs_no_secret() {
     let settings = File::new(FILE).start(&[]).unwrap();
     let source = MeshSource::of_process(&settings.config);
