@@ -4,7 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use odeon_metadata::{ConfigResource, ConfigResourceType, MetadataImage, PartitionImage};
+use odeon_metadata::{
+    ConfigResource, ConfigResourceType, MetadataImage, PartitionImage, directory,
+};
 use odeon_model::config::{ConfigMap, REMOTE_OWNER};
 use odeon_model::{BalancerStatus, NodeId};
 use odeon_schema::metadata::ConfigRecord;
@@ -136,6 +138,16 @@ impl Restrictions {
         });
         decommissioned.chain(failing).chain(without_store).collect()
     }
+}
+
+/// Whether the log directory of a replica has failed. A replica in `LOST` is copying its records again by itself.
+pub fn has_failed_directory(
+    image: &MetadataImage,
+    partition: &PartitionImage,
+    node: NodeId,
+) -> bool {
+    let known = image.broker(node).zip(partition.directory(node));
+    known.is_some_and(|(broker, id)| id != directory::LOST && !broker.is_online(id))
 }
 
 pub(crate) fn is_tiered(image: &MetadataImage, topic: &str) -> bool {

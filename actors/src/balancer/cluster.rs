@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use odeon_metadata::{PartitionImage, TopicImage, directory};
+use odeon_metadata::{PartitionImage, TopicImage};
 use odeon_model::{NodeId, PartitionId, TopicPartition};
 
 use super::state::Inputs;
@@ -10,7 +10,7 @@ use super::survey::{Replica, Survey};
 use crate::balancer_moves::{self, Key};
 use crate::limits::REPLICAS;
 use crate::placement::{Disk, Level, Nodes, Placement, Space};
-use crate::restrictions::Condition;
+use crate::restrictions::{Condition, has_failed_directory};
 
 /// Why the Balancer cannot move any replica of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,16 +119,14 @@ impl<'a> Cluster<'a> {
         name: &TopicPartition,
         partition: &PartitionImage,
     ) -> bool {
-        let Some(broker) = inputs.image.broker(node).filter(|one| one.is_active()) else {
+        if !inputs.image.is_active(node) {
             return false;
-        };
-        // A replica in `LOST` is copying its records again by itself.
-        let has_failed = |id| id != directory::LOST && !broker.is_online(id);
+        }
         let space = &self.nodes.space;
         let is_full = |disk: &Disk| space.excess(disk, Level::Emergency) > 0;
         let disks = space.disks(node);
         let own = disks.iter().find(|disk| disk.size_of(name).is_some());
-        partition.directory(node).is_some_and(has_failed)
+        has_failed_directory(&inputs.image, partition, node)
             // A replica that the broker reports on none of its working disks could not be created or opened.
             || own.map_or(!disks.is_empty(), is_full)
             // The free space does not show an exhausted quota.

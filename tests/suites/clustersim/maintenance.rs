@@ -19,6 +19,8 @@ fn scenario<F: Future<Output = ()> + Send>(test: impl FnOnce(TestCluster) -> F +
     let builder = ClusterBuilder::new(4)
         .voters(1)
         .set("min.insync.replicas", "1")
+        .set("broker.heartbeat.interval.ms", "375")
+        .set_on(3, "log.dirs", "/data,/more")
         .simulated(&clock, &rng);
     let work = async move {
         let cluster = builder.start().await;
@@ -235,5 +237,38 @@ fn a_leader_that_cannot_write_is_reported_until_it_is_reassigned() {
         run(&cluster, "partition reassign t:0 --replicas 3").await;
         cluster.topic("t").produce(0, "second").await;
         assert_eq!(problems(&cluster).await, "");
+    });
+}
+
+#[test]
+fn an_idle_follower_on_a_failed_directory_stays_out_of_the_isr_until_its_restart() {
+    scenario(|cluster| async move {
+        let directory = cluster.log(3, "t", 0).unwrap().directory();
+        let other = cluster.create_topic("other", 2, 4).await;
+        pass(&cluster, 1).await;
+        cluster.disk(3).fail(DiskFault {
+            path_contains: format!("{}/other-", directory.path().display()),
+            ..DiskFault::next(DiskOp::Write)
+        });
+        for index in 0..2 {
+            other.produce(index, "fails").await;
+        }
+        pass(&cluster, 3).await;
+        assert!(directory.is_offline());
+        drop(directory);
+        let isr = || {
+            cluster
+                .newest_image()
+                .unwrap()
+                .partition("t", 0)
+                .unwrap()
+                .isr
+                .clone()
+        };
+        assert_eq!(isr(), [2]);
+        cluster.stop(3).await;
+        Box::pin(cluster.restart(3)).await;
+        pass(&cluster, 2).await;
+        assert_eq!(isr(), [2, 3]);
     });
 }

@@ -29,7 +29,8 @@ use crate::settings::log_config;
 
 static STARTING: StallKind = StallKind {
     symptom: "cannot start a replica, which serves nothing",
-    remedy: "Repair the cause, and the node retries by itself. Or reassign the partition to other nodes.",
+    remedy: "Repair the cause, and the node retries by itself; an offline log directory also needs a restart. \
+             Or reassign the partition to other nodes.",
 };
 
 /// A replica's log and its topic's settings.

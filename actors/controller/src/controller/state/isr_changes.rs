@@ -10,6 +10,7 @@ use odeon_schema::metadata::PartitionChangeRecord;
 use super::partitions::{PartitionChange, SAME_LEADER};
 use super::{Decisions, Draft};
 use crate::controller::message::{AlterPartition, AlteredPartition, PartitionAlteration, Refusal};
+use crate::restrictions::has_failed_directory;
 
 impl Decisions {
     /// AlterPartition. Kafka: `ReplicationControlManager.alterPartition`.
@@ -145,7 +146,8 @@ fn check_alteration(
         };
         // Only a broker that joins the ISR has to be active.
         let joins = !current.isr.contains(id);
-        joins && !broker.is_active() || *epoch != -1 && *epoch != broker.epoch
+        joins && (!broker.is_active() || has_failed_directory(image, current, *id))
+            || *epoch != -1 && *epoch != broker.epoch
     };
     if isr.iter().any(ineligible) {
         return Err(ErrorCode::IneligibleReplica);

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use odeon_actors_controller::restrictions::has_failed_directory;
 use odeon_kernel::spawn;
 use odeon_metadata::PartitionImage;
 use odeon_model::NodeId;
@@ -80,7 +81,14 @@ impl Leading {
         let arguments = &self.arguments;
         let now = arguments.clock.monotonic();
         let changer = &arguments.changer;
-        let may_join = |id, epoch| changer.may_join(id, epoch);
+        let may_join = |id, epoch| {
+            // The last report from a directory that has failed still matches an idle log.
+            let image = changer.image();
+            let partition =
+                image.partition_by_id(arguments.view.topic_id, arguments.view.partition);
+            changer.may_join(id, epoch)
+                && !partition.is_some_and(|one| has_failed_directory(&image, one, id))
+        };
         let health = match (arguments.log.damage(), self.is_full) {
             (Some(_), _) => LogHealth::Corrupt,
             (None, true) => LogHealth::Full,
