@@ -108,6 +108,18 @@ impl Decisions {
         if is_done {
             return Err(ErrorCode::ElectionNotNeeded.into());
         }
+        let unfit = without_store(image, name, current);
+        if current.has_leader()
+            && !unfit.contains(&current.leader)
+            && let Some(id) = current.preferred_leader().filter(|id| unfit.contains(id))
+        {
+            return Err(Refusal::new(
+                ErrorCode::PreferredLeaderNotAvailable,
+                format!(
+                    "Node {id} cannot use the remote store, so it could not serve the whole partition."
+                ),
+            ));
+        }
         let change = || self.change_of(image, topic, partition, current);
         let best = self.compare_logs(image, topic, partition, Trigger::Operator);
         let record = match (election, best) {

@@ -163,7 +163,7 @@ fn draining_and_undraining_keep_the_excluded_nodes_of_the_file_unless_those_are_
 }
 
 #[test]
-fn a_failover_of_a_tiered_partition_prefers_a_replica_with_the_store() {
+fn an_election_for_a_tiered_partition_prefers_a_replica_with_the_store() {
     let enabled = (
         "remote.log.storage.system.enable".to_owned(),
         "true".to_owned(),
@@ -188,6 +188,26 @@ fn a_failover_of_a_tiered_partition_prefers_a_replica_with_the_store() {
             ..Condition::default()
         },
     );
+    for (order, error) in [
+        ([2, 1, 3], ErrorCode::PreferredLeaderNotAvailable),
+        ([1, 2, 3], ErrorCode::ElectionNotNeeded),
+    ] {
+        let reorder = odeon_schema::metadata::PartitionChangeRecord {
+            topic_id: cluster.image.topic("tiered").unwrap().id,
+            partition_id: 0,
+            replicas: Some(order.to_vec()),
+            ..Default::default()
+        };
+        let results = cluster.decide(|d, draft, _| {
+            draft.push(reorder);
+            d.elect_leaders(
+                draft,
+                Election::Preferred,
+                Some(vec![("tiered".to_owned(), 0)]),
+            )
+        });
+        assert_eq!(results[0].error, error);
+    }
     for (lost, leaders) in [(1, [3, 2]), (3, [2, 2])] {
         cluster
             .decide(|d, draft, _| d.unregister_broker(draft, lost))
