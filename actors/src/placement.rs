@@ -126,11 +126,20 @@ impl Nodes {
     }
 }
 
-/// Relieves full disks, and evens out the nodes' replicas, bytes and preferred leaders. No partition ends up in fewer
-/// racks.
+/// Relieves full disks, spreads partitions over the racks, and evens out the nodes' replicas, bytes and preferred
+/// leaders.
 pub fn rebalance(partitions: &mut [Placement], nodes: &mut Nodes) {
     let mut moves = relieve(partitions, nodes);
-    moves += even_counts(partitions, nodes);
+    loop {
+        while spread_racks(partitions, nodes) > 0 {
+            moves += 1;
+        }
+        moves += even_counts(partitions, nodes);
+        // Evening out may give a partition its first rack, and only then can one move gain a second.
+        if spread_racks(partitions, nodes) == 0 {
+            break;
+        }
+    }
     moves += even_bytes(partitions, nodes);
     leaders::balance(partitions, &nodes.ids, moves > 0);
 }

@@ -179,12 +179,12 @@ fn explain_shortage(shortage: Shortage, partition: &Placement) -> &'static str {
                 .iter()
                 .any(|id| !partition.replicas.contains(id)) =>
         {
-            "The nodes that could take them are decommissioned or cannot use the remote store. Add a node, or see \
-             `odeon cluster balancer`"
+            "The nodes that could take them are decommissioned or cannot use the remote store. Add a node, undrain \
+             one, or repair its access to the store"
         }
         Shortage::Nodes => "No other live node can take them. Add a node, or undrain one",
         Shortage::Space => {
-            "The other nodes lack disk space or are at their limit of replicas. Add a node, or delete data"
+            "The other nodes lack disk space or have reached odeon.limit.replicas. Add a node, or delete data"
         }
     }
 }

@@ -341,13 +341,18 @@ proptest! {
         let racks = racks(&names[..nodes as usize]);
         let mut after = before.clone();
         rebalance(&mut after, &racks);
+        let most = rack_count(&racks, 1..=nodes);
+        let is_spread = |ids: &[NodeId]| rack_count(&racks, ids.iter().copied()) == most.min(ids.len());
+        let rack_count = |ids: &[NodeId]| rack_count(&racks, ids.iter().copied());
         for (old, new) in lists(&before).into_iter().zip(lists(&after)) {
-            let rack_count = |ids: &[NodeId]| rack_count(&racks, ids.iter().copied());
+            prop_assert!(is_spread(new) || racks.values().any(Option::is_none));
             prop_assert_eq!(new.len(), old.len());
             prop_assert_eq!(new.iter().collect::<BTreeSet<_>>().len(), old.len());
             prop_assert!(rack_count(new) >= rack_count(old));
         }
-        prop_assert!(spread(&replica_counts(&after, nodes)) <= spread(&replica_counts(&before, nodes)));
+        if lists(&before).into_iter().all(is_spread) {
+            prop_assert!(spread(&replica_counts(&after, nodes)) <= spread(&replica_counts(&before, nodes)));
+        }
         let mut again = after.clone();
         rebalance(&mut again, &racks);
         prop_assert_eq!(again, after);

@@ -15,8 +15,8 @@ const MAX_PERCENT: i64 = 80;
 
 const AFTER_HELP: &str = "\
 The plan moves replicas off disks that are over 80 % full, and evens out the replicas, bytes and
-leaders of the nodes as far as their free space allows. It keeps each partition in as many racks as
-before, and gives a node nothing that it cannot serve. It undoes a drain, but not a decommission.
+leaders of the nodes as far as their free space allows. It puts each partition in as many racks as
+it can, and gives a node nothing that it cannot serve. It undoes a drain, but not a decommission.
 
 Examples:
   odeon cluster rebalance --dry-run
