@@ -47,12 +47,14 @@ fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: Symptom) {
     );
 }
 
-/// Searches the seeds from `first` on that have the features which the bug needs.
+/// Searches the seeds from `first` on that have the features which the bug needs, and lack those with a `!`.
 fn find_in_swarm(planted: impl Into<Plant>, needs: &str, first: u64, symptom: Symptom) {
     let seeds = (number("ODEON_SIM_FROM", first)..).filter(|seed| {
         let setup = Setup::new(*seed);
         let features = features::of(&setup, &setup.actions, &setup.faults);
-        needs.split(' ').all(|name| features[name])
+        needs
+            .split(' ')
+            .all(|name| features[name.trim_start_matches('!')] != name.starts_with('!'))
     });
     search(planted.into(), Suite::Swarm, seeds, symptom);
 }
@@ -99,7 +101,7 @@ fn truncating_to_the_high_watermark_is_found() {
 fn an_isr_change_from_an_old_epoch_is_found() {
     find_in_swarm(
         Bug::UncheckedEpochs,
-        "redundant Faults LeaderCutOff",
+        "redundant Faults LeaderCutOff few-faults nodes=3-4",
         0,
         COMMITTED_RECORD_LOST,
     );
@@ -253,7 +255,7 @@ fn a_journal_file_that_is_reused_too_early_is_found() {
 fn an_election_without_a_comparison_of_logs_is_found() {
     find_in_swarm(
         Bug::UncomparedLogs,
-        "damage=rollback stale-majority",
+        "damage=rollback stale-majority nodes=3-4",
         0,
         COMMITTED_RECORD_LOST,
     );
@@ -264,9 +266,9 @@ fn an_election_without_a_comparison_of_logs_is_found() {
 fn a_recovery_that_overlooks_lost_files_is_found() {
     find_in_swarm(
         Bug::UnreportedLoss,
-        "damage=bit",
+        "damage=lost-segment busy !compaction !retention !tiering",
         0,
-        &["replicas differ", "is corrupt on node"],
+        &["replicas differ"],
     );
 }
 
@@ -275,7 +277,7 @@ fn a_recovery_that_overlooks_lost_files_is_found() {
 fn a_rolled_back_voter_that_votes_is_found() {
     find_in_swarm(
         Bug::RolledBackVoter,
-        "damage=rollback stale-majority",
+        "damage=rollback stale-majority nodes=3-4",
         0,
         METADATA_LOST,
     );
@@ -297,7 +299,7 @@ fn a_leader_with_a_hanging_disk_is_found() {
 fn removing_a_tombstone_that_a_replica_lacks_is_found() {
     find_in_swarm(
         Bug::EarlyTombstoneRemoval,
-        "compaction tombstones=short Damage",
+        "compaction tombstones=short redundant LostNode balancer=off busy !retention",
         0,
         DELETED_KEY_RETURNS,
     );

@@ -101,6 +101,8 @@ pub struct Setup {
     pub has_short_wait: bool,
     /// What a `Damage` round does to its victim's files.
     pub damage: Damage,
+    /// The damaged file is the first segment of a partition of `orders`.
+    pub aims_at_segment: bool,
     /// In such a round, a minority falls behind first, and then forms a majority with the victim.
     pub has_stale_majority: bool,
     pub has_transactions: bool,
@@ -128,6 +130,7 @@ impl Setup {
             separate_controllers: 0,
             bandwidth: None,
             damage: Damage::DeleteDirectory,
+            aims_at_segment: false,
             has_stale_majority: false,
             spare: (nodes < 7 && rng.one_in(3)).then_some(nodes + 1),
             racks: rng.one_of(&[Racks::None, Racks::Some, Racks::All]),
@@ -184,6 +187,10 @@ impl Setup {
             setup.damage = Damage::random(&rng);
         }
         setup.has_stale_majority = rng.one_in(4);
+        setup.aims_at_segment = matches!(
+            setup.damage,
+            Damage::FlipBit | Damage::Truncate | Damage::DeleteFile
+        ) && rng.one_in(3);
         setup
     }
 

@@ -45,12 +45,14 @@ pub async fn lose_data(world: &World) {
         },
         choice if is_worst_case || choice == 2 => {
             // A minority falls behind, so that the victim's copy counts for what is acknowledged next.
-            let others = shuffled_nodes(world).into_iter().filter(|id| *id != victim);
+            let others = shuffled_nodes(world)
+                .into_iter()
+                .filter(|id| *id != victim && cluster.is_voter(*id));
             for id in others.take((world.setup.voters as usize - 1) / 2) {
                 take_down(world, id).await;
                 stale.push(id);
             }
-            world.pause(3_000).await;
+            world.clock.sleep(Duration::from_secs(3)).await;
         }
         _ => {}
     }
@@ -133,7 +135,10 @@ fn damage_at_random(world: &World, id: NodeId, backup: &Backup) {
     let kind = setup.damage;
     // A node that misses one of several directories exits by design, because the disk may not be mounted yet.
     let keeps_mounts = kind == Damage::DeleteDirectory && setup.log_dirs != setup.metadata_dir;
-    let is_allowed = |path: &Path| !(keeps_mounts && path.parent() == Some(Path::new("/")));
+    let is_allowed = |path: &Path| match setup.aims_at_segment {
+        true => (0..2).any(|index| path.ends_with(format!("orders-{index}/{:020}.log", 0))),
+        false => !(keeps_mounts && path.parent() == Some(Path::new("/"))),
+    };
     damage(world, id, kind, backup, is_allowed);
 }
 
