@@ -10,8 +10,8 @@ mod source;
 
 pub use context::TaskContext;
 pub use error::{ConnectError, Result};
-pub(crate) use log::LogRequest;
-pub use log::{Bookmark, LogState};
+pub(crate) use log::SinkRequest;
+pub use log::{Bookmark, LogState, OffsetKeys};
 pub(crate) use report::Report;
 pub(crate) use signal::CHANNEL;
 pub use signal::Signal;

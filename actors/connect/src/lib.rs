@@ -50,7 +50,7 @@ pub use access::Access;
 #[doc(hidden)]
 pub use access::secrets::Secrets;
 #[doc(hidden)]
-pub use api::{Bookmark, LogState};
+pub use api::{Bookmark, LogState, OffsetKeys};
 pub use api::{
     ConnectError, Offsets, Position, Reply, Result, Signal, Sink, SinkMessage, SinkRecord, Source,
     SourceBatch, SourceMessage, TaskContext,

@@ -15,6 +15,8 @@ pub(crate) const MAX_TASKS_PER_WORKER: usize = 1_000;
 pub(crate) const MAX_TRANSFORMS: usize = 100;
 /// The most topics that are remembered as used by one connector.
 pub(crate) const MAX_TRACKED_TOPICS: usize = 10_000;
+/// The most values that one sink pins.
+pub(crate) const MAX_PINS: usize = 10_000;
 /// The longest error in a task's status, in bytes.
 pub(crate) const MAX_ERROR_BYTES: usize = 4_000;
 /// How long a task may take to stop before it is abandoned and fenced.

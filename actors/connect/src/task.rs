@@ -7,7 +7,7 @@
 //! | `run` | what both directions need: configuration, client, deadlines |
 //! | `source`, `sink` | the Kafka side: transactions, the consumer group, commits |
 //! | `batch_limit` | how many records a sink gets at a time |
-//! | `logs` | a sink's requests to inspect a partition's log |
+//! | `sink_requests` | a sink's requests to inspect a log or to pin a value |
 //! | `signals` | requests to a running source |
 //! | `thread`, `source_thread`, `sink_thread` | the plugin side, on a thread of its own |
 //! | `pipeline`, `bad_records` | converters and transforms; `errors.*` |
@@ -16,11 +16,11 @@ mod actor;
 mod bad_records;
 mod batch_limit;
 mod health;
-mod logs;
 mod pipeline;
 mod run;
 mod signals;
 mod sink;
+mod sink_requests;
 mod sink_thread;
 mod source;
 mod source_thread;

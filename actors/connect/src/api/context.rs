@@ -12,12 +12,12 @@ use tokio::sync::mpsc;
 
 use super::signal::Inbox;
 use super::{
-    Bookmark, ConnectError, LogRequest, LogState, Position, Reply, Report, Result, Signal,
+    Bookmark, ConnectError, LogState, Position, Reply, Report, Result, Signal, SinkRequest,
 };
 use crate::access::Access;
 
-/// The least time that the worker gets to read a log.
-const INSPECTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// The least time that the worker gets for a sink's request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The identity of a task, its committed positions, and what the worker allows it to access. Cheap to clone.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub struct TaskContext {
     predates_0_1_2: bool,
     /// The monotonic time before which no call times out.
     extended_until: Arc<Mutex<Duration>>,
-    log_requests: Option<mpsc::Sender<LogRequest>>,
+    sink_requests: Option<mpsc::Sender<SinkRequest>>,
     is_unbuffered: Arc<AtomicBool>,
 }
 
@@ -55,7 +55,7 @@ impl TaskContext {
             has_legacy_defaults: false,
             predates_0_1_2: false,
             extended_until: Arc::default(),
-            log_requests: None,
+            sink_requests: None,
             is_unbuffered: Arc::default(),
         }
     }
@@ -169,8 +169,8 @@ impl TaskContext {
         locks::lock(&self.extended_until).saturating_sub(self.clock.monotonic())
     }
 
-    pub(crate) fn with_log_requests(mut self, requests: mpsc::Sender<LogRequest>) -> Self {
-        self.log_requests = Some(requests);
+    pub(crate) fn with_sink_requests(mut self, requests: mpsc::Sender<SinkRequest>) -> Self {
+        self.sink_requests = Some(requests);
         self
     }
 
@@ -184,12 +184,28 @@ impl TaskContext {
         partition: &TopicPartition,
         record: Option<Bookmark>,
     ) -> Result<LogState> {
-        let ended = || ConnectError::retriable("only a running sink can inspect a partition's log");
-        let requests = self.log_requests.as_ref().ok_or_else(ended)?;
-        let (reply, state) = Reply::channel();
-        self.extend_call(INSPECTION_TIMEOUT);
-        drop(requests.send((partition.clone(), record, reply)).await);
-        state.await.map_err(|_| ended())?
+        self.request(|reply| SinkRequest::Inspect(partition.clone(), record, reply))
+            .await
+    }
+
+    /// Returns the first value that a task of this sink has given for `subject`. It is stored until the connector is
+    /// deleted, for facts about the target's data that the target cannot store.
+    ///
+    /// # Errors
+    /// The cluster does not respond, or this is not the context of a running sink.
+    #[doc(hidden)]
+    pub async fn pin(&self, subject: &str, value: &str) -> Result<String> {
+        self.request(|reply| SinkRequest::Pin(subject.replace('/', "%2F"), value.into(), reply))
+            .await
+    }
+
+    async fn request<T>(&self, request: impl FnOnce(Reply<T>) -> SinkRequest) -> Result<T> {
+        let ended = || ConnectError::retriable("the task is not a running sink");
+        let requests = self.sink_requests.as_ref().ok_or_else(ended)?;
+        let (reply, response) = Reply::channel();
+        self.extend_call(REQUEST_TIMEOUT);
+        drop(requests.send(request(reply)).await);
+        response.await.map_err(|_| ended())?
     }
 
     /// Declares that a sink's `put` makes records durable, and stops at the first that it rejects unless bad records

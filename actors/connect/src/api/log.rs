@@ -4,7 +4,7 @@
 
 use odeon_client::{ConsumedRecord, TopicPartition};
 
-use super::Reply;
+use super::{ConnectError, Offsets, Reply, Result, TaskContext};
 
 /// Identifies a record by its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,4 +42,41 @@ pub struct LogState {
     pub has_record: Option<bool>,
 }
 
-pub(crate) type LogRequest = (TopicPartition, Option<Bookmark>, Reply<LogState>);
+/// What a sink needs from its task's client.
+pub(crate) enum SinkRequest {
+    Inspect(TopicPartition, Option<Bookmark>, Reply<LogState>),
+    /// A subject and its value.
+    Pin(String, String, Reply<String>),
+}
+
+/// Stops a sink that identifies records by their offsets before a recreated topic overwrites the older records.
+#[derive(Debug, Default)]
+pub struct OffsetKeys {
+    /// The last offset of each partition.
+    checked: Offsets,
+}
+
+impl OffsetKeys {
+    /// Compares the topic's id at a partition's first record, and when its offsets go back.
+    ///
+    /// # Errors
+    /// The topic is not the one that the connector has written before, or the cluster does not respond.
+    pub async fn check(&mut self, record: &ConsumedRecord, task: &TaskContext) -> Result<()> {
+        let partition = &record.partition;
+        let last = self.checked.insert(partition.clone(), record.offset);
+        if last.is_some_and(|last| last < record.offset) {
+            return Ok(());
+        }
+        let (topic, id) = (
+            &partition.topic,
+            task.inspect_log(partition, None).await?.topic_id,
+        );
+        if task.pin(&format!("topic:{topic}"), &id).await? == id {
+            return Ok(());
+        }
+        Err(ConnectError::fatal(format!(
+            "the topic {topic} was recreated, and the sink identifies records by their offsets, so new records would \
+             overwrite the old ones. Delete the connector, and create it again with another table or index"
+        )))
+    }
+}

@@ -243,6 +243,11 @@ impl<'a> Round<'a> {
                 entries.push(Entry::Signal(name.clone(), id.clone(), None));
             }
         }
+        for (name, subject) in state.pins.keys() {
+            if !state.has(name) {
+                entries.push(Entry::Pin(name.clone(), subject.clone(), None));
+            }
+        }
         for (name, topics) in &state.topics {
             if !state.has(name) {
                 let deleted = |topic: &String| Entry::Topic(name.clone(), topic.clone(), false);

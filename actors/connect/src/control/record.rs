@@ -10,6 +10,7 @@
 //! | `status/NAME/N` | [`TaskStatus`] | the task's worker |
 //! | `topic/NAME/TOPIC` | empty | the worker of a task that used the topic |
 //! | `signal/NAME/ID` | [`SignalRecord`] | the worker that received the REST request, then the task's worker |
+//! | `pin/NAME/SUBJECT` | a string that a sink must find unchanged | the task's worker |
 //! | `barrier` | none | a source task that must see everything before it |
 //!
 //! Readers skip unknown keys and fields, so that workers of different versions can share a topic. For other records
@@ -199,6 +200,8 @@ pub(crate) enum Entry {
     Topic(String, String, bool),
     /// With the connector's name and the signal's id.
     Signal(String, String, Option<SignalRecord>),
+    /// With the connector's name and the subject. See [`TaskContext::pin`](crate::TaskContext::pin).
+    Pin(String, String, Option<String>),
     /// Has no meaning, and is read as an unknown key.
     Barrier,
     /// A connector, the kind of its key whose value is unreadable, and the error. It is never written.
@@ -220,6 +223,7 @@ impl Entry {
             Self::Assignment(id, value) => (format!("assignment/{}", task(id)), json(value)),
             Self::Status(id, value) => (format!("status/{}", task(id)), json(value)),
             Self::Signal(name, id, value) => (format!("signal/{name}/{id}"), json(value)),
+            Self::Pin(name, subject, value) => (format!("pin/{name}/{subject}"), json(value)),
             Self::Barrier | Self::Unreadable(..) => ("barrier".to_owned(), None),
             Self::Topic(name, topic, exists) => {
                 (format!("topic/{name}/{topic}"), exists.then(Bytes::new))
@@ -232,9 +236,7 @@ impl Entry {
     /// Only an operator can replace a configuration or a target, so that connector fails. Any other value counts as
     /// deleted, and the workers write it again if they need it. An unreadable key is skipped.
     pub(crate) fn in_place_of(key: &[u8], error: &str) -> Option<Self> {
-        let error = |remedy| {
-            format!("{error}. Upgrade this worker if a newer one wrote it, or else {remedy}")
-        };
+        let error = |remedy| format!("{error}. Unless a newer worker wrote it, {remedy}");
         Some(match Self::decode(key, None).ok()?? {
             Self::Config(name, _) => {
                 Self::Unreadable(name, "config", error("submit the configuration again"))
@@ -256,7 +258,7 @@ impl Entry {
         let Some((kind, name)) = key.split_once('/') else {
             return Ok(None);
         };
-        // A connector's name may contain slashes; a task number, a signal id and a topic name cannot.
+        // A connector's name may contain slashes; the last part of a key cannot.
         let pair = || name.rsplit_once('/').ok_or("the key has too few parts");
         let task = || {
             let (connector, index) = pair()?;
@@ -271,6 +273,7 @@ impl Entry {
             "assignment" => Self::Assignment(task()?, json(value)?),
             "status" => Self::Status(task()?, json(value)?),
             "topic" => Self::Topic(pair()?.0.to_owned(), pair()?.1.to_owned(), value.is_some()),
+            "pin" => Self::Pin(pair()?.0.to_owned(), pair()?.1.to_owned(), json(value)?),
             "signal" => Self::Signal(pair()?.0.to_owned(), pair()?.1.to_owned(), json(value)?),
             _ => return Ok(None),
         }))

@@ -39,6 +39,8 @@ pub(crate) struct State {
     pub(crate) topics: BTreeMap<String, BTreeSet<String>>,
     /// By connector and id.
     pub(crate) signals: BTreeMap<(String, String), Versioned<SignalRecord>>,
+    /// By connector and subject.
+    pub(crate) pins: BTreeMap<(String, String), String>,
     /// The errors of [`Entry::Unreadable`].
     errors: BTreeMap<(String, &'static str), String>,
 }
@@ -64,6 +66,12 @@ impl State {
         let mut signals: Vec<_> = own.collect();
         signals.sort_unstable_by_key(|(_, signal)| signal.offset);
         signals
+    }
+
+    /// The subjects of a connector's pins.
+    pub(crate) fn pins_of(&self, connector: &str) -> impl Iterator<Item = &String> {
+        let from = self.pins.range((connector.to_owned(), String::new())..);
+        from.map_while(move |((name, subject), _)| (name == connector).then_some(subject))
     }
 
     /// The oldest format version among this worker and the other live ones; `None` if one runs Odeon 0.1.0.
@@ -102,6 +110,7 @@ impl State {
             Entry::Signal(name, id, signal) => {
                 set(&mut self.signals, (name, id), at(offset, signal))
             }
+            Entry::Pin(name, subject, value) => set(&mut self.pins, (name, subject), value),
             Entry::Barrier => {}
             Entry::Topic(name, topic, true) => {
                 self.topics.entry(name).or_default().insert(topic);

@@ -348,6 +348,7 @@ fn stored_records_keep_their_format() {
             r#"{"epoch":4,"state":"FAILED","error":"e","is_retrying":true,"counters":{"restarts":1,"records":2,"skipped":3,"last_commit_ms":4,"lag":null}}"#,
         ),
         ("topic/a/b/orders", ""),
+        ("pin/a/b/unit:orders:copy:at", r#""milliseconds""#),
         // Since format version 7.
         (
             "signal/a/b/9-0a",

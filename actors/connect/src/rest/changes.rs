@@ -286,12 +286,14 @@ fn check_exists(worker: &Shared, name: &str) -> Result<(), Response> {
 pub(super) async fn delete(worker: &Shared, name: &str) -> Outcome {
     let _changing = worker.rest.changes.lock().await;
     check_exists(worker, name)?;
-    worker
-        .write(&[
-            Entry::Config(name.to_owned(), None),
-            Entry::Target(name.to_owned(), None),
-        ])
-        .await?;
+    let mut entries = vec![
+        Entry::Config(name.to_owned(), None),
+        Entry::Target(name.to_owned(), None),
+    ];
+    // The connector may be created again before the planner has removed its pins.
+    let deleted = |subject: &String| Entry::Pin(name.to_owned(), subject.clone(), None);
+    entries.extend(worker.state.borrow().pins_of(name).map(deleted));
+    worker.write(&entries).await?;
     tracing::info!(connector = name, "deleted connector");
     empty(204)
 }

@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 
 use super::bad_records::{BadRecord, ErrorHandler, tolerates};
 use super::health::Health;
-use super::logs;
 use super::run::Run;
+use super::sink_requests;
 use super::sink_thread::{Put, SinkThread};
 use super::subscription::Subscription;
 use super::thread::PluginThread;
@@ -35,8 +35,8 @@ pub(super) async fn run(
     start: &Start<SinkMessage>,
     config: &SinkConfig,
 ) -> Result<(), Failure> {
-    let (log_requests, requests) = mpsc::channel(1);
-    let context = run.context().with_log_requests(log_requests);
+    let (sender, requests) = mpsc::channel(1);
+    let context = run.context().with_sink_requests(sender);
     let Some(opened) = run
         .unless_stopping(Box::pin(Sink::open(run, start, config, context)))
         .await
@@ -55,7 +55,7 @@ pub(super) async fn run(
     });
     tokio::select! {
         biased;
-        never = Box::pin(logs::serve(run, &client, requests)) => match never {},
+        never = Box::pin(sink_requests::serve(run, &client, requests)) => match never {},
         ended = consuming => ended,
     }
 }

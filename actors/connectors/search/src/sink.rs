@@ -5,8 +5,8 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 use odeon_connect::{
-    Access, Backoff, ConfigError, ConnectError, Offsets, Result, Sink, SinkRecord, TaskContext,
-    TopicPartition,
+    Access, Backoff, ConfigError, ConnectError, OffsetKeys, Offsets, Result, Sink, SinkRecord,
+    TaskContext, TopicPartition,
 };
 use reqwest::StatusCode;
 
@@ -41,6 +41,7 @@ pub(crate) struct SearchSink {
     indices: Indices,
     pending: Vec<Pending>,
     replays: BTreeMap<TopicPartition, Replay>,
+    offset_keys: OffsetKeys,
     /// The size of the pending actions' lines.
     request_bytes: usize,
     /// The size of the pending actions with their records.
@@ -74,6 +75,7 @@ impl Sink for SearchSink {
             indices: Indices::default(),
             pending: Vec::new(),
             replays: BTreeMap::new(),
+            offset_keys: OffsetKeys::default(),
             request_bytes: 0,
             held_bytes: 0,
             request_limit: config.bulk_records(),
@@ -117,6 +119,11 @@ impl Sink for SearchSink {
 
 impl SearchSink {
     async fn add(&mut self, action: Action, record: &SinkRecord) -> Result<()> {
+        if action.id.is_some() && self.config.ignores_key(&record.topic) {
+            self.offset_keys
+                .check(record.original(), &self.task)
+                .await?;
+        }
         let has_mapping =
             action.operation != Operation::Delete && !self.config.ignores_schema(&record.topic);
         let schema = record.value.schema.as_deref().filter(|_| has_mapping);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use odeon_connect::Value;
+use odeon_connect::{Result, TaskContext, Value};
 
 use super::ddl::created_as;
 use super::kind::{Kind, MICROSECONDS, item_schema};
@@ -12,7 +12,7 @@ use crate::limit::Limit;
 use crate::table::{Class, Column, Table};
 
 const PLAIN: &str = "plain numbers";
-/// The most topics whose units are remembered.
+/// The most topics whose units are cached.
 const MAX_TOPICS: usize = 10_000;
 
 /// What a field's integers count, or those of its items.
@@ -87,42 +87,51 @@ fn mixed(found: &str, expected: &str) -> String {
     )
 }
 
-/// The first unit of each topic's fields, for the columns whose definition shows none.
+/// The first unit of the columns whose definition shows none, by topic and table. It caches the task's pins.
 #[derive(Default)]
-pub(super) struct Units(HashMap<Arc<str>, HashMap<String, &'static str>>);
+pub(super) struct Units(HashMap<(Arc<str>, String), HashMap<String, String>>);
 
 impl Units {
-    pub(super) fn check(
+    /// Why the row is bad, if a field has another unit than it first had.
+    pub(super) async fn changed(
         &mut self,
         topic: &Arc<str>,
         row: &Row<'_>,
         table: &Table,
-    ) -> Result<(), String> {
+        task: &TaskContext,
+    ) -> Result<Option<String>> {
         if self.0.len() > MAX_TOPICS {
             self.0.clear();
         }
-        let known = self.0.entry(Arc::clone(topic)).or_default();
-        for field in row
-            .fields
-            .iter()
-            .filter(|field| field.schema.is_some() && !field.value.is_null())
-        {
+        let known = self
+            .0
+            .entry((Arc::clone(topic), row.table.clone()))
+            .or_default();
+        for field in &row.fields {
+            if field.schema.is_none() || field.value.is_null() || field.is_unavailable {
+                continue;
+            }
             let column = table.find(&field.name).map(|index| &table.columns[index]);
-            let Some(column) = column.filter(|column| is_numeric(column)) else {
+            let Some(Column { name, .. }) = column.filter(|column| {
+                is_numeric(column) && matches!(created_as(column), None | Some("BIGINT"))
+            }) else {
                 continue;
             };
-            match known.get(&column.name) {
-                Some(first) if *first != unit(field) => {
-                    let problem = mixed(unit(field), first);
-                    return Err(format!(
-                        "the field {:?} does not fit its column in {}: {problem}",
-                        field.name, table.name
-                    ));
-                }
-                Some(_) => {}
-                None => _ = known.insert(column.name.clone(), unit(field)),
+            let found = unit(field);
+            if !known.contains_key(name) {
+                let subject = format!("unit:{topic}:{}:{name}", table.name);
+                known.insert(name.clone(), task.pin(&subject, found).await?);
+            }
+            if known[name] != found {
+                return Ok(Some(format!(
+                    "the field {:?} does not fit its column in {}: {}, and then delete the connector and create it \
+                     again, which keeps its offsets",
+                    field.name,
+                    table.name,
+                    mixed(found, &known[name])
+                )));
             }
         }
-        Ok(())
+        Ok(None)
     }
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use odeon_connect::{Backoff, Bookmark, ConnectError, Result, SinkRecord, TaskContext};
+use odeon_connect::{Backoff, Bookmark, ConnectError, OffsetKeys, Result, SinkRecord, TaskContext};
 
 use super::apply::apply;
 use super::change::Change;
-use super::config::Settings;
+use super::config::{KeyMode, Settings};
 use super::offsets::{History, OffsetsTable};
 use super::row::Row;
 use super::tables::{Binding, Tables};
@@ -33,6 +33,7 @@ pub(super) struct Writer {
     pub(super) offsets: Option<OffsetsTable>,
     pub(super) tables: Tables,
     units: Units,
+    offset_keys: OffsetKeys,
     task: TaskContext,
     /// Without `errors.tolerance=all`, nothing after a bad record is written.
     tolerates: bool,
@@ -64,6 +65,7 @@ impl Writer {
             offsets,
             tables: Tables::default(),
             units: Units::default(),
+            offset_keys: OffsetKeys::default(),
             task: task.clone(),
             tolerates: tolerance.is_some_and(|value| value.trim().eq_ignore_ascii_case("all")),
         })
@@ -71,6 +73,13 @@ impl Writer {
 
     pub(super) async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         self.tables.age();
+        if self.settings.key_mode == KeyMode::Kafka {
+            for record in records {
+                self.offset_keys
+                    .check(record.original(), &self.task)
+                    .await?;
+            }
+        }
         let same_partition =
             |a: &SinkRecord, b: &SinkRecord| a.original().partition == b.original().partition;
         let size = self.settings.batch_size;
@@ -125,10 +134,10 @@ impl Writer {
                             ))
                         }
                         Ok(Binding::Change(change)) => {
-                            match self.units.check(&record.topic, &row, &change.table) {
-                                Ok(()) => Step::Write(change),
-                                Err(reason) => Step::Reject(reason),
-                            }
+                            let changed =
+                                self.units
+                                    .changed(&record.topic, &row, &change.table, &self.task);
+                            changed.await?.map_or(Step::Write(change), Step::Reject)
                         }
                         Ok(Binding::Nothing) => Step::Skip,
                         Ok(Binding::Deferred) => break,

@@ -1,4 +1,4 @@
-//! Serves [`TaskContext::inspect_log`](crate::TaskContext::inspect_log) with the task's client.
+//! Serves a sink's calls of `TaskContext::inspect_log` and `TaskContext::pin`.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -10,37 +10,76 @@ use odeon_client::{
 use tokio::sync::mpsc;
 
 use super::run::Run;
-use crate::api::{Bookmark, ConnectError, LogRequest, LogState};
+use crate::api::{Bookmark, ConnectError, LogState, SinkRequest};
+use crate::control::Entry;
 use crate::failure::{Cause, Failure};
+use crate::limits::MAX_PINS;
 
 const POLL_WAIT: Duration = Duration::from_millis(500);
 
 pub(super) async fn serve(
     run: &Run,
     client: &Client,
-    mut requests: mpsc::Receiver<LogRequest>,
+    mut requests: mpsc::Receiver<SinkRequest>,
 ) -> Infallible {
-    while let Some((partition, record, reply)) = requests.recv().await {
-        let inspecting = async {
-            run.rights.check_read(&partition.topic)?;
-            let what = format!("read the log of {partition}");
-            let state = run
-                .kafka(&what, inspect(client, &partition, record))
-                .await?;
-            state.ok_or_else(|| {
-                Failure::new(
-                    Cause::Infrastructure,
-                    format!("failed to {what}: it has no offsets"),
-                )
-            })
-        };
-        reply.send(
-            inspecting
-                .await
-                .map_err(|failure| ConnectError::retriable(failure.message)),
-        );
+    let retriable = |failure: Failure| ConnectError::retriable(failure.message);
+    while let Some(request) = requests.recv().await {
+        match request {
+            SinkRequest::Inspect(partition, record, reply) => {
+                reply.send(
+                    log_state(run, client, &partition, record)
+                        .await
+                        .map_err(retriable),
+                );
+            }
+            SinkRequest::Pin(subject, value, reply) => {
+                reply.send(pin(run, subject, value).await.map_err(retriable));
+            }
+        }
     }
     std::future::pending().await
+}
+
+async fn pin(run: &Run, subject: String, value: String) -> Result<String, Failure> {
+    let (worker, connector) = (&run.task.worker, &run.task.id.connector);
+    let key = (connector.clone(), subject.clone());
+    let stored = || worker.state.borrow().pins.get(&key).cloned();
+    if stored().is_none() {
+        run.check_assignment().await?;
+    }
+    if let Some(first) = stored() {
+        return Ok(first);
+    }
+    let is_full = worker.state.borrow().pins_of(connector).count() >= MAX_PINS;
+    if is_full {
+        tracing::warn!(
+            connector,
+            subject,
+            "the sink has stored its limit of {MAX_PINS} topic ids and units, so it may miss a change of this one"
+        );
+    } else {
+        let entries = [Entry::Pin(connector.clone(), subject, Some(value.clone()))];
+        run.kafka("write to the control topic", worker.write(&entries))
+            .await?;
+    }
+    Ok(value)
+}
+
+async fn log_state(
+    run: &Run,
+    client: &Client,
+    partition: &TopicPartition,
+    record: Option<Bookmark>,
+) -> Result<LogState, Failure> {
+    run.rights.check_read(&partition.topic)?;
+    let what = format!("read the log of {partition}");
+    let state = run.kafka(&what, inspect(client, partition, record)).await?;
+    state.ok_or_else(|| {
+        Failure::new(
+            Cause::Infrastructure,
+            format!("failed to {what}: it has no offsets"),
+        )
+    })
 }
 
 async fn inspect(
