@@ -245,20 +245,33 @@ async fn alter_mysql(
             .await?
             .concat();
         let create = shown.get(1).map_or("", String::as_str);
-        let clauses: Option<Vec<_>> = changes
-            .iter()
-            .map(|change| mysql_clause(change, create))
-            .collect();
-        let unknown =
-            || SqlError::Schema("SHOW CREATE TABLE does not show the column's definition".into());
-        execute(
-            database,
-            &format!(
-                "ALTER TABLE {name} {}",
-                clauses.ok_or_else(unknown)?.join(", ")
-            ),
-        )
-        .await
+        let statement = |changes: &[Modification]| {
+            let clauses: Option<Vec<_>> = changes
+                .iter()
+                .map(|change| mysql_clause(change, create))
+                .collect();
+            let unknown = "SHOW CREATE TABLE does not show the column's definition";
+            clauses
+                .map(|clauses| format!("ALTER TABLE {name} {}", clauses.join(", ")))
+                .ok_or_else(|| SqlError::Schema(unknown.into()))
+        };
+        match execute(database, &statement(&changes)?).await {
+            // The row has no room for longer strings, but the long types are stored outside it.
+            Err(SqlError::Data(cause)) if cause.ends_with("(error 1118)") => {
+                for wider in changes
+                    .iter_mut()
+                    .filter_map(|change| change.wider.as_mut())
+                {
+                    if wider.starts_with("VARCHAR") {
+                        *wider = "LONGTEXT".into();
+                    } else if wider.starts_with("VARBINARY") {
+                        *wider = "LONGBLOB".into();
+                    }
+                }
+                execute(database, &statement(&changes)?).await
+            }
+            result => result,
+        }
     };
     let result = altering.await;
     database.run("SET sql_mode = @odeon_mode").await?;
