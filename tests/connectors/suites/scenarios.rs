@@ -4,7 +4,7 @@
 //! continues. `@` is the scenario's name for its connector, topic and table. `KIND` and `PORT` are the server's,
 //! `FREE` is a free port, and `FILES` an allowed directory. `<<3*c%,>>` is `c0,c1,c2,`. A step or title after
 //! `[postgresql mysql]` applies only to those servers. A step that ends with `=> LINE ; LINE` is repeated until that is
-//! its output.
+//! its output. `%40` is a literal `@`.
 //!
 //! | Step | Effect |
 //! |---|---|
@@ -15,6 +15,7 @@
 //! | `execute WORD` | Runs the message as SQL from that word on, and restarts the connector. |
 //! | `produce KEY VALUE ; ...` | Produces JSON. `typed KEY TYPE LOGICAL VALUE` gives the field `v` a schema. |
 //! | `sql`, `sh`, `request METHOD PATH [BODY]` | Runs SQL, a shell command, or a request to the server. |
+//! | `rest METHOD PATH [BODY]` | Calls Connect's API, and outputs the status and any error. |
 //! | `values`, `stored [NAME]`, `problems` | Outputs the topic, an index or bucket, or the number of problems. |
 //! | `node [OPTION...]`, `offline COMMAND` | Restarts the node with more options, or around a shell command. |
 //! | `released`, `upgrade`, `server [COMMAND]` | Starts the last release; upgrades it; restarts the server. |
@@ -126,7 +127,10 @@ pub(crate) fn run(script: &str, server: Server) -> impl Future<Output = ()> {
             let name = format!("case{number}");
             runner.config = merged(json!({}), settings(&defaults.replace('@', &name)));
             (runner.name, runner.log_start) = (name.clone(), runner.odeon.log().len());
-            for line in lines.flatten().map(|line| line.replace('@', &name)) {
+            for line in lines
+                .flatten()
+                .map(|line| line.replace('@', &name).replace("%40", "@"))
+            {
                 if AssertUnwindSafe(Box::pin(runner.step(&line)))
                     .catch_unwind()
                     .await
@@ -274,7 +278,7 @@ impl Runner {
             // A failure is taken from the status, which does not escape it.
             let warnings = log[self.log_start..]
                 .lines()
-                .filter(|line| !line.contains("task failed"));
+                .filter(|line| !line.contains("task failed") && !line.contains("actor failed"));
             let messages = [&response, &details]
                 .into_iter()
                 .flat_map(strings)
@@ -304,6 +308,16 @@ impl Runner {
                     .map_err(|error| error.to_string())?;
                 let events = self.odeon.consume_all(rest).await;
                 events.iter().map(|event| event.value.to_string()).collect()
+            }
+            ("rest", _) => {
+                let words: Vec<_> = rest.splitn(3, ' ').collect();
+                let body = words.get(2).map(|body| body.parse().unwrap());
+                let (status, body) = self.odeon.rest(words[0], words[1], body).await;
+                let error = body["message"].as_str().filter(|_| status >= 300);
+                [status.to_string()]
+                    .into_iter()
+                    .chain(error.map(String::from))
+                    .collect()
             }
             ("problems", _) => vec![
                 strings(&self.odeon.describe(rest).await["tasks"][0]["problems"])

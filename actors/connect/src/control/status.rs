@@ -117,7 +117,7 @@ fn why_unassigned(
             .map(|dir| format!(" with the file directory {dir}"));
         return Some(format!(
             "no worker runs on host {}{}, where the connector's files are; set odeon.host to move the connector, \
-             or odeon.shared.files=true if every worker sees the same files",
+             or remove it and set odeon.shared.files=true if every worker sees the same files",
             location.host,
             dir.unwrap_or_default(),
         ));

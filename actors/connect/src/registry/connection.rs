@@ -128,7 +128,7 @@ fn check_security_keys(properties: &Properties, urls: &str) -> Result<(), Config
         } else if urls.is_empty() {
             "it has no effect without schema.registry.url"
         } else if name.starts_with("ssl.") && urls.to_ascii_lowercase().contains("http://") {
-            "it has no effect on an http URL; use https in schema.registry.url"
+            "it has no effect on an http URL in schema.registry.url"
         } else {
             continue;
         };

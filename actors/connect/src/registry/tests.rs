@@ -372,7 +372,7 @@ fn a_security_setting_that_is_not_honoured_is_rejected_without_showing_a_passwor
         (
             "http://r",
             "schema.registry.ssl.key.password=hunter2",
-            "use https",
+            "no effect on an http URL",
         ),
         (
             "https://r",

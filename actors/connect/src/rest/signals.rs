@@ -74,7 +74,7 @@ fn check_receiver(worker: &Shared, name: &str) -> Result<(), Response> {
     }
     // The task could move to the older worker, which would not continue what the signal has started.
     if worker.group_format().is_none() {
-        let message = "A worker of this group runs Odeon 0.1.0, which has no signals; upgrade all workers first";
+        let message = "A worker of this group runs Odeon 0.1.0, which has no signals";
         return Err(Response::error(409, message));
     }
     Ok(())

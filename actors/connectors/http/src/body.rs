@@ -45,7 +45,7 @@ impl BodyEncoder {
                 [encoder.prefix, encoder.separator, encoder.suffix] =
                     ["[", ",", "]"].map(String::from);
             } else if encoder.max_records > 1 && encoder.separator == "," {
-                let reason = "several records would not be JSON; set batch.max.size=1, or another batch.separator";
+                let reason = "several records with this batch.separator would not be JSON; set batch.max.size=1";
                 return Err(ConfigError::invalid("batch.json.as.array", "false", reason));
             }
         }

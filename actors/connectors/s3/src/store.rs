@@ -350,3 +350,36 @@ impl Store {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::mock::Mock;
+    use super::*;
+    use crate::config::tests::config;
+
+    #[tokio::test]
+    async fn an_objects_metadata_is_read_and_written_with_or_without_the_last_checksum() {
+        const OLD: &str = "200 OK\r\netag: a\r\nx-amz-meta-odeon-last-offset: 9\r\nx-amz-meta-odeon-records: 3\r\n\
+            x-amz-meta-odeon-first-record-crc32: 7";
+        const NEW: &str = "200 OK\r\netag: a\r\nx-amz-meta-odeon-last-offset: 9\r\nx-amz-meta-odeon-records: 3\r\n\
+            x-amz-meta-odeon-first-record-crc32: 7\r\nx-amz-meta-odeon-last-record-crc32: 4000000000";
+        for (head, last_checksum) in [(OLD, None), (NEW, Some(4_000_000_000))] {
+            let mock = Mock::start(move |_| (head, String::new())).await;
+            let store = Store::new(
+                &config(&[("store.url", &mock.url)]),
+                &TaskContext::new("sink", 0, 1),
+            )
+            .unwrap();
+            let extent = Extent {
+                first: 5,
+                last: 9,
+                records: 3,
+                checksum: 7,
+                last_checksum,
+            };
+            assert_eq!(store.extent("a", 5).await.unwrap(), extent);
+            let stored = store.head(&Path::from("a")).await.unwrap();
+            assert_eq!(store.multipart_options(extent).attributes, stored);
+        }
+    }
+}

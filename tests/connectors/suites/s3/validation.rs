@@ -64,6 +64,14 @@ async fn validation_names_what_is_wrong() {
             "store.url",
             "is an S3 endpoint",
         ),
+        (
+            merged(
+                keys_for(&minio, &["s3:PutObject"]).await,
+                json!({"aws.session.token": "old"}),
+            ),
+            "aws.session.token",
+            "renew",
+        ),
         (json!({"format.class": "OrcFormat"}), "format.class", "Avro"),
         // MinIO has no key service, so this shows that it gets the header.
         (json!({"s3.ssea.name": "AES256"}), "s3.ssea.name", "KMS"),

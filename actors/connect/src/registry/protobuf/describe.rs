@@ -45,7 +45,7 @@ pub(super) fn file(
         }
         _ => {
             return Err(Error::new(
-                "a Protobuf record must be a struct or a primitive; use HoistField",
+                "a Protobuf record must be a struct or a primitive; add the transform HoistField$Value or $Key",
             ));
         }
     };

@@ -10,7 +10,6 @@ use super::endpoint::KEY_ID;
 use crate::config::S3Config;
 
 const BUCKET: &str = "s3.bucket.name";
-const KMS_ACTIONS: &str = "kms:GenerateDataKey and kms:Decrypt on the KMS key";
 
 #[derive(Debug)]
 pub(super) struct Explainer {
@@ -81,14 +80,14 @@ impl Explainer {
         // The names of a user or a bucket in the message may contain "KMS" too.
         let names_kms = message.contains("kms:") || message.contains("KMS");
         if names_kms && !message.contains("perform: s3:") {
-            let fix =
-                format!("access to KMS is denied; allow {KMS_ACTIONS}, in its key policy too");
-            return ("s3.sse.kms.key.id", fix);
+            return ("s3.sse.kms.key.id", "access to KMS is denied".into());
         }
         let arn = &self.arn;
         let needed = match action {
             "s3:ListBucket" => format!("{action} on {arn}"),
-            _ if self.uses_kms => format!("{action} on {arn}/{path}, and {KMS_ACTIONS}"),
+            _ if self.uses_kms => {
+                format!("{action} on {arn}/{path}. The KMS key may deny access too")
+            }
             _ => format!("{action} on {arn}/{path}"),
         };
         (KEY_ID, format!("access is denied; allow {needed}"))
@@ -110,8 +109,7 @@ impl Explainer {
         if self.signs_with_keys {
             return Some((key, format!("{cause} {key}")));
         }
-        let fix = "the store rejects the credentials of the machine or the role; check the AWS_* environment \
-            variables, the role, and that it is valid in s3.region";
+        let fix = "the store rejects the credentials of the machine or the role";
         Some((KEY_ID, fix.into()))
     }
 
@@ -119,28 +117,31 @@ impl Explainer {
         match element(text, "Code") {
             "NoSuchBucket" => (
                 BUCKET,
-                format!("the bucket {} does not exist; create it, or correct {BUCKET}", self.bucket),
+                format!(
+                    "the bucket {} does not exist; create it, or correct {BUCKET}",
+                    self.bucket
+                ),
             ),
-            "AuthorizationHeaderMalformed" | "InvalidRegion" | "IllegalLocationConstraintException" => (
+            "AuthorizationHeaderMalformed"
+            | "InvalidRegion"
+            | "IllegalLocationConstraintException" => (
                 "s3.region",
-                "the bucket is in another region; correct s3.region".into(),
+                "the bucket is in another region than s3.region".into(),
             ),
             "" if text.contains("redirect") || text.contains("status code: 30") => (
                 "s3.region",
-                "the store redirects the request; correct s3.region or store.url".into(),
+                "the store redirects the request to another region or address".into(),
             ),
             code if code.starts_with("KMS") || element(text, "Message").contains("KMS") => (
                 "s3.ssea.name",
-                "the store cannot encrypt or decrypt the object; check s3.ssea.name, the KMS key and its policy".into(),
+                "the store cannot encrypt or decrypt the object with its KMS key".into(),
             ),
-            "InvalidRequest" if text.contains("checksum") || text.contains("Content-MD5") => (
-                "s3.send.digest",
-                "the bucket requires a checksum; set s3.send.digest=true".into(),
-            ),
-            "" if status(text) == Some("407") => (
-                "s3.proxy.user",
-                "the proxy requires a login; check s3.proxy.user and s3.proxy.password".into(),
-            ),
+            "InvalidRequest" if text.contains("checksum") || text.contains("Content-MD5") => {
+                ("s3.send.digest", "the bucket requires a checksum".into())
+            }
+            "" if status(text) == Some("407") => {
+                ("s3.proxy.user", "the proxy requires a valid login".into())
+            }
             "RequestTimeTooSkewed" => (
                 "",
                 "this machine's clock differs too much from the store's".into(),
@@ -279,12 +280,7 @@ mod tests {
         let of_s3 =
             "User: KMS-admin is not authorized to perform: s3:PutObject on resource: lake/a";
         for (keys, action, message, advice) in [
-            (
-                &[][..],
-                "s3:PutObject",
-                of_kms,
-                "allow kms:GenerateDataKey and kms:Decrypt on",
-            ),
+            (&[][..], "s3:PutObject", of_kms, "access to KMS is denied"),
             (
                 &[],
                 "s3:PutObject",
@@ -295,7 +291,7 @@ mod tests {
                 &[("s3.ssea.name", "aws:kms")],
                 "s3:PutObject",
                 "Access Denied",
-                "lake/a, and kms:GenerateDataKey",
+                "lake/a. The KMS key",
             ),
             (
                 &[("s3.region", "cn-north-1")],
@@ -314,6 +310,6 @@ mod tests {
         let advice =
             |keys: &[(&str, &str)]| forbidden(keys, "s3:PutObject", "InvalidAccessKeyId", "");
         assert!(advice(&[]).contains("correct aws.access.key.id"));
-        assert!(advice(&[(KEY_ID, "")]).contains("check the AWS_* environment variables"));
+        assert!(advice(&[(KEY_ID, "")]).contains("of the machine or the role"));
     }
 }

@@ -81,7 +81,7 @@ impl Source {
             }
             Some("true") => Err(format!(
                 "{METADATA_DISABLED} is true, and the environment has no keys, web identity or container \
-                 credentials; provide one of them, or set {KEY_ID}"
+                 credentials, nor the connector {KEY_ID}"
             )),
             Some(_) => Err(format!("{METADATA_DISABLED} must be true or false")),
         }
@@ -122,31 +122,17 @@ impl Source {
         Ok(Arc::clone(builder.build().map_err(unusable)?.credentials()))
     }
 
-    /// Names the source and its remedy. The path of a URL is left out, because it can be a secret.
+    /// Names the source. The path of a URL is left out, because it can be a secret.
     fn explain(&self, reason: &str) -> String {
         let at = |url: &Url| url.origin().ascii_serialization();
-        let (source, fix) = match self {
-            Self::Keys => (
-                "the environment".to_owned(),
-                format!("{ACCESS_KEY} and AWS_SESSION_TOKEN"),
-            ),
-            Self::WebIdentity(url) => (
-                format!("STS at {}", at(url)),
-                format!("{IDENTITY_FILE}, {ROLE}, the role's trust policy and {STS_URL}"),
-            ),
-            Self::Container(url) => (
-                format!("the container's credential service at {}", at(url)),
-                "the role of the task or pod, and the AWS_CONTAINER_* variables".to_owned(),
-            ),
-            Self::Instance(url) => (
-                format!("the instance metadata service at {}", at(url)),
-                format!(
-                    "that the instance has a role and, for a container, a hop limit of 2, or set {KEY_ID}"
-                ),
-            ),
+        let source = match self {
+            Self::Keys => "the environment".to_owned(),
+            Self::WebIdentity(url) => format!("STS at {}", at(url)),
+            Self::Container(url) => format!("the container's credential service at {}", at(url)),
+            Self::Instance(url) => format!("the instance metadata service at {}", at(url)),
         };
         format!(
-            "cannot get AWS credentials from {source} ({}); check {fix}",
+            "cannot get AWS credentials from {source} ({})",
             printable(reason)
         )
     }
