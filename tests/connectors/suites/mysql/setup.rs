@@ -133,6 +133,11 @@ async fn tls_modes_verify_what_they_promise() {
                 "{mode} {host}: {found}"
             );
         }
+        pipeline
+            .capture(config("required", "localhost", &certificates.ca))
+            .await;
+        let advice = "set database.ssl.mode to verify_ca or verify_identity";
+        pipeline.odeon.wait_logged(advice).await;
         pipeline.db.sql("ALTER USER test REQUIRE X509").await;
         let verified = config("verify_identity", "localhost", &certificates.ca);
         assert_has(
