@@ -17,7 +17,7 @@ use crate::comparison::Findings;
 use crate::endpoint::{Endpoint, rejection};
 use crate::progress::{Area, Progress};
 use crate::{Mirror, MirrorError, problem};
-use plan::{Entity, Plan, Protection, Rules};
+use plan::{Copied, Entity, Plan, Protection, Rules};
 pub(crate) use plan::{Rule, Scope};
 
 mod plan;
@@ -92,6 +92,10 @@ impl Kind {
                 "quotas may differ",
                 "grant the mirror DescribeConfigs on the source cluster, and AlterConfigs on the target cluster",
             ),
+            (_, Some(ErrorCode::TopicAuthorizationFailed)) => (
+                "the copied rules are unknown",
+                "grant the mirror Read on __odeon_mirror at the source, and all operations at the target",
+            ),
             (_, Some(ErrorCode::SecurityDisabled)) => (
                 "ACLs cannot be copied",
                 "set authorizer.class.name in both clusters, or unset sync.acls",
@@ -118,19 +122,32 @@ async fn identity(mirror: &Mirror) -> Result<Identity, ClientError> {
     identity.ok_or_else(|| rejection(action.to_owned(), ErrorCode::UnsupportedVersion, None))
 }
 
-/// Compares the `source`'s rules with the target's.
+/// Compares the `source`'s rules with the target's. `may_return` includes the removals of the way back.
 pub(crate) async fn compare(
     mirror: &Mirror,
     kind: Kind,
     source: &Rules,
     scope: &Scope,
+    may_return: bool,
 ) -> Result<Plan, ClientError> {
     let target = kind
         .read(&mirror.target.endpoint, kind.is_copied(mirror))
         .await?;
-    let mut copied = BTreeSet::new();
+    let mut copied = Copied::default();
     if kind.is_copied(mirror) {
-        copied = Box::pin(read_copied(mirror, kind)).await?;
+        let (from, to) = (&mirror.source, &mirror.target.endpoint);
+        copied.to_target = Box::pin(read_copied(from, to, kind)).await?;
+        if may_return && from.supports_mirroring().await? {
+            let code = from
+                .metadata([REPORT_TOPIC])
+                .await?
+                .topic(REPORT_TOPIC)
+                .err()
+                .and_then(|error| error.code());
+            if code != Some(ErrorCode::UnknownTopicOrPartition) {
+                copied.to_source = Box::pin(read_copied(to, from, kind)).await?;
+            }
+        }
     }
     let protection = Protection::of(identity(mirror).await?);
     Ok(Plan::new(source, &target, &copied, scope, &protection))
@@ -159,7 +176,7 @@ async fn copy(mirror: &Mirror, kind: Kind) -> Result<Plan, MirrorError> {
     let source = kind.read_source(mirror).await?;
     let groups = mirror.target.groups(&mirror.config).await?;
     let scope = Scope::new(mirror, &mirror.copies().await?, &groups);
-    let plan = compare(mirror, kind, &source, &scope).await?;
+    let plan = compare(mirror, kind, &source, &scope, mirror.config.take_over).await?;
     write_copied(mirror, kind, &plan).await?;
     match kind {
         Kind::Acls => apply_acls(&mirror.target.endpoint, &plan).await?,
@@ -230,12 +247,13 @@ async fn apply_quotas(mirror: &Mirror, plan: &Plan) -> Result<(), ClientError> {
     first
 }
 
-/// Reads the [keys](Rule::key) of the rules that were copied from the source.
-async fn read_copied(mirror: &Mirror, kind: Kind) -> Result<BTreeSet<String>, ClientError> {
-    let (client, prefix) = (
-        &mirror.target.endpoint.client,
-        kind.prefix(&mirror.source.id),
-    );
+/// Reads the [keys](Rule::key) of the rules that were copied from one cluster to the other.
+async fn read_copied(
+    from: &Endpoint,
+    to: &Endpoint,
+    kind: Kind,
+) -> Result<BTreeSet<String>, ClientError> {
+    let (client, prefix) = (&to.client, kind.prefix(&from.id));
     let mut reader = StateReader::open(client, REPORT_TOPIC, Duration::ZERO).await?;
     let mut copied = BTreeSet::new();
     while !reader.is_at_end() {

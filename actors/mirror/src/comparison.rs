@@ -1,6 +1,6 @@
 //! Compares the copies with their source. `status` and `promote` share this, so that they find the same problems.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,14 +8,17 @@ use odeon_client::{ClientError, Cluster, ConfigResource, Isolation, OffsetSpec};
 use odeon_model::mirror::OVERRIDES;
 use odeon_model::{ErrorCode, TopicPartition};
 
+use crate::copier::history;
 use crate::endpoint::{Endpoint, group, rejection};
 use crate::positions::group_copy::{Bounds, GroupCopy, failure};
 use crate::positions::groups::Groups;
 use crate::positions::mismatch::{Mismatch, find, mismatches};
+use crate::progress::request_problem;
 use crate::promote::{Part, grown_sources};
 use crate::status::MirroredGroup;
 use crate::target::own;
-use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem};
+use crate::topics::WAS_COMPACTED;
+use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem, remedy};
 
 mod findings;
 pub(crate) mod omissions;
@@ -42,6 +45,8 @@ pub(crate) struct Comparison {
     expiring: BTreeSet<String>,
     /// The part's groups that the mirror owns or may claim, sorted by id.
     pub(crate) groups: Vec<GroupCopy>,
+    /// The groups that have a copy, or positions in any topic of the source.
+    used_groups: BTreeSet<String>,
     pub(crate) at_source: Bounds,
     pub(crate) at_target: Bounds,
     /// When the source's ends were read.
@@ -65,6 +70,10 @@ impl Comparison {
             ..Self::default()
         };
         let read = groups.read(&this.mirrored_groups, require_stable).await?;
+        let used = read.iter().filter(|one| !one.positions.is_empty());
+        this.used_groups = used.map(|one| one.id.clone()).collect();
+        this.used_groups
+            .extend(this.mirrored_groups.iter().map(|one| one.id.clone()));
         this.groups = groups.pair(read, &this.mirrored_groups).await?;
         let source = mirror.source.cluster().await?;
         if part.is_all() {
@@ -82,7 +91,7 @@ impl Comparison {
         this.at_target = bounds(&mirror.target.endpoint, &partitions).await?;
         this.at_source = bounds(&mirror.source, &partitions).await?;
         this.time = mirror.clock().monotonic();
-        this.find_own_retention(mirror).await?;
+        this.check_overrides(mirror).await?;
         this.check_bounds();
         this.check_replicas(mirror, &source).await?;
         this.check_groups(mirror).await?;
@@ -95,6 +104,29 @@ impl Comparison {
             .iter()
             .flat_map(MirroredTopic::partitions)
             .collect()
+    }
+
+    /// Verifies the partitions without lag. A copier verifies the others before it extends them.
+    pub(crate) async fn check_records(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
+        let mut ranges = BTreeMap::new();
+        for (one, end) in &self.at_target.ends {
+            if self.at_source.ends[one] == *end {
+                ranges.insert(one.clone(), self.at_source.starts[one]..*end);
+            }
+        }
+        let mut found = Vec::from_iter(Box::pin(history::differences(mirror, ranges)).await?);
+        found.dedup_by(|a, b| a.0.topic == b.0.topic);
+        for (one, result) in found {
+            let topic = Some(&*one.topic);
+            self.findings.problems.push(match result {
+                Ok(offset) => {
+                    let cause = format!("the source has other records at offset {offset} of {one}");
+                    problem(topic, cause, remedy::SOURCE_LOST_RECORDS)
+                }
+                Err(error) => request_problem(topic, "compare the last records", &error),
+            });
+        }
+        Ok(())
     }
 
     async fn check_selection(
@@ -110,6 +142,22 @@ impl Comparison {
         }
         for grown in grown_sources(mirror, &self.copies).await? {
             self.findings.add_for_topic("topic", grown);
+        }
+        // On the way back, the target still has the originals of the topics that were deleted since their promotion.
+        if mirror.source.supports_mirroring().await? {
+            let target = mirror.target.endpoint.cluster().await?;
+            for (name, original) in mirror.source.deleted_topics().await? {
+                if target
+                    .topic(&name)
+                    .is_some_and(|topic| topic.id == original.topic_id)
+                    && source.topic(&name).is_none()
+                    && mirror.config.selects_topic(&name)
+                {
+                    let cause = format!("topic '{name}' was deleted at the source");
+                    let left = problem(Some(&name), cause, "delete it at the target too");
+                    self.findings.block(&format!("topic:{name}"), left);
+                }
+            }
         }
         Ok(())
     }
@@ -138,7 +186,7 @@ impl Comparison {
             .retain(|copy| needed.contains(&*copy.name) && !mismatched.contains(&copy.name));
     }
 
-    async fn find_own_retention(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
+    async fn check_overrides(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
         let names = Vec::from_iter(
             self.topics
                 .iter()
@@ -146,11 +194,28 @@ impl Comparison {
                 .map(|copy| &*copy.name),
         );
         let admin = mirror.target.endpoint.admin();
-        let wanted = [OVERRIDES, "retention.bytes", "retention.ms"];
+        let wanted = [
+            OVERRIDES,
+            "cleanup.policy",
+            "retention.bytes",
+            "retention.ms",
+        ];
         for (name, settings) in admin.topics_configs(&names, &wanted).await? {
             let mut limits = own(&settings?);
             let keys = limits.remove(OVERRIDES).unwrap_or_default();
             limits.retain(|key, _| keys.split(',').any(|one| one == key));
+            let policy = limits.remove("cleanup.policy");
+            let cause =
+                format!("the copy of topic '{name}' may lack records that the source retains");
+            if policy.is_some_and(|policy| policy.contains("compact")) {
+                self.findings
+                    .notes
+                    .push(format!("{cause}; it has its own compaction"));
+            } else if keys.split(',').any(|one| one == WAS_COMPACTED) {
+                let cause = format!("{cause}, because it had its own compaction");
+                let removed = problem(Some(&name), cause, remedy::REMOVED);
+                self.findings.block(&format!("removed:{name}"), removed);
+            }
             if limits.values().any(|limit| !limit.trim().starts_with('-')) {
                 self.expiring.insert(name.clone());
             }
@@ -182,7 +247,7 @@ impl Comparison {
                     .notes
                     .push(format!("{cause}; it has its own retention"));
             } else {
-                let removed = problem(Some(&topic), cause, "delete the copy to get a fresh one");
+                let removed = problem(Some(&topic), cause, remedy::REMOVED);
                 self.findings.block(&format!("removed:{topic}"), removed);
             }
         }

@@ -150,6 +150,11 @@ impl Selection {
         self.include.as_ref().is_none_or(|all| all.matches(name)) && !self.exclude.matches(name)
     }
 
+    /// Whether the name is neither included nor excluded.
+    pub(crate) fn omits(&self, name: &str) -> bool {
+        !self.contains(name) && !self.exclude.matches(name)
+    }
+
     /// The entries of the inclusion that match none of `names`.
     pub(crate) fn unmatched(&self, names: &[&str]) -> Vec<String> {
         let entries = self.include.iter().flat_map(|patterns| &patterns.0);

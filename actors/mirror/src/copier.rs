@@ -25,6 +25,7 @@ use crate::{Mirror, MirrorError, MirroredTopic, Offsets, SCHEMAS, run, topics};
 use flow::{Effect, Event, Flow};
 
 mod flow;
+pub(crate) mod history;
 mod locate;
 mod partition;
 pub(crate) mod tail;

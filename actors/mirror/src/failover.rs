@@ -3,6 +3,7 @@
 //! Nothing is truncated, because committed records can follow an open transaction. Each one is aborted instead.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use odeon_client::{ClientError, OpenTransaction};
 use odeon_model::mirror::{MirrorAppend, MirrorProblem, MirrorReport, MirrorState};
@@ -10,7 +11,6 @@ use odeon_model::{Offset, TopicPartition};
 
 use crate::endpoint::group;
 use crate::positions::coordinators::{Coordinators, Group, Positions};
-use crate::positions::log_start_appends;
 use crate::positions::mismatch::find;
 use crate::positions::requests::retry;
 use crate::promote::Part;
@@ -18,6 +18,8 @@ use crate::promote::hand_over::{finish, left_without_schemas, set_states};
 use crate::status::{covers, reports};
 use crate::target::{Append, abort_markers};
 use crate::{MirrorConfig, MirrorError, MirroredTopic, Offsets, SCHEMAS, Target};
+
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The topics and groups of a failover, and what they may lack.
 #[derive(Debug)]
@@ -76,7 +78,7 @@ impl Failover {
         };
         groups.retain(|one| part.groups.contains(&one.id) || !one.positions.keys().any(remains));
         // The reports are advisory, so a failover must not depend on them.
-        let warnings = match reports(target).await {
+        let mut warnings = match reports(target).await {
             Ok(reports) => warnings(&topics, &reports, target.endpoint.clock().now_ms()),
             Err(error) => {
                 let mut warnings = warnings(&topics, &[], 0);
@@ -84,6 +86,16 @@ impl Failover {
                 warnings
             }
         };
+        match Box::pin(target.endpoint.admin().health(HEALTH_TIMEOUT)).await {
+            Ok(mut health) => {
+                let is_chosen = |one: &TopicPartition| find(&topics, &one.topic).is_some();
+                health
+                    .problems
+                    .retain(|one| one.partitions.iter().any(is_chosen));
+                warnings.extend(health.problems.into_iter().map(|one| one.message));
+            }
+            Err(error) => warnings.push(format!("the target's health is unknown: {error}")),
+        }
         Ok(Self {
             topics,
             groups: groups.into_iter().map(|group| group.id).collect(),
@@ -98,17 +110,18 @@ impl Failover {
     /// # Errors
     /// The target does not respond, or another command has changed a topic or group.
     pub async fn execute(&self, target: &Target) -> Result<Outcome, MirrorError> {
+        target.probe(&self.topics).await.map_err(|error| {
+            let remedy = "start any node that is down, or leave the topic out with --set topics.exclude=TOPIC";
+            MirrorError::Rejected(format!("nothing was changed: {error}; {remedy}"))
+        })?;
         set_states(target, &self.topics, &self.groups, MirrorState::Sealed).await?;
         let partitions = Vec::from_iter(self.topics.iter().flat_map(MirroredTopic::partitions));
-        let unchanged = Offsets::from_iter(partitions.iter().map(|one| (one.clone(), 0)));
+        let mut sealed = self.topics.clone();
+        for topic in &mut sealed {
+            topic.state = MirrorState::Sealed;
+        }
         // A leader that confirms the seal accepts nothing more from a copier.
-        let ends = target
-            .append(log_start_appends(
-                &self.topics,
-                &unchanged,
-                MirrorState::Sealed,
-            ))
-            .await?;
+        let ends = target.probe(&sealed).await?;
         let aborted = target
             .endpoint
             .admin()

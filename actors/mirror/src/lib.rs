@@ -100,6 +100,22 @@ impl Mirror {
         &self.target
     }
 
+    /// The target's topics that are or were copied from this source, sorted by name. It includes those of other
+    /// selections.
+    async fn copies(&self) -> Result<Vec<MirroredTopic>, MirrorError> {
+        let mut copies = self.target.topics(&self.config).await?;
+        copies.retain(|copy| copy.source.cluster_id == self.source.id);
+        if copies.iter().any(|copy| copy.partition_count == 0) {
+            // A new topic needs a copy, also if an earlier one with its name was promoted and deleted.
+            let source = self.source.cluster().await?;
+            copies.retain(|copy| {
+                let id = source.topic(&copy.name).map(|topic| topic.id);
+                copy.partition_count > 0 || id.is_none_or(|id| id == copy.source.topic_id)
+            });
+        }
+        Ok(copies)
+    }
+
     fn clock(&self) -> &SharedClock {
         self.target.endpoint.clock()
     }

@@ -88,14 +88,6 @@ pub(crate) async fn run(mirror: Mirror, copier: Copier, progress: Progress) {
 }
 
 impl Mirror {
-    /// The target's topics that are or were copied from this source, sorted by name. It includes those of other
-    /// selections.
-    pub(crate) async fn copies(&self) -> Result<Vec<MirroredTopic>, MirrorError> {
-        let mut copies = self.target.topics(&self.config).await?;
-        copies.retain(|copy| copy.source.cluster_id == self.source.id);
-        Ok(copies)
-    }
-
     pub(crate) async fn source_offsets(
         &self,
         partitions: &[TopicPartition],

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use odeon_client::{ClientError, OffsetSpec};
 use odeon_kernel::clock::timeout;
-use odeon_model::mirror::MirrorState;
+use odeon_model::mirror::{MirrorState, split_error};
 
 use crate::comparison::Comparison;
 use crate::copier::Copier;
@@ -112,7 +112,6 @@ pub async fn promote(
     if !execute {
         let (mut last, missing) = Box::pin(promoter.survey_again(&first)).await?;
         Box::pin(promoter.rehearse(&first, &mut last)).await;
-        last.note_unused_settings(mirror).await;
         return Ok(Promotion::of(&last, missing));
     }
     let missing = Box::pin(first.check_omissions(mirror)).await?;
@@ -216,9 +215,12 @@ impl Promoter<'_> {
             // This replaces what a copier wrote between the first survey and the seal.
             self.write_groups(&mut last, false).await;
         }
-        last.findings.notes = std::mem::take(&mut first.findings.notes);
-        last.findings.accepted.sort();
-        last.findings.accepted.dedup();
+        // Only the first survey has the notes about what was written since.
+        last.findings.notes.append(&mut first.findings.notes);
+        for lines in [&mut last.findings.notes, &mut last.findings.accepted] {
+            lines.sort();
+            lines.dedup();
+        }
         Ok(Promotion::of(&last, missing))
     }
 
@@ -248,7 +250,7 @@ impl Promoter<'_> {
         .await
     }
 
-    /// Verifies the copies and brings them to `ends`, the position topics last. Adds an obstacle if that takes long.
+    /// Verifies the copies and brings them to `ends`, the position topics last. Adds an obstacle if that fails.
     async fn copy_up_to(&self, found: &mut Comparison, ends: &Offsets) -> Result<(), MirrorError> {
         let topics = [&found.topics[..], &found.others[..]].concat();
         let (copier, _supervisor) = Copier::start(self.mirror, &topics).await?;
@@ -260,7 +262,12 @@ impl Promoter<'_> {
         };
         let limit = self.mirror.target.endpoint.client.config().api_timeout;
         if let Ok(copied) = timeout(&**self.mirror.clock(), limit, copy).await {
-            return copied;
+            if let Err(stopped) = copied.map_err(|error| error.to_string()) {
+                let (cause, remedy) = split_error(&stopped);
+                found.findings.require(cause.to_owned(), remedy);
+                found.findings.is_blocked = true;
+            }
+            return Ok(());
         }
         let cause = format!(
             "the last records were not copied and verified within {} s",

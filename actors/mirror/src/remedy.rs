@@ -1,7 +1,8 @@
-//! The remedy for each cause that stops a topic. It is stored with the cause, in `odeon.mirror.error`.
+//! The remedies for copies that differ from their source. A stopped topic has its own in `odeon.mirror.error`.
 
 pub(crate) const SOURCE_LOST_RECORDS: &str = "the copy has records that the source lost, so save them with `odeon \
     consume` and then delete the copy to get a fresh one, or keep it with `odeon mirror failover --topic`";
+pub(crate) const REMOVED: &str = "delete the copy to get a fresh one";
 pub(crate) const SOURCE_DELETED: &str =
     "delete the copy too, or keep its records with `odeon mirror failover --topic`";
 pub(crate) const SOURCE_RECREATED: &str = "only the copy has the earlier topic's records, so save those that you \

@@ -99,7 +99,8 @@ impl Status {
 
     /// Adds the problem that the clusters could not be compared.
     pub fn add_source_failure(&mut self, error: &dyn std::fmt::Display) {
-        let remedy = "check the source and the mirror's rights there, or fail over if it is lost";
+        let remedy =
+            "check both clusters and the mirror's rights, and fail over only if the source is lost";
         self.problems.push(problem(
             None,
             format!("cannot compare the clusters: {error}"),
@@ -224,8 +225,8 @@ impl Status {
             let lag = lags.entry(partition.topic.to_string()).or_default();
             *lag = lag.saturating_add(behind.unsigned_abs());
         }
+        found.check_records(mirror).await?;
         self.missing = Box::pin(found.check_omissions(mirror)).await?;
-        found.note_unused_settings(mirror).await;
         let findings = &mut found.findings;
         // The copier follows settings with a delay, and reports those that it cannot change.
         let outdated = outdated_settings(mirror, &found.topics).await?;

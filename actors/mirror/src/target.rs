@@ -75,17 +75,41 @@ pub(crate) struct Append {
     pub(crate) batches: Bytes,
 }
 
+impl Endpoint {
+    pub(crate) async fn supports_mirroring(&self) -> Result<bool, ClientError> {
+        let mut features = self.admin().features().await?.into_iter();
+        Ok(features.any(|one| one.name == mirror::FEATURE && one.level >= 1))
+    }
+
+    /// The sources of the topics that were promoted and then deleted.
+    pub(crate) async fn deleted_topics(
+        &self,
+    ) -> Result<BTreeMap<String, MirrorSource>, ClientError> {
+        // These are the responses of release 0.1.2, which keeps no such list.
+        let unknown = [
+            ErrorCode::InvalidTopicException,
+            ErrorCode::TopicAuthorizationFailed,
+        ]
+        .map(Some);
+        let entries = match self.admin().topic_configs(mirror::DELETED).await {
+            Err(error) if unknown.contains(&error.code()) => Vec::new(),
+            entries => entries?,
+        };
+        let entries = entries.into_iter();
+        Ok(entries
+            .filter_map(|one| Some((one.name, MirrorSource::parse(&one.value?)?)))
+            .collect())
+    }
+}
+
 impl Target {
     /// Wraps a connected client.
     ///
     /// # Errors
     /// The cluster does not support mirroring, and would take a mirror's writes for those of a producer.
     pub async fn new(client: Client) -> Result<Self, MirrorError> {
-        let features = client.admin().features().await?;
-        if !features
-            .iter()
-            .any(|one| one.name == mirror::FEATURE && one.level >= 1)
-        {
+        let endpoint = Endpoint::new(client)?;
+        if !endpoint.supports_mirroring().await? {
             return Err(MirrorError::Rejected(format!(
                 "the target does not have the feature {}=1: it must be Odeon 0.1.2 or later on all nodes, and \
                  `odeon cluster upgrade` must have raised its feature levels",
@@ -93,9 +117,9 @@ impl Target {
             )));
         }
         Ok(Self {
-            connections: Connections::new(&client),
+            connections: Connections::new(&endpoint.client),
             checked: Arc::default(),
-            endpoint: Endpoint::new(client)?,
+            endpoint,
         })
     }
 
@@ -116,7 +140,7 @@ impl Target {
                 _ => {}
             }
         }
-        let deleted = self.deleted_topics().await?.into_iter();
+        let deleted = self.endpoint.deleted_topics().await?.into_iter();
         mirrored.extend(deleted.map(|(name, source)| MirroredTopic {
             name,
             partition_count: 0,
@@ -127,26 +151,6 @@ impl Target {
         mirrored.sort_by(|a, b| a.name.cmp(&b.name));
         mirrored.dedup_by(|a, b| a.name == b.name);
         Ok(mirrored)
-    }
-
-    /// The sources of the topics that were promoted and then deleted.
-    pub(crate) async fn deleted_topics(
-        &self,
-    ) -> Result<BTreeMap<String, MirrorSource>, ClientError> {
-        // These are the responses of release 0.1.2, which keeps no such list.
-        let unknown = [
-            ErrorCode::InvalidTopicException,
-            ErrorCode::TopicAuthorizationFailed,
-        ]
-        .map(Some);
-        let entries = match self.endpoint.admin().topic_configs(mirror::DELETED).await {
-            Err(error) if unknown.contains(&error.code()) => Vec::new(),
-            entries => entries?,
-        };
-        let entries = entries.into_iter();
-        Ok(entries
-            .filter_map(|one| Some((one.name, MirrorSource::parse(&one.value?)?)))
-            .collect())
     }
 
     /// Sends writes to their leaders with [`retry`], and returns the committed log ends. A write whose response was
@@ -167,6 +171,19 @@ impl Target {
         };
         retry(&self.endpoint, attempt).await?;
         Ok(std::mem::take(&mut locks::lock(&ends)))
+    }
+
+    /// Checks that all partitions accept writes in their topics' states, and returns their ends.
+    pub(crate) async fn probe(&self, topics: &[MirroredTopic]) -> Result<Offsets, ClientError> {
+        let mut probes = Vec::new();
+        for topic in topics {
+            probes.extend(topic.partitions().map(|partition| Append {
+                partition,
+                tag: MirrorAppend::probe(topic.state, topic.source.clone()),
+                batches: Bytes::new(),
+            }));
+        }
+        self.append(probes).await
     }
 
     /// Looks the leaders up, and sends one request to each.

@@ -18,6 +18,7 @@ use crate::promote::hand_over::{PROMOTED_END, REGISTRY_OWNER};
 use crate::{Mirror, MirrorError, MirroredTopic, SCHEMAS, problem};
 use plan::{Pair, Planner, Side, Step};
 use settings::Desired;
+pub(crate) use settings::WAS_COMPACTED;
 
 pub(crate) mod compaction;
 mod plan;
@@ -113,7 +114,7 @@ pub(crate) async fn held_assignments(
     }
     let mut assignments = no_assignments();
     assignments.max_request_bytes = survey::max_request_bytes(&mirror.target.endpoint).await;
-    let deleted = mirror.target.deleted_topics().await?;
+    let deleted = mirror.target.endpoint.deleted_topics().await?;
     for names in names.chunks(survey::TOPICS_PER_SURVEY) {
         for pair in survey::pairs(mirror, names).await? {
             if pair.name == SCHEMAS && !planner.stays_deleted(&pair, &deleted) {
@@ -178,7 +179,7 @@ impl<'a> Comparison<'a> {
         names.retain(|name| mirror.config.selects_topic(name));
         self.assignments.max_request_bytes = survey::max_request_bytes(target).await;
         self.check_level().await?;
-        let deleted = mirror.target.deleted_topics().await?;
+        let deleted = target.deleted_topics().await?;
         for names in Vec::from_iter(names).chunks(survey::TOPICS_PER_SURVEY) {
             let mut reserved = Vec::new();
             for pair in survey::pairs(mirror, names).await? {
@@ -220,7 +221,8 @@ impl<'a> Comparison<'a> {
         let mut features = self.mirror.target.endpoint.admin().features().await?;
         features.retain(|one| one.name == mirror::FEATURE && one.max_level >= 2);
         self.is_upgraded = features.iter().any(|one| one.level >= 2);
-        let mark = settings::mark_overrides(&Side::default(), &self.mirror.config.topic_configs);
+        let mark =
+            settings::mark_overrides(&Side::default(), &self.mirror.config.topic_configs, false);
         let cause = match mark {
             _ if features.is_empty() => {
                 "a node of the target is so old that it can remove what the source keeps"
@@ -302,10 +304,11 @@ impl<'a> Comparison<'a> {
         let mut changes = marks
             .map(|(key, value)| ConfigChange::Set(key, value))
             .to_vec();
+        let mark = settings::mark_overrides(copy, &BTreeMap::new(), !source.is_compacted());
+        changes.extend(mark.filter(|_| self.is_upgraded));
         let obsolete = [
             mirror::COMPACTED,
             mirror::ERROR,
-            mirror::OVERRIDES,
             PROMOTED_END,
             REGISTRY_OWNER,
         ]
@@ -337,7 +340,7 @@ impl<'a> Comparison<'a> {
             matches!(change, ConfigChange::Set(key, _) if overrides.contains_key(key))
                 || !plan::is_deferred(change, &assignment, complete_ms, now_ms)
         });
-        let mark = settings::mark_overrides(copy, overrides);
+        let mark = settings::mark_overrides(copy, overrides, false);
         changes.extend(mark.filter(|_| self.is_upgraded));
         // These are separate requests, so that a rejected setting does not let the time of completeness age.
         let refresh = plan::refresh(&assignment, complete_ms);

@@ -174,6 +174,13 @@ impl Protection {
     }
 }
 
+/// The [keys](Rule::key) of the rules that this mirror has copied, and of those that one in the other direction has.
+#[derive(Debug, Default)]
+pub(super) struct Copied {
+    pub(super) to_target: BTreeSet<String>,
+    pub(super) to_source: BTreeSet<String>,
+}
+
 /// The differences between the rules of the two clusters.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
@@ -194,14 +201,14 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// `copied` has the keys of the rules that came from the source.
     pub(super) fn new(
         source: &Rules,
         target: &Rules,
-        copied: &BTreeSet<String>,
+        copied: &Copied,
         scope: &Scope,
         protection: &Protection,
     ) -> Self {
+        let (returning, copied) = (&copied.to_source, &copied.to_target);
         let own = target
             .keys()
             .filter(|rule| !copied.contains(&rule.key()))
@@ -253,9 +260,15 @@ impl Plan {
             .keys()
             .filter(|rule| !source.contains_key(*rule) && scope.includes(rule))
         {
+            let is_own = !copied.contains(&rule.key());
             match rule.acl() {
                 Some(acl) if acl.principal == protection.copier && is_vital(acl, Allow) => {}
-                acl if !copied.contains(&rule.key()) => plan.extra.extend(acl.cloned()),
+                acl if is_own && !returning.contains(&rule.key()) => {
+                    plan.extra.extend(acl.cloned())
+                }
+                Some(acl) if is_own && is_vital(acl, Allow) => {
+                    plan.withheld.push((acl.clone(), LOCKS_OUT))
+                }
                 Some(acl) if scope.has_promoted(acl) => plan.withheld.push((acl.clone(), PROMOTED)),
                 _ => plan.remove.extend([(rule.clone(), None)]),
             }
@@ -290,21 +303,13 @@ impl Plan {
                 let cause = format!(
                     "{count} of the rules still differ from the source's, such as `{rule}`"
                 );
-                findings.add(
-                    name,
-                    problem(
-                        None,
-                        cause,
-                        &format!("wait for a copier that has sync.{name}=true"),
-                    ),
+                let remedy = format!(
+                    "wait for a copier that has sync.{name}=true, and --take-over on the way back"
                 );
+                findings.add(name, problem(None, cause, &remedy));
             }
-            if let Some(acl) = self.extra.first() {
-                let count = self.extra.len();
-                findings.notes.push(format!(
-                    "{count} of the target's ACLs are its own and stay, such as `{acl}`"
-                ));
-            }
+            let note = |acl| format!("only the target has the ACL `{acl}`, which stays");
+            findings.notes.extend(self.extra.iter().map(note));
         }
         for acl in &self.unenforced {
             let remedy = match self.missing.contains_key(&Rule::Acl(acl.clone())) {

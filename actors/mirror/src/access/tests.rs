@@ -61,11 +61,11 @@ proptest! {
         history in prop::collection::vec(any_source(), 1..6),
     ) {
         let own = [vital(), vec![allow("local", Read, "orders")]].concat();
-        let (mut target, mut copied) = (rules(&own), BTreeSet::new());
+        let (mut target, mut copied) = (rules(&own), Copied::default());
         for mut source in history {
             let plan = Plan::new(&rules(&source), &target, &copied, &Scope::default(), &copier());
-            copied.extend(plan.remember);
-            copied.retain(|key| !plan.forget.contains(key));
+            copied.to_target.extend(plan.remember);
+            copied.to_target.retain(|key| !plan.forget.contains(key));
             target.extend(plan.set);
             target.retain(|rule, _| !plan.remove.contains_key(rule));
             let lacking = rules(&source).keys().filter(|rule| !target.contains_key(*rule)).count();
@@ -85,7 +85,7 @@ fn closing_the_source_of_a_promoted_topic_does_not_close_the_target() {
         Plan::new(
             &rules(&source),
             &Rules::new(),
-            &BTreeSet::new(),
+            &Copied::default(),
             scope,
             &copier(),
         )
@@ -106,7 +106,7 @@ fn a_resource_that_is_open_without_acls_stays_open_to_the_copier() {
         Plan::new(
             &rules(&ordinary()),
             &rules(own),
-            &BTreeSet::new(),
+            &Copied::default(),
             &Scope::default(),
             &protection,
         )
@@ -130,5 +130,27 @@ fn the_stored_keys_of_copied_rules_do_not_change() {
     assert_eq!(
         Kind::Quotas.prefix("id") + &quota.key(),
         r#"access id quotas [{"client-id":"a","user":null},"producer_byte_rate"]"#
+    );
+}
+
+#[test]
+fn the_way_back_removes_what_the_standby_has_lost_but_keeps_administrators_and_uncopied_rules() {
+    let mut shared = [vital(), ordinary()[..2].to_vec()].concat();
+    let copied = Copied {
+        to_source: rules(&shared).keys().map(Rule::key).collect(),
+        ..Copied::default()
+    };
+    shared.push(allow("local", Read, "orders"));
+    let plan = Plan::new(
+        &Rules::new(),
+        &rules(&shared),
+        &copied,
+        &Scope::default(),
+        &copier(),
+    );
+    assert_eq!(plan.remove, rules(&ordinary()[..2]));
+    assert_eq!(
+        Vec::from_iter(plan.withheld.iter().map(|(acl, _)| &acl.principal)),
+        ["User:root"]
     );
 }

@@ -1,14 +1,17 @@
-//! Finds the ACLs, quotas and users that the target lacks, and what the source hides from the mirror.
+//! Finds the rules, users, schemas and group settings that the target lacks, and what the source hides from the mirror.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_client::{Acl, AclResourceType, ClientError};
 use odeon_model::{ErrorCode, check_topic_name, mirror};
+use odeon_protocol::messages::ListConfigResourcesRequest;
 
 use super::Comparison;
 use crate::access::{self, Kind, Rule, Scope};
+use crate::positions::coordinators::Kind::Share;
 use crate::positions::mismatch::find;
-use crate::{Mirror, problem};
+use crate::positions::requests::{GROUP, check};
+use crate::{Mirror, SCHEMAS, problem};
 
 /// A client that may describe this topic, which does not exist, has that right for all names.
 const PROBE: &str = "probe-of-odeon-mirror";
@@ -39,7 +42,7 @@ impl Comparison {
                         (acl.resource_type == AclResourceType::Topic).then(|| acl.name.clone()),
                     );
                 }
-                access::compare(mirror, kind, &source, &scope).await
+                access::compare(mirror, kind, &source, &scope, true).await
             };
             match compared.await {
                 Ok(plan) => plan.report(
@@ -67,6 +70,8 @@ impl Comparison {
         }
         if !scope.is_finished {
             self.check_hidden_topics(mirror, names).await?;
+            self.check_needed_topics(mirror).await?;
+            self.check_unused_groups(mirror).await?;
         }
         Ok(missing)
     }
@@ -105,26 +110,92 @@ impl Comparison {
         Ok(())
     }
 
-    /// Kafka returns all settings of all groups here, which takes too long while applications wait.
-    pub(crate) async fn note_unused_settings(&mut self, mirror: &Mirror) {
-        // Listing settings needs Kafka 4.1, and more rights than copying does.
-        for (id, settings) in mirror
+    /// Finds the topics that the selection needs, and neither includes nor excludes.
+    async fn check_needed_topics(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
+        const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
+        let mut needed = BTreeMap::from([(SCHEMAS.to_owned(), "the records' schemas")]);
+        let queues = self
+            .groups
+            .iter()
+            .filter(|one| one.source.listed.kind == Share);
+        let ids = Vec::from_iter(queues.map(|one| &*one.source.id));
+        let settings = mirror
             .source
             .admin()
-            .configured_groups(&[])
-            .await
-            .unwrap_or_default()
-        {
-            if settings.keys().any(|key| !key.starts_with(mirror::PREFIX))
-                && mirror.config.groups.contains(&id)
-                && self.mirrored_groups.iter().all(|group| group.id != id)
-            {
-                let note = format!(
-                    "the settings of group '{id}' are copied only when it has positions in a copy"
+            .group_settings(&ids, &[DEAD_LETTERS])
+            .await?;
+        // A group whose settings cannot be read is a problem already.
+        for mut one in settings.into_values().flatten() {
+            needed.extend(
+                one.remove(DEAD_LETTERS)
+                    .map(|name| (name, "a share group's dead letters")),
+            );
+        }
+        needed.retain(|name, _| {
+            mirror.config.topics.omits(name) && find(&self.copies, name).is_none()
+        });
+        for (name, content) in needed {
+            if mirror.source.metadata([&*name]).await?.topic(&name).is_ok() {
+                let cause = format!("topic '{name}' is not selected, but has {content}");
+                let remedy = "add it to the property topics, or to topics.exclude if the target does not need it";
+                self.findings.block(
+                    &format!("topic:{name}"),
+                    problem(Some(&name), cause, remedy),
                 );
-                self.findings.notes.push(note);
             }
         }
+        Ok(())
+    }
+
+    /// A group without positions is not copied, but its settings can decide where it starts.
+    async fn check_unused_groups(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
+        let request = ListConfigResourcesRequest {
+            resource_types: vec![GROUP],
+            ..Default::default()
+        };
+        let listed = match mirror.source.call(None, &request).await {
+            // The request needs Kafka 4.1, as share groups do.
+            Err(error) if !error.is_retriable() => return Ok(()),
+            listed => listed?,
+        };
+        let listing = check(
+            "list the groups' settings of cluster",
+            &mirror.source.id,
+            listed.error_code,
+            None,
+        );
+        self.findings
+            .notes
+            .extend(listing.err().map(|error| error.to_string()));
+        let listed = listed.config_resources;
+        let mut ids = Vec::from_iter(listed.iter().map(|one| &*one.resource_name));
+        ids.retain(|id| mirror.config.groups.contains(id) && !self.used_groups.contains(*id));
+        let mut current = mirror
+            .target
+            .endpoint
+            .admin()
+            .group_settings(&ids, &[])
+            .await?;
+        for (id, wanted) in mirror.source.admin().group_settings(&ids, &[]).await? {
+            let current = current.remove(&id).transpose()?.unwrap_or_default();
+            match wanted {
+                Ok(mut lacking) => {
+                    lacking.retain(|key, value| {
+                        !key.starts_with(mirror::PREFIX) && current.get(key) != Some(value)
+                    });
+                    for (key, value) in lacking {
+                        let cause = format!(
+                            "group '{id}' has no positions, so its {key}={value} is not copied"
+                        );
+                        let remedy = "set that at the target with `odeon group config`";
+                        self.findings
+                            .block(&format!("group:{id}"), problem(None, cause, remedy));
+                    }
+                }
+                Err(error) => self.findings.notes.push(error.to_string()),
+            }
+        }
+        Ok(())
     }
 }
 

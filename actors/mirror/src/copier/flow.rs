@@ -383,7 +383,9 @@ impl Flow {
     fn may_append(&self, key: &TopicPartition, partition: &Partition) -> bool {
         let chunk = partition.queued.as_ref();
         chunk.is_some_and(|chunk| {
-            chunk.response.number <= self.gate.passed || &*key.topic == SCHEMAS
+            chunk.response.number <= self.gate.passed
+                || chunk.offsets.is_empty()
+                || &*key.topic == SCHEMAS
         })
     }
 }

@@ -8,8 +8,8 @@ use odeon_client::{ClientError, Isolation, OffsetSpec, OpenTransaction};
 use odeon_model::mirror::MirrorAppend;
 use odeon_model::{ErrorCode, NodeId, Offset, TopicId, TopicPartition};
 
-use super::Assignment;
-use super::tail::{self, Tail};
+use super::tail::{Reader, Tail};
+use super::{Assignment, history};
 use crate::Mirror;
 use crate::endpoint::{EARLIEST, LATEST, Leader, Metadata, PerPartition, complete, rejection};
 use crate::target::Append;
@@ -28,6 +28,8 @@ pub(super) struct Location {
     pub(super) end: Offset,
     /// The copy's last batch, until it has been compared with the source's.
     pub(super) tail: Option<Tail>,
+    /// An offset at which a compacted source has other records.
+    pub(super) differs_at: Option<Offset>,
     /// The copy's open transactions, if the source starts after `end`.
     pub(super) open: Vec<OpenTransaction>,
 }
@@ -85,7 +87,17 @@ async fn read_both(
     search.update(leaders, |location, leader| location.source = leader);
     // The copy's end is read first: another copier may extend it, but never beyond the source's later end.
     read_copies(mirror, wanted, search).await?;
-    read_sources(mirror, search).await
+    read_sources(mirror, search).await?;
+    // Compaction may have removed the copy's last batch from the source.
+    let mut ranges = BTreeMap::new();
+    for (one, at) in &search.found {
+        if wanted[one].is_rewritten && at.tail.is_some() && at.end <= at.source_end {
+            ranges.insert(one.clone(), at.source_start..at.end);
+        }
+    }
+    let found = Box::pin(history::differences(mirror, ranges)).await?;
+    search.update(found, |location, offset| location.differs_at = Some(offset));
+    Ok(())
 }
 
 async fn read_copies(
@@ -109,23 +121,16 @@ async fn read_copies(
         mirror.target.append_once(&probes).await?,
         |location, end| location.end = end,
     );
-    let metadata = target.metadata(names(wanted)).await?;
-    let leaders = leaders(&metadata, wanted, |topic| topic.copy_id);
-    let mut last_offsets = Vec::new();
-    for (partition, location) in search.found.iter().filter(|(_, location)| location.end > 0) {
-        if let Some(Ok(leader)) = leaders.get(partition) {
-            last_offsets.push((partition.clone(), *leader, location.end - 1));
-        }
-    }
+    let reader = Reader::new(mirror, target, names(wanted)).await?;
+    let leaders = leaders(&reader.metadata, wanted, |topic| topic.copy_id);
     search.update(leaders, |location, leader| location.target = leader.broker);
-    let is_compacted =
-        |one: &TopicPartition| wanted.get(one).is_some_and(|topic| topic.is_rewritten);
-    search.update(
-        tail::read(target, last_offsets, &is_compacted).await,
-        |location, tail| {
-            location.tail = tail.filter(|tail| tail.header.base_offset < location.end);
-        },
-    );
+    let filled = search.found.iter().filter(|(_, at)| at.end > 0);
+    let last_offsets = filled.map(|(one, at)| (one.clone(), at.end - 1)).collect();
+    let hashed_to = |one: &TopicPartition| wanted[one].is_rewritten.then_some(Offset::MAX);
+    let tails = reader.read(&last_offsets, &hashed_to).await;
+    search.update(tails, |location, tail| {
+        location.tail = tail.filter(|tail| tail.header.base_offset < location.end);
+    });
     Ok(())
 }
 

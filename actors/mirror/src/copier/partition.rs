@@ -19,6 +19,8 @@ use crate::remedy;
 use crate::target::abort_markers;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+/// How often an empty append confirms the end of an idle copy, which a restore of the target can lower.
+const CONFIRM_SECONDS: u64 = 10;
 
 /// Why a topic cannot be copied exactly, with the remedy.
 pub(super) type Cause = String;
@@ -86,6 +88,10 @@ pub(super) struct Partition {
     first: Option<Range<Offset>>,
     /// The copy has everything that the source had at this time.
     complete_ms: i64,
+    /// Whether the copy has lost records, so that the stored time may be too late.
+    is_truncated: bool,
+    /// The period of [`CONFIRM_SECONDS`] of the last fetch. All partitions share the periods, and so their requests.
+    period: u64,
     /// The source's end at some time, which becomes `complete_ms` when the copy reaches it.
     noted_end: Option<(Offset, i64)>,
     /// The size of an offset in the last chunk.
@@ -108,6 +114,8 @@ impl Partition {
             source_end: 0,
             first: None,
             complete_ms: 0,
+            is_truncated: false,
+            period: 0,
             noted_end: None,
             bytes_per_offset: None,
         }
@@ -150,7 +158,10 @@ impl Partition {
     }
 
     pub(super) fn complete_ms(&self) -> i64 {
-        self.complete_ms.max(self.topic.complete_ms)
+        match self.is_truncated {
+            true => self.complete_ms,
+            false => self.complete_ms.max(self.topic.complete_ms),
+        }
     }
 
     /// Where the next fetch starts, if there should be one. A partition at its limit is fetched only until the source
@@ -194,6 +205,14 @@ impl Partition {
                 format!("the source ends at offset {source_end}, before the copy's end at {end}");
             return Err(join_error(&cause, remedy::SOURCE_LOST_RECORDS));
         }
+        if let Some(offset) = location.differs_at {
+            return Err(diverged(offset));
+        }
+        if end < self.copied {
+            let newest_ms = location.tail.as_ref().map(|tail| tail.header.max_timestamp);
+            self.complete_ms = self.complete_ms().min(newest_ms.unwrap_or(0));
+            self.is_truncated = true;
+        }
         location.tail = location.tail.filter(|_| location.source_start < end);
         let start = if end == 0 { location.source_start } else { 0 };
         self.first.get_or_insert(start..source_end);
@@ -231,7 +250,7 @@ impl Partition {
             return Ok(false);
         };
         if let Some(tail) = &location.tail {
-            let first = Tail::first_of(batches, self.topic.is_rewritten);
+            let first = Tail::first_of(batches, self.topic.is_rewritten.then_some(Offset::MAX));
             let Some(first) = first.map_err(|error| unreadable(location.end - 1, &error))? else {
                 return Ok(false);
             };
@@ -263,10 +282,12 @@ impl Partition {
         let next = run.first.or((self.source_end <= start).then_some(start));
         let next = next.map_or(end, |next| next.min(self.limit).max(end));
         let offsets = end..run.end.max(next);
-        if offsets.is_empty() {
+        let period = response.received.monotonic.as_secs() / CONFIRM_SECONDS;
+        if std::mem::replace(&mut self.period, period) == period && offsets.is_empty() {
             return Ok(());
         }
-        let starts_anew = end == 0 || (start > end && !self.topic.keeps_records);
+        let starts_anew =
+            !offsets.is_empty() && (end == 0 || (start > end && !self.topic.keeps_records));
         if starts_anew {
             // No earlier record stays in the copy, so no missed tombstone matters.
             self.complete_ms = self.complete_ms.max(response.requested_ms);
@@ -281,7 +302,7 @@ impl Partition {
             return Err(join_error(&cause, remedy::MISSED_TOMBSTONES));
         }
         let mut batches = run.batches;
-        let open = std::mem::take(&mut location.open);
+        let open = Vec::from_iter(location.open.extract_if(.., |_| !offsets.is_empty()));
         if next > end && !open.is_empty() {
             if usize::try_from(next - end).is_ok_and(|room| room < open.len()) {
                 let cause = format!(

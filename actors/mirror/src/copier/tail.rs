@@ -9,13 +9,14 @@ use odeon_client::ClientError;
 use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
 use odeon_records::{BatchHeader, Limits, RecordsError, records, split_batches};
 
-use crate::endpoint::{Endpoint, Fetch, Leader, PerPartition, complete, group};
+use crate::endpoint::{
+    Endpoint, Fetch, Leader, Metadata, PerPartition, complete, group, rejection,
+};
+use crate::{Mirror, Offsets};
 
 /// How many of a batch's last records are compared in a compacted topic.
 const COMPARED_RECORDS: usize = 64;
 const FETCH_BYTES: i32 = 1024 * 1024;
-/// The batch exists, so a broker waits only for its remote storage.
-const FETCH_WAIT_MS: i32 = 2000;
 
 /// What is kept of a batch for the comparison.
 #[derive(Debug, Clone)]
@@ -23,6 +24,9 @@ pub(crate) struct Tail {
     pub(crate) header: BatchHeader,
     /// The hashes of the last records, if compaction may rewrite the batch.
     hashes: Option<BTreeMap<Offset, u64>>,
+    /// With hashes, the offsets of the last record, and of the last one that is neither a tombstone nor a marker.
+    pub(super) last_record: Option<Offset>,
+    pub(super) last_value: Option<Offset>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,19 +38,27 @@ pub(crate) enum Comparison {
 }
 
 impl Tail {
-    /// Reads the first batch of `batches`, if it is whole.
+    /// Reads the first batch of `batches`, if it is whole, and hashes its last records up to an offset.
     pub(crate) fn first_of(
         batches: &Bytes,
-        is_compacted: bool,
+        hashed_to: Option<Offset>,
     ) -> Result<Option<Self>, RecordsError> {
         let (header, batch) = match split_batches(batches.clone()).next() {
             None | Some(Err(RecordsError::Truncated { .. })) => return Ok(None),
             Some(first) => first?,
         };
-        let hashes = is_compacted.then(|| {
+        let (mut last_record, mut last_value) = (None, None);
+        let hashes = hashed_to.map(|last| {
             let mut hashes = BTreeMap::new();
             // A batch that cannot be decoded is still compared by its checksum.
             for record in records(&batch, Limits::default()).flatten() {
+                last_record = Some(record.offset);
+                if record.value.is_some() && !header.is_control() {
+                    last_value = last_record;
+                }
+                if record.offset > last {
+                    continue;
+                }
                 let mut hasher = DefaultHasher::new();
                 (record.timestamp, record.key, record.value, record.headers).hash(&mut hasher);
                 hashes.insert(record.offset, hasher.finish());
@@ -56,12 +68,17 @@ impl Tail {
             }
             hashes
         });
-        Ok(Some(Self { header, hashes }))
+        Ok(Some(Self {
+            header,
+            hashes,
+            last_record,
+            last_value,
+        }))
     }
 
-    /// Compares the copy's last batch with the batch that the source returns for its last offset.
-    pub(crate) fn compare(&self, source: &Self) -> Comparison {
-        let (ours, theirs) = (&self.header, &source.header);
+    /// Compares this batch with the one that the other cluster returns for its last offset.
+    pub(crate) fn compare(&self, other: &Self) -> Comparison {
+        let (ours, theirs) = (&self.header, &other.header);
         if ours.base_offset == theirs.base_offset && ours.crc == theirs.crc {
             return Comparison::Same;
         }
@@ -69,7 +86,7 @@ impl Tail {
         if !is_removed && theirs.next_offset() != ours.next_offset() {
             return Comparison::Different;
         }
-        let (Some(ours), Some(theirs)) = (&self.hashes, &source.hashes) else {
+        let (Some(ours), Some(theirs)) = (&self.hashes, &other.hashes) else {
             // The leader fills a gap at a copy's end with an empty batch.
             let is_filler = is_removed && ours.record_count == 0;
             return if is_filler {
@@ -90,61 +107,94 @@ impl Tail {
     }
 }
 
-/// Reads the batch at an offset of each partition. `None` if the log does not contain that offset.
-pub(crate) async fn read(
-    cluster: &Endpoint,
-    offsets: Vec<(TopicPartition, Leader, Offset)>,
-    is_compacted: &(dyn Fn(&TopicPartition) -> bool + Sync),
-) -> PerPartition<Option<Tail>> {
-    let mut reads = Vec::new();
-    for (broker, led) in group(offsets, |(_, leader, _)| leader.broker) {
-        reads.push(read_from(cluster, broker, led, is_compacted));
-    }
-    join_all(reads).await.into_iter().flatten().collect()
+/// Returns the `hashed_to` of [`Tail::first_of`] for a partition.
+type HashedTo<'a> = &'a (dyn Fn(&TopicPartition) -> Option<Offset> + Sync);
+
+/// Reads single batches of some topics.
+pub(crate) struct Reader<'a> {
+    cluster: &'a Endpoint,
+    pub(super) metadata: Metadata,
+    pub(super) max_bytes: i32,
+    /// The batches exist, so a broker waits only for its remote storage.
+    max_wait_ms: i32,
 }
 
-async fn read_from(
-    cluster: &Endpoint,
-    broker: NodeId,
-    partitions: Vec<(TopicPartition, Leader, Offset)>,
-    is_compacted: &(dyn Fn(&TopicPartition) -> bool + Sync),
-) -> PerPartition<Option<Tail>> {
-    let mut fetch = Fetch {
-        partitions,
-        min_bytes: 1,
-        max_bytes: FETCH_BYTES,
-        max_wait_ms: FETCH_WAIT_MS,
-    };
-    let mut tails = PerPartition::new();
-    while !fetch.partitions.is_empty() {
-        let response = cluster.fetch(broker, &fetch).await;
-        let results = complete(fetch.partitions.iter().map(|(one, ..)| one), response);
-        let before = tails.len();
-        for (partition, result) in results {
-            let tail = match result {
-                Ok(data) => {
-                    let batches = data.records.unwrap_or_default();
-                    match Tail::first_of(&batches, is_compacted(&partition)) {
-                        // The response was full.
-                        Ok(None) if data.high_watermark > data.log_start_offset => continue,
-                        tail => tail.map_err(ClientError::from),
-                    }
-                }
-                Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => Ok(None),
-                Err(error) => Err(error),
-            };
-            tails.insert(partition, tail);
-        }
-        if tails.len() == before {
-            // The broker has not committed the offset. The caller retries.
-            tails.extend(complete(
-                fetch.partitions.iter().map(|(one, ..)| one),
-                Ok(PerPartition::new()),
-            ));
-        }
-        fetch
-            .partitions
-            .retain(|(one, ..)| !tails.contains_key(one));
+impl<'a> Reader<'a> {
+    pub(crate) async fn new(
+        mirror: &Mirror,
+        cluster: &'a Endpoint,
+        topics: Vec<&str>,
+    ) -> Result<Self, ClientError> {
+        Ok(Self {
+            cluster,
+            metadata: cluster.metadata(topics).await?,
+            max_bytes: FETCH_BYTES,
+            max_wait_ms: i32::try_from(mirror.config.fetch_wait_ms).unwrap_or(i32::MAX),
+        })
     }
-    tails
+
+    /// Returns one result for each partition: the batch at its offset, or `None` if the log does not contain that.
+    pub(crate) async fn read(
+        &self,
+        offsets: &Offsets,
+        hashed_to: HashedTo<'_>,
+    ) -> PerPartition<Option<Tail>> {
+        let led = offsets.iter().filter_map(|(one, offset)| {
+            Some((one.clone(), self.metadata.leader(one).ok()?, *offset))
+        });
+        let mut reads = Vec::new();
+        for (broker, led) in group(led, |(_, leader, _)| leader.broker) {
+            reads.push(self.read_from(broker, led, hashed_to));
+        }
+        let tails = join_all(reads).await.into_iter().flatten();
+        complete(offsets.keys(), Ok(tails.collect()))
+    }
+
+    async fn read_from(
+        &self,
+        broker: NodeId,
+        partitions: Vec<(TopicPartition, Leader, Offset)>,
+        hashed_to: HashedTo<'_>,
+    ) -> PerPartition<Option<Tail>> {
+        let mut fetch = Fetch {
+            partitions,
+            min_bytes: 1,
+            max_bytes: self.max_bytes,
+            max_wait_ms: self.max_wait_ms,
+        };
+        let mut tails = PerPartition::new();
+        while !fetch.partitions.is_empty() {
+            let response = self.cluster.fetch(broker, &fetch).await;
+            let results = complete(fetch.partitions.iter().map(|(one, ..)| one), response);
+            let before = tails.len();
+            for (partition, result) in results {
+                let tail = match result {
+                    Ok(data) => {
+                        let batches = data.records.unwrap_or_default();
+                        match Tail::first_of(&batches, hashed_to(&partition)) {
+                            // The response was full.
+                            Ok(None) if data.high_watermark > data.log_start_offset => continue,
+                            tail => tail.map_err(ClientError::from),
+                        }
+                    }
+                    Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => Ok(None),
+                    Err(error) => Err(error),
+                };
+                tails.insert(partition, tail);
+            }
+            if tails.len() == before {
+                // The broker has not committed the offset, or its remote storage is too slow. The caller retries.
+                let what = "read a batch within fetch.max.wait.ms".to_owned();
+                let late = rejection(what, ErrorCode::RequestTimedOut, None);
+                tails.extend(complete(
+                    fetch.partitions.iter().map(|(one, ..)| one),
+                    Err(late),
+                ));
+            }
+            fetch
+                .partitions
+                .retain(|(one, ..)| !tails.contains_key(one));
+        }
+        tails
+    }
 }

@@ -164,7 +164,7 @@ impl GroupCopy {
         }
         if let Owner::Other(reason) = self.owner {
             let remedy = "add it to groups.exclude, or stop its members at the target, unset its odeon.mirror.state if \
-                          it has one, and run the copier with --take-over";
+                          it has one, and wait for a copier with --take-over, which takes groups after all topics";
             return Some(problem(None, format!("group '{id}' {reason}"), remedy));
         }
         // Only a deletion helps here. It cannot name the expected state, so a late one would hit a promoted group.
@@ -172,10 +172,10 @@ impl GroupCopy {
         let is_replaced =
             is_share != (self.source.listed.kind == Kind::Share) && !self.changed.is_empty();
         (is_replaced || is_share && self.has_removals()).then(|| {
-let cause = format!("group '{id}' has positions that were deleted at the source");
-let remedy = "delete the target's group with `odeon group delete`, and the copier copies what is left";
-problem(None, cause, remedy)
-})
+            let cause = format!("group '{id}' has positions that were deleted at the source");
+            let remedy = "delete the target's group with `odeon group delete`, and the copier copies what is left";
+            problem(None, cause, remedy)
+        })
     }
 
     pub(crate) fn has_removals(&self) -> bool {
@@ -200,7 +200,6 @@ pub(crate) fn failure(error: &ClientError) -> MirrorProblem {
         Some(ErrorCode::OffsetMetadataTooLarge) => {
             "give the target's nodes the source's offset.metadata.max.bytes"
         }
-        Some(ErrorCode::InvalidCommitOffsetSize) => "raise message.max.bytes at the target",
         Some(ErrorCode::PolicyViolation) => "raise odeon.limit.groups.bytes at the target",
         Some(ErrorCode::InvalidConfig) => {
             "change that setting at the source, or its bounds at the target"

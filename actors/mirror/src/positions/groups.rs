@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use odeon_client::ClientError;
+use odeon_client::{ClientError, ConfigResource, ConfigSource};
 use odeon_model::ErrorCode;
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{self, MirrorState};
@@ -10,6 +10,7 @@ use odeon_model::mirror::{self, MirrorState};
 use super::coordinators::{Coordinators, Group, Kind};
 use super::group_copy::{Existing, GroupCopy, Owner};
 use super::requests::{Changes, GROUP, alter, concurrently};
+use crate::endpoint::Endpoint;
 use crate::status::MirroredGroup;
 use crate::{Mirror, MirrorConfig, Target};
 
@@ -99,6 +100,9 @@ impl Groups {
         let ids = Vec::from_iter(groups.iter().map(|one| &*one.id));
         let (source, target) = (&self.mirror.source, &self.mirror.target.endpoint);
         let mut wanted = source.admin().group_settings(&ids, &[]).await?;
+        let queues = groups.iter().filter(|one| one.listed.kind == Kind::Share);
+        let reads = Vec::from_iter(queues.map(|one| queue_settings(source, &one.id)));
+        wanted.extend(concurrently(reads).await);
         let mut current = target.admin().group_settings(&ids, &[]).await?;
         let changes = groups.into_iter().filter_map(|Group { id, listed, .. }| {
             let changes = match (wanted.remove(id)?, current.remove(id)?) {
@@ -162,6 +166,29 @@ impl Groups {
         )
         .await
     }
+}
+
+/// A share group's own settings, and the changed defaults of its brokers that decide when a record is given up.
+async fn queue_settings(source: &Endpoint, id: &str) -> (String, Result<ConfigMap, ClientError>) {
+    const INHERITED: [&str; 2] = [
+        "share.delivery.count.limit",
+        "share.record.lock.duration.ms",
+    ];
+    let group = ConfigResource::Group(id.to_owned());
+    let settings = source
+        .admin()
+        .describe_configs(&group)
+        .await
+        .map(|mut all| {
+            all.retain(|one| {
+                one.source == ConfigSource::Group
+                    || one.source != ConfigSource::Default && INHERITED.contains(&&*one.name)
+            });
+            all.into_iter()
+                .filter_map(|one| Some((one.name, one.value?)))
+                .collect()
+        });
+    (id.to_owned(), settings)
 }
 
 pub(crate) fn state_change(state: MirrorState) -> (String, Option<String>) {

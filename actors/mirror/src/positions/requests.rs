@@ -128,7 +128,7 @@ pub(crate) async fn concurrently<F: Future>(requests: Vec<F>) -> Vec<F::Output> 
         .await
 }
 
-pub(super) fn check(
+pub(crate) fn check(
     action: &str,
     name: &str,
     code: i16,

@@ -10,7 +10,6 @@ use super::hand_over::left_without_schemas;
 use crate::comparison::{Comparison, Findings};
 use crate::positions::group_copy::{GroupCopy, Owner};
 use crate::positions::groups::state_change;
-use crate::positions::log_start_appends;
 use crate::positions::mismatch::find;
 use crate::positions::requests::{GROUP, TOPIC, concurrently, validate};
 use crate::topics::outdated_settings;
@@ -215,12 +214,7 @@ impl Promoter<'_> {
         validate(&target.endpoint, GROUP, &groups).await?;
         let topics = Vec::from_iter(found.topics.iter().map(|topic| seal(&topic.name)));
         validate(&target.endpoint, TOPIC, &topics).await?;
-        let mut probes = Vec::new();
-        for topic in &found.topics {
-            let unchanged = topic.partitions().map(|one| (one, 0)).collect();
-            probes.extend(log_start_appends(&found.topics, &unchanged, topic.state));
-        }
-        target.append(probes).await?;
+        target.probe(&found.topics).await?;
         // The copies have these records already, so this only verifies them.
         let ends = found.at_target.ends.clone();
         self.copy_up_to(found, &ends).await

@@ -104,7 +104,7 @@ impl Planner<'_> {
             (Ok(Some(source)), _) if source.id.is_zero() => Step::Problem(problem(
                 name,
                 "the source reports no topic id",
-                "run the source with Kafka 2.8 or later, and raise its inter.broker.protocol.version to at least 2.8",
+                "raise the source's inter.broker.protocol.version to at least 2.8",
             )),
             (Ok(Some(source)), None) => Step::Create { source },
             (Ok(Some(source)), Some(copy)) => match self.obstacle(source, copy) {
@@ -323,7 +323,8 @@ pub(super) fn is_deferred(
 
 pub(super) fn name_taken(name: &str, cause: &str, remedy: Option<&str>) -> MirrorProblem {
     let deletion = if name == SCHEMAS {
-        "save its schemas, unset its odeon.registry.owner and delete it for a fresh copy, or add it to topics.exclude"
+        "if records at the target use its schemas, add it to topics.exclude, because the source's would take their \
+         ids; otherwise unset its odeon.registry.owner and delete it for a fresh copy"
     } else {
         "save its records and delete it to get a fresh copy, or add it to topics.exclude"
     };

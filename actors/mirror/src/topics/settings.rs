@@ -6,6 +6,8 @@ use odeon_model::mirror::{CLEANUP_SETTINGS, OVERRIDES};
 
 use super::plan::Side;
 
+/// The entry that stays in [`OVERRIDES`] once a copy was compacted independently of its source. Brokers ignore it.
+pub(crate) const WAS_COMPACTED: &str = "was.compacted";
 /// The starts of the settings that describe a cluster, not a topic's records: they are neither copied nor removed.
 const LOCAL: [&str; 7] = [
     "follower.replication.",
@@ -50,6 +52,20 @@ impl Desired {
                 source.own.contains_key(key) || PINNED.contains(&key.as_str()) || is_inherited;
             if is_wanted && !is_local(key) && !overrides.contains_key(key) {
                 desired.add(key, value);
+            }
+        }
+        for key in [
+            "min.insync.replicas",
+            "odeon.acks.durability",
+            "unclean.leader.election.enable",
+        ] {
+            let local = copy.and_then(|copy| copy.effective.get(key));
+            if let Some((value, local)) = source.own.get(key).zip(local)
+                && !is_same(key, value, local)
+            {
+                desired
+                    .ignored
+                    .push(format!("{key}={value} (the copy has {local})"));
             }
         }
         desired.settings.extend(overrides.clone());
@@ -117,11 +133,21 @@ pub(super) fn translate_timestamps(mut side: Side) -> Side {
 }
 
 /// The change that tells the target's brokers by which settings a copy removes records itself.
-pub(super) fn mark_overrides(copy: &Side, overrides: &ConfigMap) -> Option<ConfigChange> {
+/// `had_own_policy` is for a topic that is taken over, and did not follow its source until now.
+pub(super) fn mark_overrides(
+    copy: &Side,
+    overrides: &ConfigMap,
+    had_own_policy: bool,
+) -> Option<ConfigChange> {
     let mut keys = CLEANUP_SETTINGS.to_vec();
     keys.retain(|key| overrides.contains_key(*key));
+    let current = copy.own.get(OVERRIDES).map_or("", String::as_str);
+    let lists = |key| current.split(',').any(|one| one == key);
+    if lists(WAS_COMPACTED) || copy.is_compacted() && (had_own_policy || lists("cleanup.policy")) {
+        keys.push(WAS_COMPACTED);
+    }
     match keys.join(",") {
-        list if list == copy.own.get(OVERRIDES).map_or("", String::as_str) => None,
+        list if list == current => None,
         list if list.is_empty() => Some(ConfigChange::Unset(OVERRIDES.to_owned())),
         list => Some(ConfigChange::Set(OVERRIDES.to_owned(), list)),
     }

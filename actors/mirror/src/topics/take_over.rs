@@ -1,15 +1,12 @@
 //! The check that the records of a topic at the target are the start of the source's.
 
-use std::collections::BTreeMap;
-
-use odeon_client::{ClientError, Isolation, OffsetSpec};
-use odeon_model::TopicPartition;
+use odeon_client::{Isolation, OffsetSpec};
+use odeon_model::{Offset, TopicPartition};
 
 use super::plan::Side;
-use crate::copier::tail::{self, Comparison, Tail};
-use crate::endpoint::Endpoint;
+use crate::copier::tail::{Comparison, Reader};
 use crate::target::partitions;
-use crate::{Mirror, MirrorError, Offsets};
+use crate::{Mirror, MirrorError};
 
 /// Returns the time up to which the topic is complete: that of its newest record.
 ///
@@ -49,35 +46,21 @@ pub(super) async fn check(
         return Err(uncopied(partition));
     }
     ends.retain(|partition, end| starts.get(partition) < Some(&*end));
-    let is_compacted = source.is_compacted() || copy.is_compacted();
-    let ours = tails(target, name, &ends, is_compacted).await?;
-    let theirs = tails(&mirror.source, name, &ends, is_compacted).await?;
-    for partition in ends.keys() {
-        let both = ours.get(partition).zip(theirs.get(partition));
-        if both.map(|(ours, theirs)| ours.compare(theirs)) != Some(Comparison::Same) {
-            return Err(uncopied(partition));
+    ends.values_mut().for_each(|end| *end -= 1);
+    let hashed_to = (source.is_compacted() || copy.is_compacted()).then_some(Offset::MAX);
+    let reader = Reader::new(mirror, target, vec![name]).await?;
+    let ours = reader.read(&ends, &|_| hashed_to).await;
+    let reader = Reader::new(mirror, &mirror.source, vec![name]).await?;
+    let theirs = reader.read(&ends, &|_| hashed_to).await;
+    let mut newest_ms = None;
+    for ((partition, ours), theirs) in ours.into_iter().zip(theirs.into_values()) {
+        match ours?.zip(theirs?) {
+            Some((ours, theirs)) if ours.compare(&theirs) == Comparison::Same => {
+                newest_ms = newest_ms.max(Some(ours.header.max_timestamp));
+            }
+            _ => return Err(uncopied(&partition)),
         }
     }
     let now_ms = mirror.clock().now_ms();
-    let newest_ms = ours.values().map(|tail| tail.header.max_timestamp).max();
     Ok(newest_ms.unwrap_or(now_ms).min(now_ms).max(0))
-}
-
-/// Reads the batches before `ends`, where the cluster has them.
-async fn tails(
-    cluster: &Endpoint,
-    name: &str,
-    ends: &Offsets,
-    is_compacted: bool,
-) -> Result<BTreeMap<TopicPartition, Tail>, ClientError> {
-    let metadata = cluster.metadata([name]).await?;
-    let mut offsets = Vec::new();
-    for (partition, end) in ends {
-        offsets.push((partition.clone(), metadata.leader(partition)?, end - 1));
-    }
-    let mut tails = BTreeMap::new();
-    for (partition, tail) in tail::read(cluster, offsets, &|_| is_compacted).await {
-        tails.extend(tail?.map(|tail| (partition, tail)));
-    }
-    Ok(tails)
 }

@@ -227,11 +227,22 @@ fn the_stored_settings_of_a_copy_keep_their_form() {
         "odeon.mirror.overrides=cleanup.policy,retention.ms",
     );
     let overrides = map("retention.ms=5 segment.ms=9 cleanup.policy=delete");
-    assert_eq!(mark_overrides(&marked, &overrides), None);
+    assert_eq!(mark_overrides(&marked, &overrides, false), None);
     assert!(matches!(
-        mark_overrides(&marked, &map("")),
+        mark_overrides(&marked, &map(""), false),
         Some(ConfigChange::Unset(_))
     ));
+    for (settings, had_own_policy) in [
+        (
+            "cleanup.policy=compact odeon.mirror.overrides=cleanup.policy",
+            false,
+        ),
+        ("odeon.mirror.overrides=retention.ms,was.compacted", false),
+        ("cleanup.policy=compact", true),
+    ] {
+        let mark = mark_overrides(&copy("a", "copying", settings), &map(""), had_own_policy);
+        assert!(matches!(mark, Some(ConfigChange::Set(_, list)) if list == "was.compacted"));
+    }
 
     assert_eq!(mirror::join_error("a", "b"), "a. Remedy: b");
     assert_eq!(mirror::split_error("a. Remedy: b"), ("a", "b"));

@@ -36,7 +36,8 @@ impl From<PartArgs> for Part {
 }
 
 fn unfinished(error: MirrorError, execute: bool) -> Failure {
-    Failure::from(error).hint(if execute { INTERRUPTED } else { "" })
+    let is_interrupted = execute && matches!(error, MirrorError::Client(_));
+    Failure::from(error).hint(if is_interrupted { INTERRUPTED } else { "" })
 }
 
 pub(super) async fn promote(args: PromoteArgs) -> Result<(), Failure> {

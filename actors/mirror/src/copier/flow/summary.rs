@@ -108,8 +108,7 @@ impl Flow {
         } else {
             (
                 "the source returns no records",
-                "check that a consumer can read this offset; for tiered storage, raise the mirror's \
-                 fetch.max.wait.ms, and remote.fetch.max.wait.ms if the source has that setting",
+                "check that a consumer can read this offset; for tiered storage, raise the mirror's fetch.max.wait.ms",
             )
         };
         let seconds = waited.as_secs();

@@ -135,7 +135,7 @@ fn what_cannot_be_copied_exactly_stops_only_its_topic() {
         assert!(world.stopped["a"].contains(cause), "{:?}", world.stopped);
         assert_eq!((world.copy("a").end, world.copy("b").end), (4, 5));
     }
-    let error = crate::copier::tail::Tail::first_of(&old_format.into(), false).unwrap_err();
+    let error = crate::copier::tail::Tail::first_of(&old_format.into(), None).unwrap_err();
     assert!(error.to_string().contains("format 1"));
 }
 
@@ -283,6 +283,17 @@ fn a_first_copy_keeps_to_the_rate_limit() {
 }
 
 #[test]
+fn a_rate_limit_that_stalls_a_partition_is_reported_until_it_is_raised() {
+    let mut world = backlog();
+    for (limit, is_stalled) in [(10, true), (100_000, false)] {
+        world.config.bytes_per_second = Some(limit);
+        world.restart();
+        assert_eq!(causes(&mut world).ends_with("rate limit"), is_stalled);
+    }
+    assert!(world.copy("a").end > 100);
+}
+
+#[test]
 fn a_copy_with_its_own_retention_keeps_its_records_when_the_source_passes_its_end() {
     let mut world = copied(|topic| topic.keeps_records = true);
     world.source("a").push(batch(4..9, b"missed"));
@@ -290,4 +301,18 @@ fn a_copy_with_its_own_retention_keeps_its_records_when_the_source_passes_its_en
     world.settle();
     assert_eq!((world.copy("a").start, world.copy("a").end), (0, 9));
     assert_eq!(world.skipped.first(), Some(&(4..9)));
+}
+
+#[test]
+fn an_idle_copy_that_loses_records_gets_them_again_unless_it_may_have_missed_tombstones() {
+    let mut world = copied(compacted);
+    let backup = world.copies.clone();
+    world.source("a").push(batch(6..7, b"after a gap"));
+    world.source("b").push(batch(4..5, b"next"));
+    (0..3).for_each(|_| world.settle());
+    assert_eq!((world.copy("a").end, world.copy("b").end), (7, 5));
+    world.copies = backup;
+    world.settle();
+    assert_eq!((world.copy("a").end, world.copy("b").end), (4, 5));
+    assert!(world.stopped["a"].contains("delete.retention.ms"));
 }

@@ -246,7 +246,10 @@ impl World {
             source_end: source.end,
             target: key.topic.len() as i32 % 2,
             end: copy.end,
-            tail: last.and_then(|last| Tail::first_of(last, topic.is_rewritten).unwrap()),
+            tail: last.and_then(|last| {
+                Tail::first_of(last, topic.is_rewritten.then_some(Offset::MAX)).unwrap()
+            }),
+            differs_at: None,
             open: Vec::new(),
         }
     }
