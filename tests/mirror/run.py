@@ -43,6 +43,11 @@ SINGLE = {
     "many-groups": sources.many_groups,
     "small-target": remedies.small_target,
     "replicas": remedies.replicas,
+    "rejections": remedies.rejections,
+    "dependencies": remedies.dependencies,
+    "lost-node": remedies.lost_node,
+    "rules": remedies.rules,
+    "corruption": remedies.corruption,
     "mirror-maker": mirror_maker.way_back,
 }
 

@@ -73,8 +73,8 @@ def send(cluster: Cluster, topic: str, values, timestamp: int = 0, **settings) -
 
 
 def zookeeper(site: Site) -> None:
-    """Kafka 3.0 accepts any timestamp. With the protocol of 2.8, it can also write batches of format 1."""
-    settings = "zookeeper.connect=127.0.0.1:2181\nbroker.id=1\ninter.broker.protocol.version=2.8\n"
+    """Kafka 3.0 accepts any timestamp. Older protocols can write batches of format 1, and 2.7 has no topic ids."""
+    settings = "zookeeper.connect=127.0.0.1:2181\nbroker.id=1\ninter.broker.protocol.version=2.7\n"
     kafka, odeon = Kafka(site, 1, settings, "3.0.2"), Odeon(site)
     tomorrow = int(time.time() + 86400) * 1000
     kafka.create("plans")
@@ -83,6 +83,10 @@ def zookeeper(site: Site) -> None:
     send(kafka, "prices", [b"1"], enable_idempotence=False)
     kafka.run("topic alter prices --unset message.format.version")
     migration = Migration(site, kafka, odeon)
+    eventually("the status names the protocol", lambda: "inter.broker.protocol" in site.run(migration.status, code=3))
+    kafka.stop(1)
+    site.run("echo inter.broker.protocol.version=2.8 >> kafka.properties")
+    kafka.start()
     eventually("the status has the remedy", lambda: "compact,delete" in site.run(migration.status, code=3))
     send(kafka, "prices", [b"1"])
     kafka.run("topic alter prices --set retention.ms=-1 --set retention.bytes=-1 --set cleanup.policy=compact,delete")

@@ -27,7 +27,7 @@ use odeon_tests::cluster::History;
 
 mod balancer;
 mod bugs;
-mod commands;
+pub mod commands;
 mod copies;
 mod counts;
 mod entries;

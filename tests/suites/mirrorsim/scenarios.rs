@@ -220,6 +220,25 @@ fn a_queue_continues_at_its_first_unfinished_job() {
 }
 
 #[test]
+fn the_copy_of_a_deleted_queue_prevents_the_promotion_until_it_is_deleted_too() {
+    simulate(async |pair| {
+        pair.source.create_topic("jobs", 1, 1).await;
+        let mut first = worker(&pair.source).await;
+        work(&mut first, 1, |_| Outcome::Accept).await;
+        first.close().await.unwrap();
+        let _copier = copy_first_order(&pair, &[]).await;
+        let (source, target) = (client(&pair.source).await, client(&pair.target).await);
+        source.admin().delete_group("workers").await.unwrap();
+        let mirror = Mirror::new(source, target.clone(), MirrorConfig::default()).await;
+        let (mirror, all) = (mirror.unwrap(), Part::default());
+        let result = Box::pin(promote(&mirror, &all, false)).await.unwrap();
+        assert!(result.obstacles.concat().contains("odeon group delete"));
+        target.admin().delete_group("workers").await.unwrap();
+        pair.hand_over(HandOver::Promote).await;
+    });
+}
+
+#[test]
 fn the_way_back_continues_a_topic_unless_it_has_records_that_were_never_copied() {
     simulate(async |pair| {
         let (primary, standby) = (&pair.source, &pair.target);
