@@ -351,7 +351,8 @@ impl Pipeline {
                 topic,
                 counter,
                 "the sink's converter reads a null as its field's default; to avoid it, set \
-                 value.converter=JsonConverter and value.converter.replace.null.with.default=false"
+                 value.converter=JsonConverter and value.converter.replace.null.with.default=false, and \
+                 replace.null.with.default=false in a SqlSink and in each transform that has that key"
             );
         }
     }

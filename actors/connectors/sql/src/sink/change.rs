@@ -24,6 +24,8 @@ pub(super) struct Change {
     pub(super) params: Vec<Param>,
     /// The columns whose values are rounded, as `allow.rounding` permits.
     pub(super) rounded: Vec<usize>,
+    /// How many values are defaults in place of nulls.
+    pub(super) replaced_nulls: usize,
 }
 
 impl Change {
@@ -97,6 +99,11 @@ impl Change {
             key_length: row.key_length,
             params,
             rounded,
+            replaced_nulls: row
+                .fields
+                .iter()
+                .filter(|field| field.is_replaced_null)
+                .count(),
         })
     }
 

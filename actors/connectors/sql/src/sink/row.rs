@@ -31,6 +31,8 @@ pub(super) struct RowField<'a> {
     pub(super) value: Cow<'a, Value>,
     /// The source did not send the value, because it has not changed.
     pub(super) is_unavailable: bool,
+    /// The value is the schema's default in place of a null.
+    pub(super) is_replaced_null: bool,
 }
 
 impl RowField<'_> {
@@ -173,6 +175,7 @@ fn key<'a>(
                 schema: None,
                 value: Cow::Owned(value),
                 is_unavailable: false,
+                is_replaced_null: false,
             };
             return Ok(values.into_iter().enumerate().map(field).collect());
         }
@@ -264,5 +267,6 @@ fn field<'a>(
         schema,
         value: Cow::Borrowed(default.unwrap_or(value)),
         is_unavailable: settings.placeholder.matches(value),
+        is_replaced_null: default.is_some_and(|default| !default.is_null()),
     }
 }

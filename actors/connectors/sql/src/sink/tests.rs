@@ -90,6 +90,7 @@ fn change(
         key_length: 1,
         params,
         rounded: Vec::new(),
+        replaced_nulls: 0,
     }
 }
 

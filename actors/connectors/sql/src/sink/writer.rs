@@ -190,7 +190,7 @@ impl Writer {
                     for (record, step) in records.iter().zip(steps.drain(..count)) {
                         match step {
                             Step::Reject(reason) => record.reject(reason),
-                            Step::Write(change) => self.count_rounded(&change),
+                            Step::Write(change) => self.count_changed_values(&change),
                             Step::Skip => {}
                         }
                     }
@@ -232,7 +232,15 @@ impl Writer {
         Ok(true)
     }
 
-    fn count_rounded(&self, change: &Change) {
+    fn count_changed_values(&self, change: &Change) {
+        let nulls = change.replaced_nulls as u64;
+        if nulls > 0 && self.task.count_event("nulls_replaced_by_default", nulls) == nulls {
+            tracing::warn!(
+                connector = self.task.connector(),
+                table = ?change.table.name.to_string(),
+                "SQL sink writes a null as its field's default; to avoid it, set replace.null.with.default=false"
+            );
+        }
         for index in &change.rounded {
             if self.task.count_event("rounded_values", 1) == 1 {
                 tracing::warn!(
