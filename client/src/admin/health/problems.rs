@@ -184,6 +184,7 @@ impl Observations<'_> {
     fn of_partitions(&self) -> Vec<HealthProblem> {
         let [mut offline, mut under_min_isr, mut under_replicated]: [Affected; 3] =
             Default::default();
+        let down = self.down_nodes();
         for topic in self.topics {
             let min_isr = self.min_isr.get(&*topic.name).copied().unwrap_or(1);
             for one in &topic.partitions {
@@ -192,7 +193,9 @@ impl Observations<'_> {
                 let expected = || one.replicas.iter().filter(|id| !adding.contains(id));
                 let missing = || expected().filter(|id| !one.isr.contains(id));
                 let affected = if one.leader.is_none() {
-                    offline.nodes.extend(&one.replicas);
+                    // A running node with an unfinished copy cannot help.
+                    let is_needed = |id: &&NodeId| !adding.contains(id) || down.contains(id);
+                    offline.nodes.extend(one.replicas.iter().filter(is_needed));
                     &mut offline
                 } else if one.isr.len() < min_isr.min(expected().count()) {
                     &mut under_min_isr
@@ -253,7 +256,10 @@ pub(super) fn user_topics_first(mut partitions: Vec<TopicPartition>) -> Vec<Topi
 fn of_log_dir(node: NodeId, dir: &LogDir) -> Option<HealthProblem> {
     let path = &dir.path;
     if dir.error.is_some() {
-        let message = format!("The log directory {path} of node {node} is offline.");
+        let message = format!(
+            "The log directory {path} of node {node} is offline. The node's log has the cause. Repair the disk, \
+             and restart the node."
+        );
         return Some(problem(ProblemKind::LogDirOffline, message, [node]));
     }
     let (free, total) = (dir.usable_bytes?, dir.total_bytes?);

@@ -131,6 +131,16 @@ fn a_replica_that_is_being_added_is_not_a_problem() {
 }
 
 #[test]
+fn an_offline_partition_names_an_added_replica_only_if_its_node_is_down() {
+    let facts = Facts::new(&[(&[3, 6, 5], &[])]);
+    let observations = Observations {
+        adding: [(TopicPartition::new("t", 0), vec![3, 6])].into(),
+        ..facts.observations()
+    };
+    assert_eq!(found(&observations)[0], "offline_partitions [5, 6] 1");
+}
+
+#[test]
 fn failed_and_full_disks_and_silent_nodes_are_problems_but_a_denial_is_not() {
     let dir = |error, usable| LogDir {
         path: "/data".to_owned(),
