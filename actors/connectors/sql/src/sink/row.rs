@@ -185,7 +185,8 @@ fn key<'a>(
         }
         (KeyMode::RecordKey, Value::Null) => {
             return Err(format!(
-                "the record has no key, which {}=record_key needs",
+                "the record has no key, which {}=record_key needs; to continue with the other topics, leave this one \
+                 out of topics or topics.regex",
                 vendor.key_mode
             ));
         }
