@@ -4,7 +4,7 @@
 //! `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka would start a new producer epoch, in which a resent batch that is already
 //! in the log is not recognized as a duplicate.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use odeon_log::LogError;
@@ -19,7 +19,8 @@ const MAX_PRODUCERS: usize = 10_000;
 /// The producers whose batches the leader has dropped.
 #[derive(Debug)]
 pub(super) struct DroppedBatches {
-    producers: BTreeSet<i64>,
+    /// The lowest sequence number that was dropped, by producer id.
+    producers: BTreeMap<i64, i32>,
     /// Until this time, any producer may have lost a batch to a restart or an election.
     any_producer_until: Duration,
 }
@@ -27,7 +28,7 @@ pub(super) struct DroppedBatches {
 impl DroppedBatches {
     pub(super) fn new(is_restart: bool, now: Duration) -> Self {
         Self {
-            producers: BTreeSet::new(),
+            producers: BTreeMap::new(),
             any_producer_until: if is_restart { now + IN_FLIGHT } else { now },
         }
     }
@@ -36,15 +37,16 @@ impl DroppedBatches {
     /// rejected, and the next one arrives with a gap.
     pub(super) fn after_election(now: Duration) -> Self {
         Self {
-            producers: BTreeSet::new(),
+            producers: BTreeMap::new(),
             any_producer_until: now + PIPELINED,
         }
     }
 
     /// Records that a batch of this producer was dropped.
-    pub(super) fn lose(&mut self, producer_id: i64) {
+    pub(super) fn lose(&mut self, producer_id: i64, sequence: i32) {
         if self.producers.len() < MAX_PRODUCERS {
-            self.producers.insert(producer_id);
+            let lowest = self.producers.entry(producer_id).or_insert(sequence);
+            *lowest = sequence.min(*lowest);
         }
     }
 
@@ -53,11 +55,20 @@ impl DroppedBatches {
         self.producers.remove(&producer_id);
     }
 
-    /// Whether `error` is a sequence gap that a dropped batch may have caused.
+    /// Whether `error` is a sequence gap that a dropped batch may have caused. A gap before that batch means that the
+    /// log has lost records, and no retry would close it.
     pub(super) fn explains(&self, error: &LogError, now: Duration) -> bool {
         match error {
-            LogError::OutOfOrderSequence { producer_id, .. } => {
-                now < self.any_producer_until || self.producers.contains(producer_id)
+            LogError::OutOfOrderSequence {
+                producer_id,
+                incoming,
+                ..
+            } => {
+                now < self.any_producer_until
+                    || self
+                        .producers
+                        .get(producer_id)
+                        .is_some_and(|lowest| lowest < incoming)
             }
             _ => false,
         }

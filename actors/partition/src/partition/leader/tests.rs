@@ -347,7 +347,10 @@ fn a_sequence_gap_is_retriable_after_a_dropped_batch_or_a_recent_restart() {
     };
     let mut lost = DroppedBatches::new(false, NOW);
     assert!(!lost.explains(&gap(1), NOW));
-    lost.lose(1);
+    lost.lose(1, 9);
+    assert!(!lost.explains(&gap(1), NOW), "the gap is before the batch");
+    lost.lose(1, 6);
+    lost.lose(1, 12);
     assert!(lost.explains(&gap(1), NOW));
     assert!(!lost.explains(&gap(2), NOW), "it lost nothing");
     lost.staged(1);

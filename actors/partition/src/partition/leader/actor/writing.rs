@@ -115,7 +115,7 @@ impl Leading {
 
     /// Records that a batch was dropped, and that its producer will retry it.
     pub(super) fn lose(&mut self, batch: BatchId) {
-        self.lost.lose(batch.producer_id);
+        self.lost.lose(batch.producer_id, batch.sequence);
         self.note_rejected(batch);
     }
 
