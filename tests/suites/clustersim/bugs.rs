@@ -20,6 +20,8 @@ const COMMITTED_RECORD_LOST: Symptom = &[
     ", and was ",
     "had read up to",
 ];
+/// The ISR has a replica that lacks records, or a node that is no longer a replica.
+const STALE_ISR: Symptom = &["is in sync and has", ", and is lost", "] of ["];
 /// A power loss destroys bytes that a replica counted as synced.
 const SYNCED_BYTES_LOST: Symptom = &["on its disk, and"];
 /// A key of a compacted topic has a value on one replica, although it was deleted.
@@ -103,7 +105,7 @@ fn an_isr_change_from_an_old_epoch_is_found() {
         Bug::UncheckedEpochs,
         "redundant Faults LeaderCutOff few-faults nodes=3-4",
         0,
-        COMMITTED_RECORD_LOST,
+        STALE_ISR,
     );
 }
 
@@ -268,7 +270,7 @@ fn a_recovery_that_overlooks_lost_files_is_found() {
         Bug::UnreportedLoss,
         "damage=lost-segment busy !compaction !retention !tiering",
         0,
-        &["replicas differ"],
+        &["replicas differ", "a fetch skips"],
     );
 }
 
