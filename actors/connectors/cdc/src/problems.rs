@@ -29,6 +29,12 @@ struct State {
     wait: Option<String>,
 }
 
+impl State {
+    fn is_left_out(&self, table: &TableId) -> bool {
+        self.left_out.iter().any(|(other, _)| other == table)
+    }
+}
+
 /// The problems of one task. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Problems {
@@ -93,7 +99,7 @@ impl Problems {
         if state.incomplete.contains_key(&table) {
             return false;
         }
-        self.log(&self.describe(table.as_ref(), &cause));
+        self.log(&self.describe(&state, table.as_ref(), &cause));
         state.incomplete.insert(table, cause);
         state.has_changes = true;
         drop(state);
@@ -135,18 +141,14 @@ impl Problems {
     /// out stays, because more deletes may be missed.
     pub(crate) fn acknowledge(&self, entries: &[String]) -> Result<(), String> {
         let mut tables = Vec::from_iter(self.state().incomplete.keys().flatten().cloned());
-        tables.retain(|table| {
-            self.state()
-                .left_out
-                .iter()
-                .all(|(other, _)| other != table)
-        });
+        tables.retain(|table| !self.state().is_left_out(table));
         let mut named = Vec::from_iter(tables.iter().filter(|_| entries.is_empty()));
         for entry in entries {
             let found = signal::named(entry, &tables)?;
             if found.is_empty() {
                 return Err(format!(
-                    "no streamed table with an incomplete topic matches {entry:?}"
+                    "no streamed table with an incomplete topic matches {entry:?}; expected SCHEMA.TABLE or \
+                     DATABASE.TABLE"
                 ));
             }
             named.extend(found);
@@ -196,7 +198,7 @@ impl Problems {
         }
     }
 
-    fn describe(&self, table: Option<&TableId>, cause: &str) -> String {
+    fn describe(&self, state: &State, table: Option<&TableId>, cause: &str) -> String {
         let connector = argument(self.task.connector());
         let Some(table) = table else {
             return format!(
@@ -205,6 +207,12 @@ impl Problems {
                  `odeon connector acknowledge {connector}`"
             );
         };
+        if state.is_left_out(table) {
+            return format!(
+                "the topic of table {table} may lack changes, including deletes: {cause}. A copy can be repaired \
+                 only once the table is streamed"
+            );
+        }
         let arguments = format!("{connector} {}", argument(&table.to_string()));
         format!(
             "the topic of table {table} may lack changes, including deletes: {cause}. To repair a copy, let it catch \
@@ -230,7 +238,7 @@ impl Problems {
             .chain(state.postponed.values())
             .chain(left_out);
         let lasting = state.incomplete.iter();
-        let lasting = lasting.map(|(table, cause)| self.describe(table.as_ref(), cause));
+        let lasting = lasting.map(|(table, cause)| self.describe(&state, table.as_ref(), cause));
         current.cloned().chain(lasting).collect()
     }
 

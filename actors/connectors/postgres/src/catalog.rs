@@ -12,8 +12,8 @@ use crate::position::Lsn;
 use crate::session::Session;
 
 /// The index that gives table `c` its key: the primary key, or else the replica identity or the first unique index.
-pub(crate) const KEY_INDEX: &str = "SELECT i.xmin AS created, i.indkey, i.indnkeyatts, i.indclass, i.indcollation
-    FROM pg_index i JOIN pg_class ic ON ic.oid = i.indexrelid
+pub(crate) const KEY_INDEX: &str = "SELECT i.xmin AS created, i.indkey, i.indnkeyatts, i.indclass, i.indcollation,
+    i.indimmediate FROM pg_index i JOIN pg_class ic ON ic.oid = i.indexrelid
     WHERE i.indrelid = c.oid AND i.indisunique AND i.indisvalid AND i.indpred IS NULL AND i.indexprs IS NULL
     ORDER BY i.indisprimary DESC, i.indisreplident DESC, ic.relname LIMIT 1";
 /// [`TableInfo::version`] of table `c`.
@@ -100,6 +100,7 @@ pub(crate) struct TableInfo {
     /// The names of the columns that the server can publish, and those of the key.
     pub(crate) columns: Vec<String>,
     pub(crate) key: Vec<String>,
+    pub(crate) is_key_deferrable: bool,
     pub(crate) generated_columns: Vec<String>,
     /// A hash that changes with the columns, and when the table is rewritten.
     pub(crate) version: i64,
@@ -168,7 +169,7 @@ pub(crate) async fn tables(session: &mut Session, only: Option<u32>) -> Result<V
             ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '') AS generated_columns,
             EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate AND indisvalid)
                 AS has_primary_key,
-            c.relfilenode NOT IN (0, c.oid) AS is_rewritten,
+            c.relfilenode NOT IN (0, c.oid) AS is_rewritten, k.indimmediate IS FALSE AS is_key_deferrable,
             ARRAY(SELECT attname FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped
                 AND (attgenerated = '' OR attgenerated = 's' AND current_setting('server_version_num')::int >= 180000)
                 ORDER BY attnum) AS columns,

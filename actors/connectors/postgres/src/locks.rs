@@ -18,6 +18,15 @@ pub(crate) async fn awaited(session: &mut Session, pid: i32) -> Result<Option<St
     Ok(session.query(&sql).await?.concat().pop())
 }
 
+/// The process of a running transaction, as a phrase that follows its id. It is empty if there is none.
+pub(crate) async fn owner(session: &mut Session, xid: u32) -> Result<String> {
+    let sql = format!(
+        "SELECT ' of ' || {HOLDER} FROM pg_locks, LATERAL (SELECT pid AS holder) h
+        WHERE transactionid = '{xid}'::xid AND mode = 'ExclusiveLock' AND holder IS NOT NULL"
+    );
+    Ok(session.query(&sql).await?.concat().concat())
+}
+
 /// Describes the strongest lock of DDL or maintenance on these tables, after a statement has timed out.
 pub(crate) async fn held(session: &mut Session, tables: &[u32]) -> Result<String> {
     let sql = format!(

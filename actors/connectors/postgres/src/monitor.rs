@@ -164,10 +164,8 @@ impl Monitor {
         let Some(request) = self.due_chunk(reader) else {
             return Ok(());
         };
-        if let Some(xid) = self.unconfirmed.first() {
-            reader.incremental.postpone(&format!(
-                "transaction {xid} is still running, or waits for a synchronous standby"
-            ));
+        if let Some(reason) = self.obstacle(session, &request).await? {
+            reader.incremental.postpone(&reason);
             self.next_chunk = reader.now() + INTERVAL;
             return Ok(());
         }
@@ -186,6 +184,25 @@ impl Monitor {
             }
         }
         Ok(())
+    }
+
+    /// Why a chunk must not be read yet.
+    async fn obstacle(
+        &self,
+        session: &mut Session,
+        request: &ChunkRequest,
+    ) -> Result<Option<String>> {
+        if let Some(&xid) = self.unconfirmed.first() {
+            let owner = locks::owner(session, xid).await?;
+            return Ok(Some(format!(
+                "transaction {xid}{owner} is still running, or waits for a synchronous standby"
+            )));
+        }
+        // Its rows may have no key, and would become stale.
+        let tables = chunks::members(&self.layout, request);
+        let is_deferred =
+            !tables.is_empty() && tables.iter().all(|table| self.layout.is_deferred(table));
+        Ok(is_deferred.then(|| "the table is not published".to_owned()))
     }
 
     /// Brings the layout up to date, and starts a review if one is due.

@@ -315,7 +315,12 @@ pub(crate) fn identity_problem(table: &TableInfo) -> String {
     let alter = format!("ALTER TABLE {} REPLICA IDENTITY", table.name.quoted());
     // The full identity would include the generated columns.
     if table.generated_columns.is_empty() {
-        return format!("it has no primary key or other replica identity; run `{alter} FULL`");
+        return match table.key.is_empty() {
+            true => format!(
+                "it has no primary key; give it one, or for events without a key run `{alter} FULL`"
+            ),
+            false => format!("its key is not a replica identity; run `{alter} FULL`"),
+        };
     }
     format!(
         "it needs a replica identity without generated columns; give it such a primary key if it has none, and run \

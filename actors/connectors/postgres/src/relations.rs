@@ -308,10 +308,11 @@ async fn describe(
     let is_key_later =
         info.is_some_and(|info| info.key_xid.is_none_or(|created| precedes(xid, created)));
     let columns = relation_columns(relation, &current, stored, is_key_later);
-    let table = reader
+    let mut table = reader
         .describe(session, &name, root, &columns)
         .await?
         .with_identity(relation);
+    table.is_key_deferrable = info.is_some_and(|info| info.is_key_deferrable);
     if let Some(info) = info.filter(|_| !is_key_later) {
         check_unsent(
             reader,

@@ -37,6 +37,8 @@ struct Stream {
     /// The open transaction, and the position of its commit record.
     transaction: Option<Place>,
     commit_lsn: Lsn,
+    /// Whether that transaction has inserted or updated a row before the current change.
+    has_new_rows: bool,
     last_change: Option<ChangeId>,
     /// The changes up to this one were written before the task started.
     written: Option<ChangeId>,
@@ -71,6 +73,7 @@ pub(crate) async fn run(reader: Reader) -> Result<()> {
         monitor: Monitor::default(),
         commit_lsn: Lsn::default(),
         transaction: None,
+        has_new_rows: false,
         last_change: None,
         last_commit: None,
         has_moved: false,

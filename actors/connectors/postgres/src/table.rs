@@ -41,6 +41,8 @@ pub(crate) struct CapturedTable {
     key_outside_identity: Vec<usize>,
     /// Whether an old row has the whole primary key.
     has_key_in_identity: bool,
+    /// Whether two rows can have the same key inside a transaction.
+    pub(crate) is_key_deferrable: bool,
     /// Set if the last change lacked a large value.
     pub(crate) unavailable: Option<Unavailable>,
     /// An SQL condition for the last update's row, if its key changed and it lacked a value. No consumer has that
@@ -108,6 +110,7 @@ impl CapturedTable {
             width: cells.len(),
             key_outside_identity: Vec::new(),
             has_key_in_identity: false,
+            is_key_deferrable: false,
             unavailable: None,
             moved_row: None,
             losses: emitter.losses().clone(),
@@ -150,23 +153,48 @@ impl CapturedTable {
                 );
             }
         }
-        let key = self
+        if self.unavailable.is_some() && old.is_some_and(|old| self.changes_key(old, new)) {
+            self.moved_row = Some(self.key_condition(new));
+        }
+    }
+
+    fn changes_key(&self, old: &[Cell], new: &[Cell]) -> bool {
+        let mut cells = self
             .events
             .key_columns()
             .iter()
-            .map(|field| (self.fields[*field].cell, &self.columns[*field].name));
-        if self.unavailable.is_some()
-            && old.is_some_and(|old| key.clone().any(|(cell, _)| old.get(cell) != new.get(cell)))
+            .map(|field| self.fields[*field].cell);
+        cells.any(|cell| old.get(cell) != new.get(cell))
+    }
+
+    /// An SQL condition for the record key of this row.
+    fn key_condition(&self, row: &[Cell]) -> String {
+        let term = |field: &usize| match row.get(self.fields[*field].cell).and_then(Cell::text) {
+            Some(text) => format!(
+                "{} = {}",
+                quote(&self.columns[*field].name),
+                escape_literal(&String::from_utf8_lossy(text))
+            ),
+            None => "true".to_owned(),
+        };
+        Vec::from_iter(self.events.key_columns().iter().map(term)).join(" AND ")
+    }
+
+    /// An SQL condition for a deferrable key that this change deletes, and that another row may have by now.
+    pub(crate) fn contested_key(&self, change: &RowChange) -> Option<String> {
+        if !self.is_key_deferrable
+            || self.events.key_columns().is_empty()
+            || !self.key_outside_identity.is_empty()
         {
-            let terms = key.map(|(cell, name)| match new.get(cell).and_then(Cell::text) {
-                Some(text) => format!(
-                    "{} = {}",
-                    quote(name),
-                    escape_literal(&String::from_utf8_lossy(text))
-                ),
-                None => "true".to_owned(),
-            });
-            self.moved_row = Some(terms.collect::<Vec<_>>().join(" AND "));
+            return None;
+        }
+        match change {
+            RowChange::Delete(old) => Some(self.key_condition(old)),
+            RowChange::Update {
+                old: Some(old),
+                new,
+            } if self.changes_key(old, new) => Some(self.key_condition(old)),
+            _ => None,
         }
     }
 

@@ -222,3 +222,25 @@ async fn a_task_that_waits_for_a_lock_names_it_and_leaves_no_session() {
     odeon.resume_connector("pg").await;
     assert_streams(&database, &odeon).await;
 }
+
+#[tokio::test]
+#[ignore = "needs servers"]
+async fn rows_that_pass_a_deferrable_key_on_stay_in_the_topic() {
+    let (database, odeon) = capture(json!({})).await;
+    let setup = "create table u (id int primary key deferrable, n int); insert into u values (1, 1), (2, 2), (3, 3)";
+    database.sql(setup).await;
+    run_advice(
+        &database,
+        &odeon.wait_reported("pg", "its key is not").await,
+    )
+    .await;
+    converges(&database, &odeon, "u").await;
+    for writes in [
+        "update u set id = id + 1",
+        "set constraints all deferred; insert into u values (2, 9); delete from u where n = 1",
+    ] {
+        database.sql(writes).await;
+        assert_streams(&database, &odeon).await;
+        converges(&database, &odeon, "u").await;
+    }
+}

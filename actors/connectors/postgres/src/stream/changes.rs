@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use odeon_connect::{ConnectError, Result};
-use odeon_connect_cdc::{Change, Events, SnapshotMark, TableId};
+use odeon_connect_cdc::{Change, Events, Incremental, SnapshotMark, TableId};
 
 use super::Stream;
 use crate::ambiguity::Effect;
@@ -31,7 +31,7 @@ impl Stream {
                 if !self.reader.inventory.needs_review {
                     self.monitor.check_early();
                 }
-                self.commit_lsn = commit;
+                (self.commit_lsn, self.has_new_rows) = (commit, false);
                 let position = &mut self.reader.position;
                 position.seen = position.seen.max(Lsn(commit.0.saturating_add(1)));
                 self.transaction = Some(Place {
@@ -70,6 +70,7 @@ impl Stream {
                     self.row(relation, id, oversized.map_or(Ok((kind, rest)), Err))
                         .await?;
                 }
+                self.has_new_rows |= kind != b'D';
                 self.advance(id);
             }
             Logical::Truncate(truncated) => {
@@ -127,7 +128,18 @@ impl Stream {
         };
         let change = match message {
             Ok((kind, rest)) => {
-                match table.change(&reader.emitter, pgoutput::row_change(kind, rest)?) {
+                let row = pgoutput::row_change(kind, rest)?;
+                if is_new
+                    && self.has_new_rows
+                    && let Some(condition) = table.contested_key(&row)
+                {
+                    reread_key(
+                        &mut reader.incremental,
+                        TableId::new(&table.schema, &table.name),
+                        condition,
+                    )?;
+                }
+                match table.change(&reader.emitter, row) {
                     Err(error) if reader.tolerates(&error) => {
                         return reader
                             .incremental
@@ -267,4 +279,13 @@ impl Stream {
         (self.transaction, self.last_commit, self.has_moved) = (None, Some(end), true);
         Ok(())
     }
+}
+
+/// Restores a row that a delete of its key removes from the topic, as `UPDATE t SET id = id + 1` does.
+fn reread_key(incremental: &mut Incremental, table: TableId, condition: String) -> Result<()> {
+    let reason = "an event deletes a deferrable key that another row may have taken";
+    if !incremental.repairs(&table) {
+        incremental.problems().mark_incomplete(Some(&table), reason);
+    }
+    incremental.repair_rows(table, condition, reason)
 }
