@@ -87,10 +87,11 @@ impl Client {
     /// Connects, and sets the session's options so that the server's defaults do not change what it returns.
     pub(crate) async fn connect(settings: &Settings, task: &TaskContext) -> Result<Self> {
         // Text arrives in its column's character set, as in the binlog. The timeouts let the server wait for a
-        // connector that is waiting for Kafka.
+        // connector that is waiting for Kafka. While MySQL waits for a lock, it does not notice a closed connection.
         const SETUP: &str = "SET NAMES utf8mb4, character_set_results = binary, time_zone = '+00:00', \
             sql_mode = 'ALLOW_INVALID_DATES', sql_quote_show_create = 1, sql_select_limit = 18446744073709551615, \
-            sql_big_selects = 1, autocommit = 1, net_write_timeout = 86400, wait_timeout = 86400 \
+            sql_big_selects = 1, autocommit = 1, net_write_timeout = 86400, wait_timeout = 86400, \
+            lock_wait_timeout = 10 \
             /*!80030 , show_gipk_in_create_table_and_information_schema = ON */";
         let connecting = async {
             let socket = TcpStream::connect((settings.host.as_str(), settings.port)).await?;

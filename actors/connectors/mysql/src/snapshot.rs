@@ -27,6 +27,8 @@ pub(crate) use start::{add_definitions, prepare_session};
 /// The server's errors for a table that was rebuilt, or has lost an index, since the transaction began.
 const TABLE_REBUILT: u16 = 1412;
 const NO_SUCH_INDEX: u16 = 1176;
+/// The server's error for a lock that was not granted in time. The transaction continues.
+const LOCK_TIMEOUT: u16 = 1205;
 
 /// Takes a new snapshot, or with `no_data` only the definitions, and returns where streaming starts.
 pub(crate) async fn take(capture: &mut Capture, client: &mut Client) -> Result<Checkpoint> {
@@ -201,7 +203,17 @@ impl Copy<'_> {
         created: Option<&str>,
     ) -> Result<bool, Failure> {
         client.set_timeout(LONG_TIMEOUT);
-        let Some(shown) = self.capture.server.locked_definition(client, name).await? else {
+        let problems = self.capture.incremental.problems().clone();
+        let shown = loop {
+            match self.capture.server.locked_definition(client, name).await {
+                Err(failure) if failure.code == Some(LOCK_TIMEOUT) => {
+                    problems.set_wait(Some(failure.error.to_string()))
+                }
+                shown => break shown?,
+            }
+        };
+        problems.set_wait(None);
+        let Some(shown) = shown else {
             self.is_ahead = true;
             return Ok(true);
         };

@@ -178,7 +178,7 @@ async fn open(capture: &Capture, client: &mut Client) -> Result<BinlogPosition> 
         client.query("UNLOCK TABLES").await?;
     }
     client
-        .query("SET SESSION lock_wait_timeout = DEFAULT, wait_timeout = 86400")
+        .query("SET SESSION lock_wait_timeout = 10, wait_timeout = 86400")
         .await?;
     Ok(position)
 }
