@@ -147,6 +147,8 @@ impl Session {
         let (world, place) = (self.world.clone(), self.place.clone());
         for attempt in 0..u64::MAX {
             world.pause(attempt.min(8) * 60).await;
+            // A node that is stopping shows no term, but continues the history of its last acknowledgement.
+            let earlier = self.leader.and(self.history);
             let Some(leader) = self.take_leader().await else {
                 continue;
             };
@@ -155,7 +157,7 @@ impl Session {
                 .client
                 .produce(leader, &place.0, place.1, batch.clone())
                 .await;
-            let history = world.history_of(&place, term.or(world.term(leader, &place)));
+            let history = world.history_of(&place, term.or(world.term(leader, &place)).or(earlier));
             world
                 .cluster
                 .note(|| format!("{place:?}: node {leader} responds {response:?} to {entries:?}"));
