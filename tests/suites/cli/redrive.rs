@@ -68,6 +68,11 @@ fn a_newer_value_or_a_deletion_is_replaced_only_on_request() {
     fail(&shell, 8, "egg=8", "");
     assert_eq!(redrive(&shell, "--to other"), 3);
     assert_eq!(read(&shell, "other", 0), "jam=60,egg=1,oil=3,egg=9,");
+    // A later run replaces an earlier run's value with a newer letter, and still leaves out the older one.
+    fail(&shell, 10, "egg=10", "");
+    assert_eq!(redrive(&shell, "--to other"), 1);
+    let all = read(&shell, "other", 0);
+    assert!(all.ends_with("egg=9,egg=10,"), "{all}");
 }
 
 #[test]

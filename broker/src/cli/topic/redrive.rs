@@ -276,6 +276,10 @@ impl Redrive {
         while !reader.is_at_end() {
             let mut by_target = BTreeMap::<Arc<str>, Vec<Restored>>::new();
             for (letter, _) in reader.poll(|_| Ok(())).await? {
+                let sent_to = self.marks.target_of(&letter);
+                if let Some(target) = sent_to.and_then(|name| targets.get_mut(&*name)) {
+                    target.note_sent(&letter);
+                }
                 match self.select(&letter, ends) {
                     Some(Ok(record)) => by_target
                         .entry(record.topic.clone())

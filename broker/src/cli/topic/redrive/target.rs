@@ -21,7 +21,7 @@ const OVERHEAD_BYTES: usize = 100;
 struct Key {
     /// The digest of its latest value in each partition.
     latest: BTreeMap<i32, u64>,
-    /// The digests of the values that this run sends.
+    /// The digests of the values that this run or an earlier one sends.
     sent: Vec<u64>,
     /// The offset at which the last of them has failed.
     sent_offset: Option<i64>,
@@ -41,6 +41,10 @@ fn digest(value: Option<&Bytes>) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
+}
+
+fn failed_offset(letter: &ConsumedRecord) -> Option<i64> {
+    field(letter, "offset")?.parse().ok()
 }
 
 impl Target {
@@ -118,6 +122,16 @@ impl Target {
         Ok(())
     }
 
+    /// Notes that an earlier run has sent the letter, so that only a later letter of its key replaces that value.
+    pub(super) fn note_sent(&mut self, letter: &ConsumedRecord) {
+        if let Some(key) = letter.key.as_deref().and_then(|key| self.keys.get_mut(key))
+            && let offset @ Some(_) = failed_offset(letter)
+        {
+            key.sent.push(digest(letter.value.as_ref()));
+            key.sent_offset = key.sent_offset.max(offset);
+        }
+    }
+
     /// Notes that the letter is sent. Returns false if it would replace a value that may be newer.
     pub(super) fn claim_key(&mut self, letter: &ConsumedRecord, name: &str) -> bool {
         let Some(key) = letter.key.as_deref().and_then(|key| self.keys.get_mut(key)) else {
@@ -129,7 +143,7 @@ impl Target {
             let is_deleted = key.latest.is_empty() && letter.value.is_some();
             return !is_deleted && key.latest.values().all(|latest| *latest == value);
         }
-        let offset = field(letter, "offset").and_then(|text| text.parse::<i64>().ok());
+        let offset = failed_offset(letter);
         let is_newest = offset >= key.sent_offset
             && key
                 .latest
