@@ -103,7 +103,9 @@ fn compare(world: &World, place: &Place, end: i64) -> Result<(i64, Entries), Str
     if !world.ever(place, TIERED)
         && !world.ever(place, RETENTION)
         && !world.ever(place, EXPIRY)
-        && logs.values().any(|log| local_start(log) < start)
+        && logs.values().any(|log| {
+            local_start(log) < start && !missed_failed_deletion(world, place, log, start)
+        })
     {
         return Err(format!(
             "{place:?}: replicas differ: only some start at {start}"
@@ -125,6 +127,14 @@ fn compare(world: &World, place: &Place, end: i64) -> Result<(i64, Entries), Str
     };
     let mut entries = agreed.map_err(|problem| format!("{place:?}: {problem}"))?;
     Ok((start, entries.split_off(&start)))
+}
+
+/// Whether a replica may have records before `start` because their deletion failed, and reached only a former leader.
+fn missed_failed_deletion(world: &World, place: &Place, log: &Log, start: i64) -> bool {
+    let intent = world.operator.intent();
+    let requested = intent.deleted_before.get(place).copied().unwrap_or(0);
+    let confirmed = intent.confirmed_starts.get(&(log.topic_id(), place.1));
+    start <= requested && confirmed.is_none_or(|offset| local_start(log) >= *offset)
 }
 
 fn identical(held: &BTreeMap<NodeId, Bytes>) -> Result<Entries, String> {
