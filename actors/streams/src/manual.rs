@@ -1,4 +1,4 @@
-//! Compiles and runs the examples of the guide.
+//! Compiles and runs the examples of the manual.
 
 #[doc = include_str!("../../../docs/streams/getting-started.md")]
 struct GettingStarted;
@@ -29,3 +29,9 @@ struct DurableDeploys;
 
 #[doc = include_str!("../../../docs/durable-replies.md")]
 struct DurableReplies;
+
+#[doc = include_str!("../../../docs/reference/durable-calls.md")]
+struct DurableCallsReference;
+
+#[doc = include_str!("../../../docs/reference/streams-operators.md")]
+struct OperatorsReference;
