@@ -53,8 +53,24 @@ struct Queues;
 struct Embedding;
 
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/security/sasl.md")]
-struct Sasl;
+#[doc = include_str!("../../docs/reference/client.md")]
+struct ClientReference;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/reference/typed-consumers.md")]
+struct TypedConsumersReference;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/reference/queues.md")]
+struct QueuesReference;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/reference/embedding.md")]
+struct EmbeddingReference;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/reference/security-sasl.md")]
+struct SaslReference;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/connect/writing.md")]
