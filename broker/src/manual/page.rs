@@ -19,9 +19,10 @@ pub(super) fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The Markdown files at the root and below `docs`, and the description of the compatibility suites.
+/// The Markdown files at the root and below `docs`, and the descriptions of the test suites.
 pub(super) fn all() -> Vec<PathBuf> {
-    let mut pages = vec![root().join("tests/compat/README.md")];
+    let suites = ["tests", "tests/compat", "tests/connectors"];
+    let mut pages = Vec::from(suites.map(|name| root().join(name).join("README.md")));
     let mut directories = vec![root()];
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).unwrap() {
