@@ -12,7 +12,7 @@ PASSWORD = "mirror-password"
 
 
 def secure(site: Site) -> None:
-    """Both clusters require TLS and SCRAM, and the user has only the rights that docs/mirroring.md lists."""
+    """Both clusters require TLS and SCRAM, and the user has only the rights that the manual lists."""
     kafka, odeon = Kafka(site, 1, SECURED), Odeon(site, settings=SECURED)
     for cluster in (kafka, odeon):
         cluster.run("user add mirror --password-file - --mechanism SCRAM-SHA-512", PASSWORD)

@@ -21,7 +21,8 @@ def manual() -> str:
     """The manual's settings, with its changes for a single broker."""
     prefixes = ("", "checkpoints.topic.", "offset-syncs.topic.", "config.storage.", "offset.storage.",
                 "status.storage.")
-    return blocks("migrating.md", "The way back to Kafka")[0] + "".join(f"{x}replication.factor=1\n" for x in prefixes)
+    (properties,) = blocks("reference/migrating.md", "The way back to Kafka")
+    return properties + "".join(f"{x}replication.factor=1\n" for x in prefixes)
 
 
 def start(site: Site, java: str, settings: str) -> Program:
