@@ -1,4 +1,4 @@
-//! The table of metrics in `docs/monitoring.md`, from the metrics of a running node.
+//! The table of metrics in `docs/reference/monitoring.md`, from the metrics of a running node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -102,5 +102,5 @@ fn the_metrics_reference_is_current() {
         ])
     });
     let table = page::table(&["Metric", "Type", "Labels", "Description"], rows);
-    page::assert_current("docs/monitoring.md", &[("metrics", table)]);
+    page::assert_current("docs/reference/monitoring.md", &[("metrics", table)]);
 }
