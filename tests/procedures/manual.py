@@ -130,6 +130,11 @@ def tiered_storage(reader: Reader) -> None:
     reader.run(reader.block("odeon consume"), "^100000$")
 
 
+def balancer(reader: Reader) -> None:
+    reader.run(reader.block("balancer.mode"))
+    reader.watch("odeon cluster balancer", "^mode balance")
+
+
 def security(reader: Reader) -> None:
     reader.serve(reader.block("secure init"))
     for text in ("odeon produce", "user add", "secure issue", "connector create"):
@@ -185,6 +190,7 @@ PAGES = {
     "monitoring.md": monitoring,
     "tiered-storage.md": tiered_storage,
     "maintenance.md": PROCEDURES,
+    "balancer.md": balancer,
     "upgrading.md": lambda reader: reader.run(reader.block("cluster upgrade")),
     "backup.md": PROCEDURES,
     "security.md": security,
@@ -200,9 +206,10 @@ PAGES = {
 
 
 def main() -> None:
-    guides = (DOCS / "README.md").read_text().split("\n## Reference")[0]
-    index = list(dict.fromkeys(re.findall(r"\]\(([\w/-]+\.md)[#)]", guides)))
-    with_commands = {page for page in index if any(language == "sh" for _, language, _ in code(page))}
+    text = (DOCS / "README.md").read_text()
+    index = list(dict.fromkeys(re.findall(r"\]\(([\w/-]+\.md)[#)]", text)))
+    guide = [page for page in index if f"]({page})" in text.split("\n## Reference")[0]]
+    with_commands = {page for page in guide if any(language == "sh" for _, language, _ in code(page))}
     assert not (missing := with_commands - PAGES.keys()), f"add steps or a reason to PAGES for {missing}"
     assert not (stale := PAGES.keys() - index), f"PAGES has pages that the index lacks: {stale}"
     name_hosts(HOME)
