@@ -10,6 +10,7 @@
 //! | biased | every `select!` in a node is `biased`, so that a simulation repeats from its seed |
 //! | handlers | a handler `NN_api.rs` starts with its table of versions |
 //! | sizes | limits on lines and columns |
+//! | guide | a page of the manual's guide has at most 1,200 words |
 //! | paths | no file contains a path of a developer's machine |
 
 mod features;
@@ -245,6 +246,7 @@ const MACHINE_WORDS: &[&str] = &["/work/", "../shared", ".library", "/root/"];
 const THIS_FILE: &str = "tests/xtask/src/tidy.rs";
 const LINES_MAX: usize = 450;
 const COLUMNS_MAX: usize = 120;
+const GUIDE_WORDS_MAX: usize = 1_200;
 
 /// Checks everything and lists every fault found.
 pub(crate) fn run() -> Result<(), String> {
@@ -252,6 +254,8 @@ pub(crate) fn run() -> Result<(), String> {
     let mut faults = Vec::new();
     arrows(&mut faults)?;
     features::check(&mut faults).map_err(|error| error.to_string())?;
+    let index =
+        fs::read_to_string("docs/README.md").map_err(|error| format!("docs/README.md: {error}"))?;
     for file in &files {
         owner(file, &mut faults);
         let Ok(text) = fs::read_to_string(file) else {
@@ -259,6 +263,7 @@ pub(crate) fn run() -> Result<(), String> {
         };
         let name = file.to_string_lossy().into_owned();
         words(&name, &text, &mut faults);
+        guide_page(&index, &name, &text, &mut faults);
         if name.ends_with(".rs") {
             layers(&name, &text, &mut faults);
             seams(&name, &text, &mut faults);
@@ -405,6 +410,20 @@ fn words(name: &str, text: &str, faults: &mut Vec<String>) {
     }
 }
 
+/// The guide consists of the pages that the manual's index links before its reference part.
+fn guide_page(index: &str, name: &str, text: &str, faults: &mut Vec<String>) {
+    let Some(page) = name.strip_prefix("docs/") else {
+        return;
+    };
+    let guide = index.split("\n## Reference").next().unwrap_or_default();
+    let count = text.split_whitespace().count();
+    if count > GUIDE_WORDS_MAX && guide.contains(&format!("]({page})")) {
+        faults.push(format!(
+            "{name}: has {count} words; a guide page may have {GUIDE_WORDS_MAX}, so move details to docs/reference"
+        ));
+    }
+}
+
 fn seams(name: &str, text: &str, faults: &mut Vec<String>) {
     if name.starts_with("tests/") || name.starts_with("examples/") {
         return;
@@ -498,6 +517,20 @@ mod tests {
         crate_dependencies("odeon-new", [], &mut faults);
         assert_eq!(faults[0], "odeon-log: must not depend on odeon");
         assert!(faults[1].starts_with("odeon-new: unknown crate"));
+    }
+
+    #[test]
+    fn only_guide_pages_have_a_word_limit() {
+        let index = "## Guide\n[A](a.md)\n## Reference\n[A](reference/a.md)";
+        for (name, count, expected) in [
+            ("docs/a.md", 1_200, 0),
+            ("docs/a.md", 1_201, 1),
+            ("docs/reference/a.md", 1_201, 0),
+        ] {
+            let mut faults = Vec::new();
+            guide_page(index, name, &"word\n".repeat(count), &mut faults);
+            assert_eq!(faults.len(), expected, "{name}: {faults:?}");
+        }
     }
 
     #[test]
