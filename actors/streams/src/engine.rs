@@ -184,6 +184,12 @@ impl Engine {
         calls::deliver(task)?;
         self.program.notify(Event::WallClock, task)?;
         for _ in 0..limit {
+            // The commands of durable actors are the only source of their task.
+            if task.actors.calls.has_unread_commands
+                && let Some((_, offset)) = self.sources[0].position()
+            {
+                task.backlog |= task.actors.calls.reach(offset);
+            }
             if task.backlog && !task.is_full() {
                 task.backlog = false;
                 self.program.notify(Event::Release, task)?;

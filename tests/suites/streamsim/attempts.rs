@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use odeon_client::{Client, ConfigChange};
+use odeon_streams::inspect::{Action, Query};
 use odeon_streams::{BoxError, Call, Caller, Config, Durable, DurableActor, Effects, Text, Topic};
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,7 @@ enum Command {
     Sleep(u32),
     Slept(bool),
     Cancel,
+    CancelAfter(u32),
     Print(usize),
 }
 
@@ -47,6 +49,9 @@ impl DurableActor for Sleeper {
             Command::Sleep(seconds) => effects.call(&SLEEP, seconds),
             Command::Slept(has_succeeded) => self.0.push(has_succeeded),
             Command::Cancel => effects.cancel_calls(&SLEEP),
+            Command::CancelAfter(seconds) => {
+                effects.set_timer("cancel", seconds * SECOND, Command::Cancel)
+            }
             Command::Print(bytes) => effects.emit(&copies(), "k", "x".repeat(bytes)),
         }
         Ok(self.0.clone())
@@ -139,6 +144,44 @@ fn an_attempt_continues_while_the_brokers_reject_records_and_is_dropped_when_it_
             [false, true]
         );
         assert_eq!(STARTS.take().len(), 2);
+    });
+}
+
+#[test]
+fn a_call_that_is_cancelled_while_no_host_runs_is_not_attempted_again() {
+    simulate(1, 0, async |simulation| {
+        let (first, actors) = host(&simulation, "first", SLEEP).await;
+        let cancelled = ["command", "timer", "operator"];
+        for key in cancelled.into_iter().chain(["kept"]) {
+            actors.ask(key, Command::Sleep(25)).await.unwrap();
+        }
+        actors.ask("timer", Command::CancelAfter(12)).await.unwrap();
+        until_started(&simulation, 4).await;
+        first.application.stop().await.unwrap();
+        STARTS.take();
+
+        actors.tell("command", Command::Cancel).await.unwrap();
+        let query = Query {
+            key: Some("operator".as_bytes()),
+            limit: 1,
+            max_bytes: usize::MAX,
+            ..Query::default()
+        };
+        let listing = Box::pin(query.run(&simulation.client, "sleepers"))
+            .await
+            .unwrap();
+        let request = listing.items[0].request("sleepers", Action::Cancel);
+        let producer = simulation.client.producer(Default::default()).unwrap();
+        producer.send(request).await.unwrap();
+        simulation.clock.sleep(3 * SECOND).await;
+
+        let _second = host(&simulation, "second", SLEEP).await;
+        until_started(&simulation, 1).await;
+        simulation.clock.sleep(2 * SECOND).await;
+        for key in cancelled {
+            assert_eq!(actors.ask(key, Command::Print(0)).await.unwrap(), [false]);
+        }
+        assert_eq!(STARTS.take().len(), 1);
     });
 }
 

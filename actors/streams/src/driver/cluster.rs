@@ -116,14 +116,19 @@ impl Cluster {
 
     fn start(&self, id: TaskId, committed: &Committed) -> Running {
         let sources = &self.topology.description.sub_topologies[id.sub_topology].sources;
+        let mut engine = Engine::new(
+            &self.topology,
+            id,
+            &self.partitions,
+            [&*committed.metadata],
+            self.config.clone(),
+        );
+        if !self.topology.services.is_empty() {
+            let commands = &self.logs[sources[0]][id.partition as usize];
+            engine.actors().calls.start_at(commands.len() as i64);
+        }
         Running {
-            engine: Engine::new(
-                &self.topology,
-                id,
-                &self.partitions,
-                [&*committed.metadata],
-                self.config.clone(),
-            ),
+            engine,
             stores: committed.changelogs.clone(),
             attempts: Vec::new(),
             fed: sources

@@ -9,7 +9,7 @@ use super::call::CallError;
 use super::call_queue::{ActorId, NEVER};
 use super::operator::{Actors, Command};
 use super::pending_calls::StoredCall;
-use super::rows::{self, CALLS, CallRow};
+use super::rows::{CALLS, CallRow};
 use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::Task;
 
@@ -70,17 +70,18 @@ impl Actors {
     /// Applies the calls and cancellations of a command, in the order in which its handler requested them.
     pub(super) fn change_calls(
         &self,
-        actor: &Bytes,
+        command: &Command,
         calls: Vec<(usize, CallRow)>,
         cancellations: &[Cancellation],
         task: &mut Task<'_>,
     ) -> Flow {
+        let actor = &command.key;
         let mut cancellations = cancellations.iter().peekable();
         for (index, (service, call)) in calls.into_iter().enumerate() {
             while let Some(request) = cancellations.next_if(|request| request.after == index) {
                 self.cancel_own_calls(actor, request, task)?;
             }
-            self.request_call(service, call, task);
+            self.request_call(service, call, command, task);
         }
         cancellations.try_for_each(|request| self.cancel_own_calls(actor, request, task))
     }
@@ -91,7 +92,7 @@ impl Actors {
             let call = self.queued_call(request.service, (id, row), task)?;
             let is_equal = |argument: &Argument| argument.matches(&call.row.argument);
             if call.row.actor.0 == actor && request.argument.as_ref().is_none_or(is_equal) {
-                self.cancel_call(call, "its actor", task)?;
+                self.cancel_call(call, "its actor", task);
             }
         }
         Ok(())
@@ -123,7 +124,7 @@ impl Actors {
                 let fault = failed(format!("an operator discarded it; {reason}"));
                 self.remove_call(&call, Err(fault), task)?;
             }
-            (Action::Cancel | Action::Discard, _) => self.cancel_call(call, "an operator", task)?,
+            (Action::Cancel | Action::Discard, _) => self.cancel_call(call, "an operator", task),
         }
         Ok(())
     }
@@ -140,16 +141,11 @@ impl Actors {
     }
 
     /// Stores the call's result. Its command follows when the bundle has room, or on a host that can make it.
-    fn cancel_call(&self, mut call: StoredCall, by: &str, task: &mut Task<'_>) -> Flow {
+    fn cancel_call(&self, mut call: StoredCall, by: &str, task: &mut Task<'_>) {
         if call.progress.cancelled.is_some() {
-            return Ok(());
+            return;
         }
-        // A host of 0.1.2 stores nothing before an attempt, and a backup lacks the attempts that followed it.
-        let (_, (_, sequence)) = call.id;
-        let may_have_started = sequence <= task.actors.calls.start_sequence
-            || task
-                .get(self.timers.0, &rows::progress_key(&call.key))?
-                .is_some();
+        let may_have_started = !task.actors.calls.unattempted.contains(&call.sequence());
         call.progress.cancelled = Some(match may_have_started {
             true => {
                 CallError::OutcomeUnknown(format!("cancelled by {by}; an attempt may have started"))
@@ -160,7 +156,6 @@ impl Actors {
         dequeue(&call, task);
         self.save_progress(&call, task);
         task.actors.calls.cancelled.push_back(call.key);
-        Ok(())
     }
 
     pub(super) fn end_cancelled_calls(&self, task: &mut Task<'_>) -> Flow {

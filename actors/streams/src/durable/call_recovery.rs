@@ -40,7 +40,7 @@ fn least_delay(interruptions: u32) -> i64 {
 
 impl Actors {
     pub(super) fn begin_recovery(&self, task: &mut Task<'_>) {
-        let sequence = task.actors.counts.sequence;
+        let now = task.now;
         let calls = &mut task.actors.calls;
         for (index, service) in self.services.iter().enumerate() {
             let pacer = calls.pacers.get(index).cloned().unwrap_or_default();
@@ -49,7 +49,7 @@ impl Actors {
                 .queues
                 .push(CallQueue::new(service.policy.concurrency, rate));
         }
-        calls.start_sequence = sequence;
+        calls.catching_up_since = Some(now);
         calls.recovery = Some(Recovery {
             from: vec![CALLS],
             pauses: BTreeMap::new(),

@@ -138,7 +138,7 @@ fn apply<A: DurableActor>(
                 .insert(&row, timer.due, &timer.command, &timer.headers, task);
         }
     }
-    actors.change_calls(key, changes.calls, &changes.cancellations, task)?;
+    actors.change_calls(command, changes.calls, &changes.cancellations, task)?;
     task.actors.resolve(ProblemKind::Waiting, key);
     Ok(())
 }

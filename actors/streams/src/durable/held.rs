@@ -142,6 +142,7 @@ impl Actors {
             headers: held.headers.to_vec(),
             stored_at: task.now,
             position: key.to_vec(),
+            is_after_start: false,
         };
         Ok((command, held.timer))
     }

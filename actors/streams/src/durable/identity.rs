@@ -38,6 +38,12 @@ impl Command {
             .find_map(|name| Some((name, wire::header(&self.headers, name).ok()??)))
     }
 
+    /// Whether a lost cluster may have handled a command with this identity, and attempted its calls. A host cannot
+    /// tell that its cluster was restored from a backup or a mirror.
+    pub(super) fn may_be_replayed(&self) -> bool {
+        !self.is_after_start || self.given_id().is_some()
+    }
+
     /// After a restore, another command can get the same offset, but not also the same time and content.
     fn position_id(&self) -> String {
         digest(&[&self.position, &self.value]).to_string()

@@ -35,6 +35,8 @@ pub(super) struct Command {
     pub(super) stored_at: i64,
     /// Where it was read: its partition, offset and time, or its row. It is the same after a restart.
     pub(super) position: Vec<u8>,
+    /// Whether it is a record that was appended after the task started.
+    pub(super) is_after_start: bool,
 }
 
 impl Command {
@@ -156,6 +158,7 @@ impl Actors {
             headers,
             stored_at: time,
             position: [&partition.to_be_bytes()[..], &offset, &time.to_be_bytes()].concat(),
+            is_after_start: i64::from_be_bytes(offset) >= task.actors.calls.start_offset,
         };
         if self.partition_of(&command.key, task).cast_signed() != partition {
             task.counters.misplaced_keys += 1;

@@ -12,7 +12,7 @@ use super::activity::{ProblemKind, Started};
 use super::call::{Attempt, CallError, Output, TimedOut, rejection, retry_delay};
 use super::call_queue::{ActorId, CallId, CallQueue, NEVER, Pacer};
 use super::call_recovery::Recovery;
-use super::operator::Actors;
+use super::operator::{Actors, Command};
 use super::rows::{self, CallProgress, CallRow};
 use super::wire::{self, brief};
 use crate::engine::program::{Flow, catch, failed};
@@ -41,12 +41,31 @@ pub(crate) struct PendingCalls {
     pub(crate) inherited: BTreeSet<Bytes>,
     /// Set until the stored calls are in the queues.
     pub(super) recovery: Option<Recovery>,
-    /// The last sequence number before the task started.
-    pub(super) start_sequence: u64,
+    /// The end of the command partition when the task started.
+    pub(super) start_offset: i64,
+    /// Whether commands before `start_offset` are left.
+    pub(crate) has_unread_commands: bool,
+    /// When the task started, until it has handled the commands and timers that were waiting then.
+    pub(super) catching_up_since: Option<i64>,
+    /// The sequence numbers of the calls of which no host, in any copy of the cluster, has made an attempt.
+    pub(super) unattempted: BTreeSet<u64>,
     /// One for each service.
     pub(super) queues: Vec<CallQueue>,
     /// The rows of cancelled calls whose result is not written yet. They are in no queue.
     pub(super) cancelled: VecDeque<Bytes>,
+}
+
+impl PendingCalls {
+    /// Delays attempts until the task has read the command partition up to `end`.
+    pub(crate) fn start_at(&mut self, end: i64) {
+        (self.start_offset, self.has_unread_commands) = (end, true);
+    }
+
+    /// Notes the offset of the next command. Returns whether that ends the delay.
+    pub(crate) fn reach(&mut self, offset: i64) -> bool {
+        self.has_unread_commands = offset < self.start_offset;
+        !self.has_unread_commands
+    }
 }
 
 /// A pending call, as it was read from the store.
@@ -60,10 +79,26 @@ pub(super) struct StoredCall {
     pub(super) progress: CallProgress,
 }
 
+impl StoredCall {
+    pub(super) fn sequence(&self) -> u64 {
+        let (_, (_, sequence)) = self.id;
+        sequence
+    }
+}
+
 impl Actors {
-    pub(super) fn request_call(&self, service: usize, call: CallRow, task: &mut TaskState) {
+    pub(super) fn request_call(
+        &self,
+        service: usize,
+        call: CallRow,
+        command: &Command,
+        task: &mut TaskState,
+    ) {
         task.actors.counts.calls += 1;
         let row = (task.now, self.next_sequence(task));
+        if !command.may_be_replayed() {
+            task.actors.calls.unattempted.insert(row.1);
+        }
         let key = rows::call_key(self.services[service].name, row);
         self.put(&key, Some(&rows::encode(&call)), task);
         task.actors.calls.queues[service].push((ActorId::of(&call.actor.0), row), row.0);
@@ -149,7 +184,24 @@ impl Actors {
         if task.actors.calls.recovery.is_some() || task.actors.calls.phase != CallPhase::Running {
             return Ok(wakeup);
         }
+        // The commands and timers that were waiting at the start may cancel calls.
+        let first_timer = task.first_due[self.timers.0];
+        let calls = &mut task.actors.calls;
+        if !calls.has_unread_commands {
+            calls
+                .catching_up_since
+                .take_if(|since| first_timer > now.min(*since));
+        }
         for service in 0..task.actors.calls.queues.len() {
+            if let Some(since) = task.actors.calls.catching_up_since {
+                // A long backlog must not use up the deadlines of the calls that it requests.
+                let until =
+                    since.saturating_add(millis(self.services[service].policy.deadline) / 2);
+                if now < until {
+                    wakeup = wakeup.min(until);
+                    continue;
+                }
+            }
             while !task.is_full()
                 && let Some(id) = task.actors.calls.queues[service].pop(now, max_bytes)
             {
@@ -174,6 +226,7 @@ impl Actors {
             let error = format!("the deadline passed after {}", call.progress.summary());
             return self.end_call(service, &call, Err(CallError::OutcomeUnknown(error)), task);
         }
+        task.actors.calls.unattempted.remove(&call.sequence());
         call.progress.is_running = true;
         self.save_progress(&call, task);
         task.actors.calls.queues[service].start(call.id, call.row.argument.len());
@@ -298,6 +351,7 @@ impl Actors {
         let StoredCall { key, name, row, .. } = call;
         self.put(key, None, task);
         self.put(&rows::progress_key(key), None, task);
+        task.actors.calls.unattempted.remove(&call.sequence());
         task.actors.counts.calls -= 1;
         self.save_counts(task);
         task.actors.resolve(ProblemKind::Call, &row.actor.0);

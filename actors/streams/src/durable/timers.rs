@@ -45,6 +45,7 @@ impl Actors {
                     headers: headers.clone(),
                     stored_at: task.now,
                     position: [row, &due.to_be_bytes()].concat(),
+                    is_after_start: false,
                 };
                 let earlier = self.first_held(actor, task)?;
                 let waits = self.deliver(&command, earlier, task)?;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use odeon_client::state_reader::ends;
 use odeon_kernel::{locks, watch};
 use tokio::sync::{mpsc, oneshot};
 
@@ -152,6 +153,13 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
         positions[*index] = Some(*offset);
         offsets.push((sources[*index], *offset));
     }
+    let commands_end = match &found.sources[..] {
+        [(_, commands, _)] if !topology.services.is_empty() => {
+            let partitions = std::slice::from_ref(commands);
+            Some(Box::pin(ends(&instance.context.client, partitions)).await?[commands])
+        }
+        _ => None,
+    };
     let mut config = instance.config().engine.clone();
     config.bundle_bytes = instance
         .budget
@@ -159,6 +167,9 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
     config.cache_bytes = cache_bytes(instance);
     let metadata = found.metadata.iter().map(String::as_str);
     let mut engine = Engine::new(topology, id, counts, metadata, config);
+    if let Some(end) = commands_end {
+        engine.actors().calls.start_at(end);
+    }
     engine.expect_watermarks();
     engine.hold_time(topology.upstream(id.sub_topology, counts).holds_time);
     instance.report(id, |report| {

@@ -212,6 +212,46 @@ fn a_cancelled_call_is_rejected_only_if_no_attempt_can_have_started() {
 }
 
 #[test]
+fn a_cancelled_call_is_not_rejected_if_a_lost_cluster_may_have_handled_its_command() {
+    let steps = || vec![Fetch("f".into()), Abort(None)];
+    let mut driver = start();
+    driver.pause();
+    ask(&mut driver, "in backup", &steps()).unwrap_err();
+    driver.crash().unwrap();
+    driver.resume().unwrap();
+    call(&mut driver, request("1", "with id", &steps(), 0));
+    ask(
+        &mut driver,
+        "timer",
+        &[Timer('t', 1, steps()), Send("sent".into(), steps())],
+    )
+    .unwrap();
+    ask(&mut driver, "new", &steps()).unwrap();
+    driver.advance_wall_clock(SECOND).unwrap();
+    let results = ["in backup", "with id", "timer", "sent", "new"]
+        .map(|actor| ask(&mut driver, actor, &[]).unwrap());
+    assert_eq!(results, ["U", "U", "U", "U", "R"]);
+}
+
+#[test]
+fn unread_commands_delay_an_attempt_for_at_most_half_of_its_deadline() {
+    let topology = notes().partitions(1).topology().unwrap();
+    let counts = topology.partition_counts(&|_| Some(1)).unwrap();
+    let (task, stores) = (counts.tasks().next().unwrap(), stores_of_format_11());
+    let half = crate::time::millis(6 * HOUR);
+    for last in [(9, 1, 1), (8, half, 1)] {
+        let mut engine = Engine::new(&topology, task, &counts, [], Default::default());
+        engine.actors().calls.start_at(9);
+        for (offset, now, attempts) in [(8, 0, 0), last] {
+            engine.set_position(0, offset, true);
+            engine.process(&stores, now, 9).unwrap();
+            assert_eq!(engine.actors().work.started.len(), attempts);
+            assert_eq!(engine.next_wakeup(), (attempts == 0).then_some(half));
+        }
+    }
+}
+
+#[test]
 fn an_operator_retries_and_cancels_a_call_and_a_repeated_request_does_nothing() {
     for action in ["odeon-cancel", "odeon-discard"] {
         let mut driver = fetching();
