@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_kernel::TaskGuard;
 use odeon_kernel::task::catch_panic;
-use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use odeon_kernel::{Clock, TaskGuard};
+use tokio::sync::{Mutex, Semaphore, SemaphorePermit, mpsc};
 use tracing::Instrument;
 
 use super::{Role, role};
@@ -26,7 +27,28 @@ pub(in crate::runtime) struct Runner {
     /// The rate limit by which the tasks choose attempts.
     choices: Arc<Pacer>,
     /// The same for their starts, which a slow commit or a wait for permits would bring together.
-    starts: Pacer,
+    starts: StartLimit,
+}
+
+/// How late an attempt may start without delaying the next. Otherwise the resolution of timers would lower the rate.
+const TIMER_SLACK: Duration = Duration::from_millis(5);
+
+/// The earliest time of the next attempt. Only one attempt waits for it, so a pause does not release several together.
+#[derive(Default)]
+struct StartLimit(Mutex<Duration>);
+
+impl StartLimit {
+    /// Cancel safe: an attempt that is dropped uses no slot.
+    async fn wait(&self, clock: &dyn Clock, interval: Duration) {
+        let arrival = clock.monotonic();
+        let mut next = self.0.lock().await;
+        let slot = arrival.max(*next);
+        let delay = slot.saturating_sub(clock.monotonic());
+        if !delay.is_zero() {
+            clock.sleep(delay).await;
+        }
+        *next = slot.max(clock.monotonic().saturating_sub(TIMER_SLACK)) + interval;
+    }
 }
 
 impl fmt::Debug for Runner {
@@ -42,7 +64,7 @@ impl Runner {
             run: (service.open)(&context.client),
             permits: Semaphore::new(service.policy.concurrency),
             choices: Arc::default(),
-            starts: Pacer::default(),
+            starts: StartLimit::default(),
         };
         context.topology.services.iter().map(runner).collect()
     }
@@ -52,9 +74,8 @@ impl Runner {
         let permit = self.permits.acquire().await.ok();
         let interval = self.service.policy.interval();
         if !interval.is_zero() {
-            let now = instance.context.seams.clock.monotonic();
-            instance
-                .sleep(self.starts.reserve(now, interval) - now)
+            self.starts
+                .wait(&*instance.context.seams.clock, interval)
                 .await;
         }
         permit
@@ -175,4 +196,66 @@ async fn attempt(instance: &Instance, started: Started) -> Ended {
         None => Err(TimedOut(service.policy.timeout).into()),
     };
     (started, result)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::sync::atomic::{AtomicU64, Ordering};
+    use std::task::Poll;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// Has the time in milliseconds. It wakes no task.
+    #[derive(Debug, Clone, Default)]
+    struct ManualClock(Arc<AtomicU64>);
+
+    impl Clock for ManualClock {
+        fn now_ms(&self) -> i64 {
+            0
+        }
+
+        fn monotonic(&self) -> Duration {
+            Duration::from_millis(self.0.load(Ordering::Relaxed))
+        }
+
+        fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+            let (clock, end) = (self.clone(), self.monotonic() + duration);
+            Box::pin(std::future::poll_fn(move |_| {
+                match clock.monotonic() >= end {
+                    true => Poll::Ready(()),
+                    false => Poll::Pending,
+                }
+            }))
+        }
+    }
+
+    /// When 100 waiting attempts start, if their process runs only at these times.
+    fn starts(interval: Duration, times: impl Iterator<Item = u64>) -> Vec<u64> {
+        let (clock, limit) = (ManualClock::default(), StartLimit::default());
+        let mut waiting = Vec::from_iter((0..100).map(|_| Box::pin(limit.wait(&clock, interval))));
+        let mut starts = Vec::new();
+        for now in times {
+            clock.0.store(now, Ordering::Relaxed);
+            let started = waiting.extract_if(.., |wait| wait.as_mut().now_or_never().is_some());
+            starts.extend(started.map(|_| now));
+        }
+        starts
+    }
+
+    #[test]
+    fn attempts_keep_their_distance_after_a_pause() {
+        let found = starts(Duration::from_millis(100), (0..150).chain(3_000..3_200));
+        assert_eq!(found, [0, 100, 3_000, 3_095, 3_195]);
+    }
+
+    #[test]
+    fn coarse_timers_do_not_lower_a_high_rate() {
+        assert_eq!(
+            starts(Duration::from_micros(100), (0..=8).step_by(2)).len(),
+            81
+        );
+    }
 }
