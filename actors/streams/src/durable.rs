@@ -23,6 +23,7 @@ mod json_trace;
 mod moved_values;
 mod operator;
 pub(crate) mod pending_calls;
+mod replaced_values;
 mod replies;
 mod rows;
 mod state;

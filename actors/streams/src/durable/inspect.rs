@@ -181,7 +181,7 @@ pub(crate) fn describe(key: &[u8], row: &[u8], progress: Option<&[u8]>) -> Resul
 }
 
 /// What JSON cannot express becomes text: other keys than strings, bytes, and numbers that are not finite.
-fn to_json(value: &rmpv::Value) -> Value {
+pub(super) fn to_json(value: &rmpv::Value) -> Value {
     use rmpv::Value::{Array, Binary, Map, Nil};
     match value {
         Nil => Value::Null,

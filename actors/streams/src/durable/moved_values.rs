@@ -1,7 +1,7 @@
 //! Detects a command that may have moved or copied a value away from its unknown fields.
 //!
-//! [`unknown_fields`](super::unknown_fields) keeps a field at its path. That is right for a value that is edited in
-//! place or removed. The host cannot see what the handler did, so whatever looks like anything else is a conflict.
+//! [`unknown_fields`](super::unknown_fields) keeps a field at its path. That is right for a value that stays in
+//! place or is removed. The host cannot see what the handler did, so whatever looks like anything else is a conflict.
 
 use std::collections::BTreeMap;
 use std::{ptr, slice};
@@ -9,8 +9,9 @@ use std::{ptr, slice};
 use rmpv::Value;
 use serde_json::Value as Json;
 
+use super::replaced_values::{canonical, is_edit, is_empty, is_overwritten};
 use super::unknown_fields::{
-    Decode, MAX_TRIALS, Tree, by_name, bytes, fields_of, pair, pair_equal, unordered,
+    Decode, MAX_TRIALS, Tree, by_name, bytes, fields_of, pair, pair_equal,
 };
 use crate::BoxError;
 
@@ -59,10 +60,6 @@ struct Carrier<'a> {
     /// The stored value of the field, or the variant.
     unknown: &'a Value,
     identity: Identity,
-}
-
-fn canonical(value: &Value) -> Vec<u8> {
-    unordered(value, 0, None)
 }
 
 fn find_carriers<'a>(
@@ -210,23 +207,6 @@ struct Arrival<'a> {
     unchanged: Option<usize>,
 }
 
-/// Whether a value counts as the one that was at its path. A struct with another text, or with several other numbers,
-/// may be a replacement, which must not get the unknown fields of its predecessor.
-fn is_edit(known: &Value, new: &Value) -> bool {
-    let (Value::Map(known), Value::Map(new)) = (known, new) else {
-        return known.is_array() && new.is_array() || bytes(known) == bytes(new);
-    };
-    let known = by_name(known);
-    let mut changed = new.iter().filter_map(|(name, new)| {
-        let known = *known.get(&bytes(name))?;
-        (!known.is_map() && !known.is_array() && bytes(known) != bytes(new)).then_some(known)
-    });
-    changed
-        .next()
-        .is_none_or(|known| !known.is_str() && !known.is_bin())
-        && changed.next().is_none()
-}
-
 /// What a command has changed.
 #[derive(Default)]
 struct Difference<'a> {
@@ -242,11 +222,8 @@ impl<'a> Difference<'a> {
         // The fields of the outermost struct belong to the actor, whatever else changes.
         let is_root = self.successors.is_empty() && value.is_map();
         let known = known.filter(|known| is_root && known.is_map() || is_edit(known, value));
-        let is_empty = value.is_nil()
-            || value.as_map().is_some_and(Vec::is_empty)
-            || value.as_array().is_some_and(Vec::is_empty);
         self.additions
-            .extend((known.is_none() && !is_empty).then_some(value));
+            .extend((known.is_none() && !is_empty(value)).then_some(value));
         self.successors
             .extend(known.map(|known| (ptr::from_ref(known), value)));
         if (value.is_map() || value.is_str()) && known != Some(value) {
@@ -301,7 +278,7 @@ impl<'a> Difference<'a> {
     }
 }
 
-/// The objects and strings in a message.
+/// The values in a message, at any depth.
 fn parts(message: &Json) -> Vec<&Json> {
     let (mut parts, mut next) = (vec![message], 0);
     while let Some(&part) = parts.get(next) {
@@ -313,7 +290,6 @@ fn parts(message: &Json) -> Vec<&Json> {
         );
         next += 1;
     }
-    parts.retain(|part| part.is_object() || part.is_string());
     parts
 }
 
@@ -351,12 +327,37 @@ pub(super) fn check(
     }
     let mut difference = Difference::default();
     difference.add(Some(&known), &new);
+    // `skip_serializing_if` can hide a struct that this release has read, until the command gives it another value.
+    let mut hidden = Vec::new();
+    for carrier in carriers.iter().filter(|carrier| carrier.unknown.is_map()) {
+        if let Some(successor) = difference
+            .successors
+            .get(&ptr::from_ref(carrier.known))
+            .copied()
+            && let Some(name) = carrier.name.as_str()
+        {
+            find_carriers(
+                carrier.unknown,
+                &successor[name],
+                carrier.identity,
+                &mut hidden,
+            );
+        }
+    }
+    carriers.extend(hidden);
     let [command, reply] = [
         exchange.command,
         exchange.reply.as_deref().unwrap_or_default(),
     ]
     .map(|message| serde_json::from_slice(message).unwrap_or(Json::Null));
-    let (command, reply) = (parts(&command), parts(&reply));
+    let (mut command, mut reply) = (parts(&command), parts(&reply));
+    let is_root_replaced = carriers
+        .iter()
+        .any(|carrier| ptr::eq(carrier.known, &known))
+        && is_overwritten(&known, &new, &command);
+    for parts in [&mut command, &mut reply] {
+        parts.retain(|part| part.is_object() || part.is_string());
+    }
     let mut comparisons = 0;
     let builds_struct = difference
         .additions
@@ -376,6 +377,12 @@ pub(super) fn check(
         // A reply can show a value that stays in the state.
         let reply = if successor.is_some() { &[][..] } else { &reply };
         comparisons += difference.arrivals.len() + reply.len();
+        let is_root = ptr::eq(carrier.known, &known);
+        let is_replaced = match successor {
+            None => !difference.additions.is_empty(),
+            Some(_) if is_root => is_root_replaced,
+            Some(successor) => canonical(successor) != canonical(carrier.known),
+        };
         let cause = match carrier.identity {
             _ if comparisons > MAX_COMPARISONS => "the command changes too many values",
             Identity::Lost if !new.is_nil() && states[1] != states[2] => {
@@ -387,12 +394,8 @@ pub(super) fn check(
             _ if difference.has_moved(carrier.known, successor) => {
                 "the command may move or copy its value"
             }
-            _ if successor.is_none() && !difference.additions.is_empty() => {
-                "the command may move or replace its value"
-            }
-            _ if builds_struct && !ptr::eq(carrier.known, &known) => {
-                "the command may build another value from its value"
-            }
+            _ if is_replaced => "the command may move or replace its value",
+            _ if builds_struct && !is_root => "the command may build another value from its value",
             _ if exchange.has_effects || reply.iter().any(|json| is_copy(json, carrier.known)) => {
                 "the command may send its value elsewhere"
             }

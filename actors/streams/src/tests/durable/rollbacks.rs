@@ -80,12 +80,65 @@ fn a_command_that_may_move_or_copy_a_value_with_unknown_fields_waits() {
 }
 
 #[test]
+fn a_struct_that_may_be_a_replacement_does_not_inherit_unknown_fields() {
+    let (one, other) = (wide(1, 1), line(2, 1));
+    for case in [
+        json!([{"a": one}, {"a": other}]),
+        json!([{"items": [one]}, {"items": [other]}]),
+        json!([{"map": {"k": one}}, {"map": {"k": other}}]),
+        json!([{"stage": {"Open": one}}, {"stage": {"Open": other}}]),
+        json!([{"x": 1, "total": 1, "a": other}, {}]),
+        json!([{"x": 1, "total": 1, "items": [line(1, 1)]}, {"total": 2, "items": [other]}]),
+    ] {
+        assert!(waits::<Cart>(&case[0], &case[1]), "{case}");
+    }
+    for case in [
+        json!([{"x": 1, "items": [line(1, 1)]}, {"items": [other]}]),
+        json!([{"total": 1, "a": one}, {"total": 2, "a": line(1, 1)}]),
+    ] {
+        assert!(
+            waits::<BTreeMap<String, Cart>>(&json!({"k": case[0]}), &json!({"k": case[1]})),
+            "{case}"
+        );
+    }
+}
+
+#[test]
+fn updating_several_fields_of_the_outermost_struct_keeps_its_unknown_fields() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Account {
+        cents: u8,
+        deposits: u8,
+        last: u8,
+    }
+    impl DurableActor for Account {
+        type Key = String;
+        type Command = u8;
+        type Reply = ();
+
+        fn handle(&mut self, cents: u8, _: &mut Effects<'_, Self>) -> Result<(), BoxError> {
+            self.cents += cents;
+            self.deposits += 1;
+            self.last = cents;
+            Ok(())
+        }
+    }
+    let mut partition = Partition::default();
+    partition.swap::<Value>(json!({"cents": 5, "deposits": 1, "last": 5, "x": 1}));
+    partition.run::<Account>([asks("a", json!(7))]);
+    assert_eq!(
+        partition.swap::<Value>(Value::Null),
+        json!({"cents": 12, "deposits": 2, "last": 7, "x": 1})
+    );
+}
+
+#[test]
 fn edits_additions_removals_and_moves_of_known_values_do_not_wait() {
     let (one, two) = (wide(1, 1), wide(2, 2));
     for case in [
-        json!([{"stage": {"Open": one}}, {"stage": {"Open": line(1, 2)}}]),
+        json!([{"x": 1, "total": 1, "a": line(1, 1)}, {"total": 2, "a": line(1, 1), "b": line(2, 2)}]),
         json!([{"items": [one, two]}, {"items": [line(2, 2)]}]),
-        json!([{"a": one}, {"a": line(1, 2), "total": 2}]),
+        json!([{"a": one}, {"a": line(1, 1), "total": 2}]),
         json!([{"items": [one]}, {"items": [line(1, 1), line(2, 1)]}]),
         json!([{"map": {"k": one}}, {}]),
         json!([{"x": 1, "stage": {"Open": line(1, 1)}}, {"stage": {"Paid": line(1, 1)}}]),
