@@ -115,6 +115,14 @@ fn a_rejected_letter_is_named_and_can_be_left_out_and_sent_later() {
     {
         fail(&shell, offset, record, more);
     }
+    let preview = shell.run("topic redrive dead", "");
+    let preview = String::from_utf8([preview.stderr, preview.stdout].concat()).unwrap();
+    for part in [
+        "may reject the letter at offset 1",
+        "add --skip-rejected --execute",
+    ] {
+        assert!(preview.contains(part), "{preview}");
+    }
     let error = shell.fails("topic redrive dead --execute --offset 0 --offset 1", 1);
     assert!(
         error.contains("offset 1 of dead-0") && error.contains("--skip-rejected"),

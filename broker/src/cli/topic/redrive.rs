@@ -31,6 +31,7 @@ use target::Target;
 
 /// The most letters that are listed.
 const MAX_LISTED: usize = 100;
+const REJECTED: &str = "rejected by the target (see --skip-rejected)";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RedriveArgs {
@@ -318,6 +319,12 @@ impl Redrive {
                 self.send_batch(&std::mem::take(&mut batch)).await?;
                 self.reject(&(letter, record), reason)?;
             } else if target.may_be_too_large(&record) {
+                if !self.args.execute {
+                    output::note(&printable(&format!(
+                        "{} may reject the letter at offset {} of {}: it is near or above max.message.bytes",
+                        record.topic, letter.offset, letter.partition
+                    )));
+                }
                 self.send_batch(&std::mem::take(&mut batch)).await?;
                 self.send_batch(&[(letter, record)]).await?;
             } else {
@@ -370,7 +377,7 @@ impl Redrive {
             );
         }
         output::note(&printable(&message));
-        self.leave_out("rejected by the target (see --skip-rejected)");
+        self.leave_out(REJECTED);
         Ok(())
     }
 
@@ -414,6 +421,8 @@ fn report(
     let letters = output::count(count, "dead letter");
     output::line(&if args.execute {
         format!("sent {letters}")
+    } else if left.contains_key(REJECTED) && !args.skip_rejected {
+        format!("would send {letters}; add --skip-rejected --execute")
     } else {
         format!("would send {letters}; add --execute")
     })
