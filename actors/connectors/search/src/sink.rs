@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::config::{OnMalformed, SearchConfig, given};
 use crate::indices::Indices;
 use crate::names::Names;
-use crate::replays::{Replay, Skipped};
+use crate::replays::{MAX_AWAITED, Replay, Skipped};
 use crate::response::{self, Outcome};
 
 /// An action that the server has not acknowledged, with its record in case that is rejected.
@@ -41,6 +41,8 @@ pub(crate) struct SearchSink {
     indices: Indices,
     pending: Vec<Pending>,
     replays: BTreeMap<TopicPartition, Replay>,
+    /// Whether the last flush was held back only by skipped records that need another pass.
+    needs_pass: bool,
     offset_keys: OffsetKeys,
     /// The size of the pending actions' lines.
     request_bytes: usize,
@@ -75,6 +77,7 @@ impl Sink for SearchSink {
             indices: Indices::default(),
             pending: Vec::new(),
             replays: BTreeMap::new(),
+            needs_pass: false,
             offset_keys: OffsetKeys::default(),
             request_bytes: 0,
             held_bytes: 0,
@@ -97,6 +100,14 @@ impl Sink for SearchSink {
     async fn flush(&mut self, mut offsets: Offsets) -> Result<Offsets> {
         self.send_pending().await?;
         self.replays.retain(|_, replay| !replay.is_empty());
+        // One flush commits what this pass has checked, and the next restarts the task from there.
+        let needs_pass = !self.replays.is_empty() && self.awaited() == 0;
+        if std::mem::replace(&mut self.needs_pass, needs_pass) && needs_pass {
+            return Err(ConnectError::retriable(format!(
+                "more than {MAX_AWAITED} documents have later versions than their replayed records; the task \
+                 restarts to check the remaining ones for lost updates"
+            )));
+        }
         for (partition, next) in &mut offsets {
             if let Some(replay) = self.replays.get(partition) {
                 let end = self.task.inspect_log(partition, None).await?.offsets.end;
@@ -118,6 +129,10 @@ impl Sink for SearchSink {
 }
 
 impl SearchSink {
+    fn awaited(&self) -> usize {
+        self.replays.values().map(Replay::awaited).sum()
+    }
+
     async fn add(&mut self, action: Action, record: &SinkRecord) -> Result<()> {
         if action.id.is_some() && self.config.ignores_key(&record.topic) {
             self.offset_keys
@@ -240,11 +255,12 @@ impl SearchSink {
         let total = self.task.count_event("version_conflicts", 1);
         let has_header = given(self.config.external_version_header.as_ref()).is_some();
         if let Some((offset, version)) = action.version.zip(version).filter(|_| !has_header) {
+            let is_full = self.awaited() >= MAX_AWAITED;
             let replay = self
                 .replays
                 .entry(record.original().partition.clone())
                 .or_default();
-            replay.skipped(pending.document(), Skipped { offset, version });
+            replay.skipped(pending.document(), Skipped { offset, version }, is_full);
         }
         if is_power_of_ten(total) {
             tracing::warn!(
