@@ -112,10 +112,17 @@ impl Problems {
         let mut state = self.state();
         state.vacated.retain(|other| *other != name);
         state.vacated.push_back(name);
-        if state.vacated.len() > MAX_VACATED {
-            state.vacated.pop_front();
-        }
         state.has_changes = true;
+        if state.vacated.len() > MAX_VACATED {
+            // Forgetting many at a time keeps the next dropped table from repeating an acknowledged report.
+            state.vacated.drain(..MAX_VACATED / 2);
+            drop(state);
+            let cause = format!(
+                "more than {MAX_VACATED} tables were dropped, renamed or excluded, and no event removes their rows; \
+                 a table that takes one of the older names is no longer reported"
+            );
+            self.mark_incomplete(None, &cause);
+        }
     }
 
     /// Notes that a captured table has this name. Its topic is incomplete if the name was given up before, even by the
@@ -294,10 +301,29 @@ mod tests {
     }
 
     #[test]
+    fn forgetting_names_is_reported_until_it_is_acknowledged() {
+        let table = |number: usize| TableId::new("s", &format!("t{number}"));
+        let mut batch = SourceBatch::new();
+        let problems = load(&batch);
+        (0..MAX_VACATED).for_each(|number| problems.vacate(table(number)));
+        assert!(problems.texts().is_empty());
+        problems.vacate(table(MAX_VACATED));
+        problems.store(&mut batch);
+
+        let problems = load(&batch);
+        assert!(problems.texts()[0].contains("more than 500 tables were dropped"));
+        problems.acknowledge(&[]).unwrap();
+        problems.vacate(table(MAX_VACATED + 1));
+        assert!(problems.texts().is_empty());
+        problems.occupy(&table(MAX_VACATED));
+        assert!(problems.texts()[0].contains("s.t500 may lack"));
+    }
+
+    #[test]
     fn the_stored_state_fits_into_a_record() {
         let mut batch = SourceBatch::new();
         let problems = load(&batch);
-        for number in 0..600 {
+        for number in 0..MAX_VACATED {
             let table = TableId::new(&"表".repeat(64), &format!("{number:表>64}"));
             problems.mark_incomplete(Some(&table), &"é".repeat(900));
             problems.vacate(table);
