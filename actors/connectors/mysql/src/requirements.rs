@@ -154,10 +154,7 @@ async fn collect(
     if ["log_replica_updates", "log_slave_updates"]
         .iter()
         .any(|name| server.variable(name) == "OFF")
-        && client
-            .query("SHOW REPLICA STATUS")
-            .await
-            .is_ok_and(|rows| !rows.is_empty())
+        && is_replica(&server, &mut client).await?
     {
         let message = "the server is a replica that does not log what it applies: start it with log_slave_updates";
         problems.push(ConfigError::new(HOST, message));
@@ -173,6 +170,16 @@ async fn collect(
         problems.push(lacks("REPLICATION SLAVE", "*.*"));
     }
     Ok(())
+}
+
+async fn is_replica(server: &Server, client: &mut Client) -> Result<bool> {
+    match server.replica_status(client).await {
+        // On MySQL, the missing privilege is a problem of its own.
+        Err(failure) if failure.is_denied() => {
+            Ok(server.is_mariadb && server.is_replicating(client).await?)
+        }
+        sources => Ok(!sources?.is_empty()),
+    }
 }
 
 async fn is_denied(client: &mut Client, sql: &str) -> Result<bool, ConnectError> {

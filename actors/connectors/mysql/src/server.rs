@@ -136,6 +136,33 @@ impl Server {
             .await
     }
 
+    /// A row for each source that the server is configured to replicate.
+    pub(crate) async fn replica_status(
+        &self,
+        client: &mut Client,
+    ) -> Result<Vec<TextRow>, Failure> {
+        let sql = match self.is_mariadb {
+            true => "SHOW ALL SLAVES STATUS",
+            false if self.version() >= (8, 2) => "SHOW REPLICA STATUS",
+            false => "SHOW SLAVE STATUS",
+        };
+        client.query(sql).await
+    }
+
+    /// Whether the server applies another server's transactions.
+    pub(crate) async fn is_replicating(&self, client: &mut Client) -> Result<bool> {
+        const SQL_RUNNING: usize = 11;
+        // MariaDB's replica status needs a privilege of its own, but this counter needs none.
+        if self.is_mariadb {
+            let row = client
+                .query_row("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+                .await?;
+            return Ok(row.get(1).parse::<u64>()? > 0);
+        }
+        let sources = self.replica_status(client).await?;
+        Ok(sources.iter().any(|row| row.get(SQL_RUNNING) == "Yes"))
+    }
+
     /// The end of the binlog, without MariaDB's GTIDs.
     pub(crate) async fn end(&self, client: &mut Client) -> Result<BinlogPosition> {
         let status = self.binlog_status(client).await?;

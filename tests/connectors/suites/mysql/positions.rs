@@ -365,6 +365,16 @@ async fn a_replica_must_log_what_it_applies_and_is_waited_for() {
         let pipeline = Pipeline::start(flavor, &[]).await;
         replica.sql(&follow(&pipeline.db)).await;
         let errors = pipeline.odeon.validate(config(&replica, json!({}))).await;
+        // MariaDB denies the replica status to an account with the manual's privileges.
+        let account = "SET sql_log_bin = 0; CREATE USER reader IDENTIFIED BY 'pw'; \
+            GRANT SELECT, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO reader";
+        replica.sql(account).await;
+        replica.sql("START REPLICA SQL_THREAD").await;
+        let reader = config(
+            &replica,
+            json!({"database.user": "reader", "database.password": "pw"}),
+        );
+        assert_eq!(pipeline.odeon.validate(reader.clone()).await, errors);
         let option = errors.split_once("start it with ").unwrap().1.trim();
         replica.process.stop().await;
         replica.process.add_args([format!("--{option}")]);
@@ -375,10 +385,7 @@ async fn a_replica_must_log_what_it_applies_and_is_waited_for() {
             .sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)"))
             .await;
         pipeline.capture(json!({})).await;
-        pipeline
-            .odeon
-            .create(NAME, config(&replica, json!({})))
-            .await;
+        pipeline.odeon.create(NAME, reader).await;
         let wait = "waiting for the replica";
         wait_until(wait, async || {
             pipeline.running_status().await.contains(wait)

@@ -29,7 +29,7 @@ pub(super) async fn foreign_position(
         ))));
     }
     // A replica that has lost the end of its binlog gets the same transactions again.
-    let is_replica = start.position.gtids.is_some() && is_replicating(client).await?;
+    let is_replica = start.position.gtids.is_some() && server.is_replicating(client).await?;
     let is_own = start.server.as_deref() == Some(server.identity());
     if is_own && !is_replica && is_file_truncated(server, client, start).await? {
         return Ok(Some(Gap(
@@ -124,16 +124,4 @@ async fn is_file_truncated(
             [last.get(0), &position.file].map(|name| name.trim_end_matches(char::is_numeric));
         own == read && position.is_after(last.get(0), 0)
     }))
-}
-
-/// Whether the server applies another server's transactions. An account that may not ask gets false.
-async fn is_replicating(client: &mut Client) -> Result<bool> {
-    const SQL_RUNNING: usize = 11;
-    match client.query("SHOW REPLICA STATUS").await {
-        Err(failure) if !failure.error.is_fatal() => Err(failure.into()),
-        rows => Ok(rows
-            .iter()
-            .flatten()
-            .any(|row| row.get(SQL_RUNNING) == "Yes")),
-    }
 }
