@@ -25,7 +25,7 @@ use odeon_connect_data::{ConfigError, Data};
 use odeon_kernel::SharedClock;
 
 use super::output::{Output, check_topic};
-use super::parser::{CHUNK_BYTES, EXCERPT_BYTES, End, Parser};
+use super::parser::{CHUNK_BYTES, EXCERPT_BYTES, End, Format, Parser};
 use crate::access::Access;
 use crate::api::{ConnectError, Result, Source, SourceBatch, TaskContext};
 
@@ -240,7 +240,7 @@ impl FileSource {
             } else if !is_last && size < self.parser.window() {
                 size = self.parser.window();
             } else if !output.is_full() {
-                if end == End::Idle && file.cursor.csv.is_none() {
+                if end == End::Idle && !matches!(self.parser.format, Format::Csv(_)) {
                     tracing::info!(
                         file = name,
                         "the file's last line is unfinished and waits for its newline; \

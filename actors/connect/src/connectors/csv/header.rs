@@ -60,7 +60,17 @@ pub(in crate::connectors) fn find_header(
             .iter()
             .skip(last)
             .any(|text| text.contains(is_content));
-        if !is_settled || !(is_final || index > 0 || has_bad_rows) {
+        if !is_settled {
+            return Ok(None);
+        }
+        if !(is_final || index > 0 || has_bad_rows) {
+            if given.is_none() && !rows.is_empty() {
+                check_detected(name, &sample, first, rows, 0)?;
+                tracing::warn!(
+                    file = name,
+                    "CSV file has only one row, which is taken as its header; set csv.columns if it has no header"
+                );
+            }
             return Ok(None);
         }
         if has_header && (rows.len() <= index || index > 0) {

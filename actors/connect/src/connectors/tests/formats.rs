@@ -148,6 +148,17 @@ fn file_without_a_header_is_rejected_until_the_columns_are_named() {
 }
 
 #[test]
+fn single_row_of_data_is_rejected_and_a_single_header_is_not() {
+    for file in ["1,a\n", "1,a", "\u{feff}1;a\r\n\r\n"] {
+        let (values, rejections) = read(file, &[CSV]);
+        assert!(values.is_empty() && rejections[0].contains("csv.columns"));
+        let (values, _) = read(file, &[CSV, ("csv.columns", "n,s")]);
+        assert_eq!(values, [r#"{"n":"1","s":"a"}"#]);
+    }
+    assert_eq!(read("n,s\n", &[CSV]), (vec![], vec![]));
+}
+
+#[test]
 fn csv_settings_override_detection() {
     for (file, setting, expected) in [
         (
