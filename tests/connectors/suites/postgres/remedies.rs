@@ -225,7 +225,11 @@ async fn the_advice_on_nulls_and_truncates_makes_the_copy_right() {
 #[ignore = "needs servers"]
 async fn scenarios() {
     let database = SourceDatabase::Postgres(
-        Postgres::start_with(&["max_prepared_transactions=1"], None).await,
+        Postgres::start_with(
+            &["max_prepared_transactions=1", "max_replication_slots=30"],
+            None,
+        )
+        .await,
     );
     crate::scenarios::run("sources", crate::scenarios::Server::Sql(database)).await;
 }
