@@ -81,6 +81,12 @@ impl Sink for MqttSink {
             failure: None,
         };
         sink.link = Some(sink.connect().await?);
+        if sink.login.version == Some(Version::V3) {
+            tracing::warn!(
+                connector = task.connector(),
+                "the MQTT sink uses MQTT 3.1.1, in which the broker cannot report that it drops a message"
+            );
+        }
         Ok(sink)
     }
 
@@ -125,13 +131,6 @@ impl MqttSink {
     async fn connect(&mut self) -> Result<Link> {
         let connection = Connection::open(&self.config.broker, &self.login, &self.task).await?;
         self.config.check_limits(&connection.limits)?;
-        if self.login.version.is_none() && connection.version == Version::V3 {
-            tracing::warn!(
-                connector = self.task.connector(),
-                server = %connection.server,
-                "the MQTT sink uses MQTT 3.1.1, in which the broker cannot report that it drops a message"
-            );
-        }
         // A broker that is restarting must not be taken for one without MQTT 5.
         self.login.version = Some(connection.version);
         Ok(Link {

@@ -97,6 +97,7 @@ async fn records_arrive_once_and_in_order_with_every_qos_and_version() {
             odeon.stop_connector("sink").await;
         }
     }
+    assert!(odeon.log().contains("the MQTT sink uses MQTT 3.1.1"));
     for flags in ["q0, r0", "q1, r0", "q2, r1"] {
         let event = format!("Received PUBLISH from odeon-sink-sink (d0, {flags}");
         assert_eq!(broker.process.log().matches(&event).count(), 200, "{flags}");
