@@ -10,7 +10,7 @@ use super::config::Settings;
 use super::encode::Encoder;
 use super::fit::{Fitted, fit};
 use super::key_lengths::{Part, divide};
-use super::kind::{Kind, LONG_TEXT, column_type};
+use super::kind::{Kind, LONG_TEXT, column_type, declared_decimal};
 use super::row::{Operation, Row, RowField};
 use crate::database::ServerTypes;
 use crate::dialect::{Dialect, Param};
@@ -18,6 +18,8 @@ use crate::limit::Limit;
 use crate::table::{Class, Column, Table, TableName};
 
 const COMMENT_PREFIX: &str = "Created by Odeon as ";
+/// InnoDB has room for this many columns of the largest types in a row. Wider rows get narrower decimals.
+const WIDE_ROW_FIELDS: usize = 190;
 const NOT_NULL: &str = " NOT NULL";
 /// Ends the comment of a column that the sink gave a default.
 pub(super) const WITH_DEFAULT: &str = " with a default";
@@ -149,6 +151,7 @@ impl<'a> NewColumn<'a> {
     /// function, may have changed since, or may belong to a renamed column.
     fn new(
         field: &'a RowField<'_>,
+        row: &Row<'_>,
         is_key: bool,
         types: &ServerTypes,
         dialect: Dialect,
@@ -169,9 +172,11 @@ impl<'a> NewColumn<'a> {
                 is_key.then_some(&types.text_key),
             ),
         };
+        let is_wide = dialect == Dialect::MySql && row.fields.len() > WIDE_ROW_FIELDS;
+        let narrower = field.schema.filter(|_| is_wide).and_then(declared_decimal);
         Ok(Self {
             name: &field.name,
-            definition,
+            definition: narrower.unwrap_or(definition),
             default: String::new(),
         })
     }
@@ -265,7 +270,7 @@ pub(super) fn create_table(
     let dialect = settings.endpoint.dialect;
     let columns = typed_fields(row).map(|(index, field)| {
         let is_key = index < row.key_length;
-        NewColumn::new(field, is_key, types, dialect)?.constrained(field, is_key, settings)
+        NewColumn::new(field, row, is_key, types, dialect)?.constrained(field, is_key, settings)
     });
     let mut columns = columns.collect::<Result<Vec<_>, _>>()?;
     let mut key = Vec::new();
@@ -302,7 +307,7 @@ pub(super) fn evolve(
 ) -> Result<Option<Ddl>, String> {
     check_key(row, table)?;
     let missing = typed_fields(row).filter(|(_, field)| table.candidates(&field.name).is_empty());
-    let missing = missing.map(|(_, field)| NewColumn::new(field, false, types, table.dialect));
+    let missing = missing.map(|(_, field)| NewColumn::new(field, row, false, types, table.dialect));
     let missing = missing.collect::<Result<Vec<_>, _>>()?;
     if !missing.is_empty() && row.operation != Operation::Delete {
         let name = table.name.quoted(table.dialect);

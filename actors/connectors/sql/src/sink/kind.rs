@@ -94,6 +94,15 @@ pub(super) fn item_schema(schema: Option<&Schema>) -> Option<&Schema> {
     }
 }
 
+/// MySQL's type for a decimal whose schema states a precision.
+pub(super) fn declared_decimal(schema: &Schema) -> Option<String> {
+    let precision = parameter(Some(schema), "connect.decimal.precision")?;
+    let scale = parameter(Some(schema), "scale")?;
+    let is_valid = scale <= 30 && (scale.max(1)..=65).contains(&precision);
+    (is_valid && schema.logical() == Some(Logical::Decimal))
+        .then(|| format!("DECIMAL({precision}, {scale})"))
+}
+
 /// The type of a new column. Without a schema it follows from the value, which must not be null. `text_key` is
 /// given for a column of the key, and is its type if it is a string.
 pub(super) fn column_type(

@@ -1,5 +1,6 @@
 //! Writes records in transactions, and finds the bad ones among them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use odeon_connect::{Backoff, Bookmark, ConnectError, OffsetKeys, Result, SinkRecord, TaskContext};
@@ -37,6 +38,19 @@ pub(super) struct Writer {
     task: TaskContext,
     /// Without `errors.tolerance=all`, nothing after a bad record is written.
     tolerates: bool,
+}
+
+/// Names the tables of a failed transaction, because the server's error for a lock does not.
+fn with_tables(error: ConnectError, steps: &[Step]) -> ConnectError {
+    let tables = BTreeSet::from_iter(steps.iter().filter_map(|step| match step {
+        Step::Write(change) => Some(change.table.name.to_string()),
+        _ => None,
+    }));
+    if error.is_fatal() || tables.is_empty() {
+        return error;
+    }
+    let tables = Vec::from_iter(tables).join(", ");
+    ConnectError::retriable(format!("failed to write to {tables}: {error}"))
 }
 
 impl Writer {
@@ -226,7 +240,7 @@ impl Writer {
                         _ => reason,
                     }));
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(with_tables(error.into(), &steps[..count])),
             }
         }
         Ok(true)
