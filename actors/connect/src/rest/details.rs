@@ -6,6 +6,7 @@ use std::time::Duration;
 use odeon_client::{
     ClientError, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, Start, TopicPartition,
 };
+use odeon_connect_data::JavaRegex;
 use odeon_kernel::clock;
 use serde_json::json;
 
@@ -121,6 +122,15 @@ async fn sink_lag(
                 return Ok(None);
             }
             let mut names: Vec<&str> = committed.keys().map(|one| &*one.topic).collect();
+            // The group keeps the offsets of topics that an earlier pattern selected.
+            if let Some(pattern) = record
+                .config
+                .get("topics.regex")
+                .filter(|it| !it.contains("${"))
+                && let Ok(pattern) = JavaRegex::new("topics.regex", pattern.trim())
+            {
+                names.retain(|name| pattern.matches(name));
+            }
             for member in &members {
                 names.extend(member.assignment.iter().map(|one| &*one.topic));
             }
