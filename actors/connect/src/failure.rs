@@ -75,13 +75,19 @@ impl From<ClientError> for Failure {
                     | ErrorCode::InvalidSessionTimeout
             )
         ) || matches!(error, ClientError::InvalidConfig(_));
+        let remedy = match error.code() {
+            Some(ErrorCode::MessageTooLarge) => {
+                "; raise the topic's max.message.bytes, and restart the connector"
+            }
+            _ => "",
+        };
         Self::new(
             if is_fatal {
                 Cause::Fatal
             } else {
                 Cause::Infrastructure
             },
-            error.to_string(),
+            format!("{error}{remedy}"),
         )
     }
 }

@@ -37,6 +37,7 @@ pub struct TaskContext {
     extended_until: Arc<Mutex<Duration>>,
     sink_requests: Option<mpsc::Sender<SinkRequest>>,
     is_unbuffered: Arc<AtomicBool>,
+    skipped_topic: Arc<Mutex<Option<Arc<str>>>>,
 }
 
 impl TaskContext {
@@ -57,6 +58,7 @@ impl TaskContext {
             extended_until: Arc::default(),
             sink_requests: None,
             is_unbuffered: Arc::default(),
+            skipped_topic: Arc::default(),
         }
     }
 
@@ -149,6 +151,16 @@ impl TaskContext {
     /// opens without problems, so store those that must outlast a restart in a position.
     pub fn set_problems(&self, problems: Vec<String>) {
         locks::lock(&self.report).set_problems(problems);
+    }
+
+    pub(crate) fn note_skipped(&self, topic: &Arc<str>) {
+        locks::lock(&self.skipped_topic).get_or_insert_with(|| Arc::clone(topic));
+    }
+
+    /// The topic of a source's first record that `errors.tolerance=all` has skipped since the last call.
+    #[doc(hidden)]
+    pub fn take_skipped_topic(&self) -> Option<Arc<str>> {
+        locks::lock(&self.skipped_topic).take()
     }
 
     /// Adds to a counter that `odeon connector describe` shows, and returns its total, so that a connector can warn

@@ -43,6 +43,16 @@ impl Report {
         self.problems = problems;
     }
 
+    /// The problems, as the node's health shows them.
+    pub(crate) fn summary(&self) -> Option<String> {
+        let first = self.problems.first()?;
+        Some(match self.problems.len() {
+            1 => first.clone(),
+            count @ 2..=MAX_PROBLEMS => format!("the first of {count} problems: {first}"),
+            _ => format!("the first of more than {MAX_PROBLEMS} problems: {first}"),
+        })
+    }
+
     /// Returns the new total.
     pub(super) fn count(&mut self, name: &str, amount: u64) -> u64 {
         if let Some(total) = self.counts.get_mut(name) {
@@ -78,5 +88,8 @@ mod tests {
         report.set_problems(vec!["é".repeat(1_000); 25]);
         assert_eq!(report.problems[0].len(), MAX_PROBLEM_BYTES);
         assert_eq!(report.problems[MAX_PROBLEMS..], ["and 5 more"]);
+        assert!(report.summary().unwrap().contains("more than 20 problems"));
+        report.set_problems(vec!["a".into(), "b".into()]);
+        assert_eq!(report.summary().unwrap(), "the first of 2 problems: a");
     }
 }

@@ -149,7 +149,7 @@ impl Task {
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut Health) -> T) -> T {
         let summary =
             |status: &TaskStatus| (status.state, status.is_retrying, status.error.clone());
-        let problem = locks::lock(&self.report).problems.first().cloned();
+        let problem = locks::lock(&self.report).summary();
         let mut progress = self.progress();
         match problem {
             Some(_) if self.worker.host.authorization().is_some() => {

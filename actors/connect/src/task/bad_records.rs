@@ -19,7 +19,7 @@ const LOGGED_BYTES: usize = 1_000;
 /// A bad record as it was before converters and transforms.
 #[derive(Debug)]
 pub(super) struct BadRecord {
-    record: Record,
+    pub(super) record: Record,
     /// A consumed record's offset.
     pub(super) offset: Option<i64>,
     error: RecordError,

@@ -16,7 +16,7 @@ use super::run::Run;
 use super::signals::Signals;
 use super::source_thread::{Encoded, SourceThread};
 use super::thread::PluginThread;
-use crate::api::SourceMessage;
+use crate::api::{SourceMessage, TaskContext};
 use crate::config::connector::SourceConfig;
 use crate::config::keys::Boundary;
 use crate::failure::Failure;
@@ -113,13 +113,14 @@ async fn open<'a>(
 
     let context = run.context();
     let signals = Arc::new(Signals::new(run, client.clone(), context.clone()));
-    let context = context.with_positions(signals.committed(positions));
-    let connector = SourceThread::new(run, PluginThread::open(run, start, context).await?);
+    let positioned = context.clone().with_positions(signals.committed(positions));
+    let connector = SourceThread::new(run, PluginThread::open(run, start, positioned).await?);
     let source = Source {
         run,
         config,
         client,
         connector,
+        context,
         errors,
         signals,
         poll: None,
@@ -134,6 +135,7 @@ struct Source<'a> {
     config: &'a SourceConfig,
     client: Client,
     connector: SourceThread,
+    context: TaskContext,
     errors: ErrorHandler,
     signals: Arc<Signals<'a>>,
     /// The poll in progress. There is at most one, which bounds the bytes in flight.
@@ -156,7 +158,11 @@ impl Source<'_> {
         self.poll = None;
         let batch = polled?;
         // Nothing of the batch may be written, because its positions are past the bad record.
-        match batch.bad.first().filter(|_| !tolerates(self.run)) {
+        match batch.bad.first() {
+            Some(bad) if tolerates(self.run) => {
+                self.context.note_skipped(&bad.record.topic);
+                Ok(batch)
+            }
             Some(bad) => Err(bad.failure()),
             None => Ok(batch),
         }

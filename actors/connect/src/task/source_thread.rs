@@ -158,7 +158,8 @@ impl Rules {
         if size > self.max_bytes {
             let limit = self.max_bytes;
             return Some(format!(
-                "it has {size} bytes, more than producer.override.max.request.size ({limit})"
+                "it has {size} bytes, more than producer.override.max.request.size ({limit}); to write it, raise that \
+                 and the topic's max.message.bytes"
             ));
         }
         if record.timestamp_ms.is_some_and(|timestamp| timestamp < 0) {

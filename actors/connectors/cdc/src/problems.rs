@@ -67,12 +67,24 @@ impl Problems {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn report_skipped(&self) {
+        if let Some(topic) = self.task.take_skipped_topic() {
+            let cause = format!(
+                "errors.tolerance=all has skipped records, first for topic {topic}. Remove the cause, which the log \
+                 names, or a snapshot skips them too"
+            );
+            self.mark_incomplete(None, &cause);
+        }
+    }
+
     pub(crate) fn has_changes(&self) -> bool {
+        self.report_skipped();
         self.state().has_changes
     }
 
     /// Adds the stored state to a batch if it has changed. Call it for every batch that has a position.
     pub fn store(&self, batch: &mut SourceBatch) {
+        self.report_skipped();
         let mut state = self.state();
         if std::mem::take(&mut state.has_changes) {
             let offset = json!({

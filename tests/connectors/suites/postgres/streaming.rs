@@ -216,6 +216,9 @@ async fn a_row_over_the_limit_is_a_bad_record_only_in_a_captured_table() {
         summary(&odeon.consume("pg.public.t", 2).await),
         ["c {id:1,note:null}", "c {id:3,note:null}"]
     );
+    odeon
+        .wait_reported("pg", "first for topic pg.public.t")
+        .await;
 }
 
 #[tokio::test]
