@@ -115,7 +115,8 @@ async fn copy(
     }
     capture.flush(checkpoint.to_json()).await?;
     capture.task.set_progress("");
-    client.query("COMMIT").await?;
+    // At a commit, MariaDB would log the savepoints under a GTID that no replica logs.
+    client.query("ROLLBACK").await?;
     Ok(())
 }
 

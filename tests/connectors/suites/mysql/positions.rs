@@ -391,6 +391,8 @@ async fn a_replica_must_log_what_it_applies_and_is_waited_for() {
             pipeline.running_status().await.contains(wait)
         })
         .await;
+        let logged = pipeline.db.sql("SHOW BINLOG EVENTS").await.concat();
+        assert!(!logged.concat().contains("SAVEPOINT"), "{logged:?}");
         replica.sql("START REPLICA IO_THREAD").await;
         pipeline.db.sql("INSERT INTO t VALUES (2, 0)").await;
         pipeline.catch_up().await;
