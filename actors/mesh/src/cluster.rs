@@ -5,7 +5,7 @@
 //! channel.rs     a plain or encrypted connection, and the keys that are valid on it
 //! handshake.rs   authenticates the other end of a connection
 //! peer.rs        a LinkSupervisor per node: dials, picks the link, detects failures;  peer/state.rs decides
-//! link.rs        one connection's shared state;  stream.rs  its byte stream
+//! link.rs        one connection's shared state;  stream.rs  its byte stream;  heartbeats.rs  when it is monitored
 //! data.rs        the link's data connections;  data/connection.rs  their frames
 //! options.rs     settings and errors
 //! gate.rs        the only actor that other nodes address
@@ -48,6 +48,7 @@ pub(crate) mod channel;
 mod data;
 mod gate;
 mod handshake;
+mod heartbeats;
 mod identity;
 pub(crate) mod lineage;
 mod link;
@@ -354,6 +355,13 @@ impl Inner {
 
     fn link_by_number(&self, number: u64) -> Option<Arc<Link>> {
         lock(&self.numbers).get(&number).cloned()
+    }
+
+    /// Whether the link to `node` connects two controllers. An election must not find it broken, so it is always
+    /// monitored.
+    fn links_controllers(&self, node: NodeId) -> bool {
+        let brokers = lock(&self.brokers);
+        !brokers.contains_key(&node) && !brokers.contains_key(&self.options.node)
     }
 
     fn is_cut_off(&self, node: NodeId) -> bool {

@@ -72,6 +72,7 @@ pub(super) async fn call(
     }
     let started = inner.clock.monotonic();
     let link = inner.link_to(to).ok_or(MeshError::Unreachable(to))?;
+    link.note_use(started);
     let admitted = admit(inner, &link, request.len());
     let _slot = tokio::select! {
         biased;

@@ -121,6 +121,7 @@ pub(super) async fn call(
         return Box::pin(call::transfer(inner, to, service, request, deadline)).await;
     };
     let request = gate::request(link.number, service, &request);
+    let started = inner.clock.monotonic();
     let sending = Duration::from_secs((request.len() / REQUEST_BYTES_PER_SECOND) as u64);
     let has_progress = connection.has_progress.clone();
     has_progress.store(false, Ordering::Relaxed);
@@ -149,9 +150,14 @@ pub(super) async fn call(
             return Err(MeshError::DeadlineExceeded);
         }
     };
+    let now = inner.clock.monotonic();
+    // A slower call has only waited for records.
+    if now < started + inner.options.heartbeat {
+        link.note_use(now);
+    }
     link.data.outgoing(service, |outgoing| {
         outgoing.idle = Some(connection);
-        outgoing.note_success(inner.clock.monotonic());
+        outgoing.note_success(now);
     });
     gate::decode(reply)
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! request  link 8 bytes | length of the service's name 1 byte | name | request
 //! reply    status 1 byte | reply or reason
+//! beat     nothing, or link 8 bytes | whether the sender monitors it 1 byte
 //! ```
 //!
 //! The link's number, which only its two ends know, identifies the caller. Numbers are big-endian.
@@ -34,6 +35,8 @@ pub(super) enum GateMessage {
     Request(Vec<u8>, RpcReplyPort<Vec<u8>>),
     /// A heartbeat.
     Beat,
+    /// Whether the sender [monitors](super::heartbeats) the link with this number.
+    Monitoring(u64, bool),
 }
 
 impl ractor::Message for GateMessage {
@@ -55,13 +58,23 @@ impl ractor::Message for GateMessage {
                 args: Vec::new(),
                 metadata,
             },
+            Self::Monitoring(link, monitors) => SerializedMessage::Cast {
+                variant: "beat".to_owned(),
+                args: [&link.to_be_bytes()[..], &[monitors.into()]].concat(),
+                metadata,
+            },
         })
     }
 
     fn deserialize(message: SerializedMessage) -> Result<Self, BoxedDowncastErr> {
         match message {
             SerializedMessage::Call { args, reply, .. } => Ok(Self::Request(args, reply)),
-            SerializedMessage::Cast { .. } => Ok(Self::Beat),
+            SerializedMessage::Cast { args, .. } => Ok(match args.split_first_chunk() {
+                Some((link, [monitors, ..])) => {
+                    Self::Monitoring(u64::from_be_bytes(*link), *monitors != 0)
+                }
+                _ => Self::Beat,
+            }),
             SerializedMessage::CallReply(..) => Err(BoxedDowncastErr),
         }
     }
@@ -94,9 +107,17 @@ impl Actor for Gate {
         message: GateMessage,
         inner: &mut Arc<Inner>,
     ) -> Result<(), ActorProcessingErr> {
-        if let GateMessage::Request(body, reply) = message {
-            let inner = Arc::clone(inner);
-            odeon_kernel::spawn(async move { answer(&inner, body.into(), reply).await });
+        match message {
+            GateMessage::Request(body, reply) => {
+                let inner = Arc::clone(inner);
+                odeon_kernel::spawn(async move { answer(&inner, body.into(), reply).await });
+            }
+            GateMessage::Monitoring(number, monitors) => {
+                if let Some(link) = inner.link_by_number(number) {
+                    link.set_peer_monitors(monitors);
+                }
+            }
+            GateMessage::Beat => {}
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::task::Waker;
 use std::time::Duration;
 
 use odeon_kernel::locks::lock;
@@ -14,6 +15,7 @@ use tokio::sync::Semaphore;
 
 use super::data::Connections;
 use super::gate::{self, GateMessage};
+use super::heartbeats::Heartbeats;
 use super::{ClusterOptions, Secret};
 use crate::Incarnation;
 
@@ -52,6 +54,9 @@ pub(super) struct Link {
     /// The peer's gate and the node server's number of the session, once it is ready.
     gate: Mutex<Option<(u64, ActorRef<GateMessage>)>>,
     pub(super) data: Connections,
+    heartbeats: watch::Sender<Heartbeats>,
+    /// The task that waits for the deadline, which moves closer when monitoring starts.
+    reader: Mutex<Waker>,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
 }
@@ -63,6 +68,7 @@ impl Link {
         life: Incarnation,
         secret: Secret,
         options: &ClusterOptions,
+        now: Duration,
     ) -> Self {
         Self {
             number,
@@ -78,6 +84,8 @@ impl Link {
             queued: Mutex::default(),
             gate: Mutex::default(),
             data: Connections::default(),
+            heartbeats: watch::Sender::new(Heartbeats::new(now)),
+            reader: Mutex::new(Waker::noop().clone()),
             read_bytes: AtomicU64::new(0),
             written_bytes: AtomicU64::new(0),
         }
@@ -148,6 +156,64 @@ impl Link {
             return lock(&self.gate).clone().map(|(_, gate)| gate);
         }
         Some(gate)
+    }
+
+    /// Monitors the link from now on. Notices are sent under the lock, so that they keep their order.
+    pub(super) fn note_use(&self, now: Duration) {
+        let starts = self.heartbeats.send_if_modified(|heartbeats| {
+            let starts = heartbeats.note_use(now);
+            if starts {
+                self.cast(GateMessage::Monitoring(self.number, true));
+            }
+            starts
+        });
+        if starts {
+            lock(&self.reader).wake_by_ref();
+        }
+    }
+
+    /// Sends a heartbeat, or the notice that this end has stopped monitoring the link.
+    pub(super) fn beat(&self, now: Duration, idle_limit: Duration) {
+        self.heartbeats.send_if_modified(|heartbeats| {
+            self.cast(match heartbeats.end_if_unused(now, idle_limit) {
+                true => GateMessage::Monitoring(self.number, false),
+                false => GateMessage::Beat,
+            });
+            false
+        });
+    }
+
+    fn cast(&self, message: GateMessage) {
+        if let Some(gate) = self.gate() {
+            let _ = gate.cast(message);
+        }
+    }
+
+    pub(super) fn set_peer_monitors(&self, monitors: bool) {
+        self.heartbeats
+            .send_modify(|heartbeats| heartbeats.peer_monitors = monitors);
+    }
+
+    /// Completes when either end monitors the link, or it is closed.
+    pub(super) async fn monitored(&self) {
+        let mut heartbeats = self.heartbeats.subscribe();
+        let frequent = async { drop(heartbeats.wait_for(Heartbeats::are_frequent).await) };
+        tokio::select! {
+            biased;
+            () = frequent => {}
+            () = self.closed() => {}
+        }
+    }
+
+    /// Returns when the link counts as lost unless more bytes arrive. Wakes `reader` if that time moves closer.
+    pub(super) fn deadline(
+        &self,
+        last_read: Duration,
+        idle_limit: Duration,
+        reader: &Waker,
+    ) -> Duration {
+        lock(&self.reader).clone_from(reader);
+        self.heartbeats.borrow().deadline(last_read, idle_limit)
     }
 
     /// Holds a bulk message's permit until the message has been written.

@@ -60,7 +60,8 @@ pub struct ClusterOptions {
     pub link_budget_bytes: u64,
     /// The most calls in flight from this node to one other node. Further calls wait.
     pub max_calls_per_link: usize,
-    /// The interval between heartbeats, which both ends of a link send.
+    /// The interval between heartbeats, which both ends of a link send. This and `idle_limit` are 20 times as long
+    /// while a link to a node without a controller carries no calls.
     pub heartbeat: Duration,
     /// A link on which nothing is received for this long is considered lost.
     pub idle_limit: Duration,

@@ -19,8 +19,8 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use ractor_cluster::NodeServerMessage;
 
 use super::channel::Wire;
-use super::gate::GateMessage;
 use super::handshake::{Proved, Purpose};
+use super::heartbeats::SLOWDOWN;
 use super::link::Link;
 use super::stream::LinkStream;
 use super::{Inner, Peer, Secret, server};
@@ -120,18 +120,7 @@ impl Actor for LinkSupervisor {
             }
             keep
         });
-        let beat = {
-            let (clock, every) = (inner.clock.clone(), inner.options.heartbeat);
-            let myself = myself.clone();
-            async move {
-                loop {
-                    clock.sleep(every).await;
-                    if myself.cast(PeerMessage::Beat).is_err() {
-                        return;
-                    }
-                }
-            }
-        };
+        let beat = schedule_heartbeats(Arc::clone(&inner), node, myself.clone());
         let addresses = TaskGuard::spawn(forward_addresses(address, myself.clone()));
         let state = PeerState::new(inner.options.node, node);
         Ok(Box::new(Shell {
@@ -154,6 +143,20 @@ impl Actor for LinkSupervisor {
     ) -> Result<(), ActorProcessingErr> {
         shell.handle(message);
         Ok(())
+    }
+}
+
+async fn schedule_heartbeats(inner: Arc<Inner>, node: NodeId, supervisor: ActorRef<PeerMessage>) {
+    let (clock, interval) = (&*inner.clock, inner.options.heartbeat);
+    loop {
+        let soonest = clock.sleep(interval);
+        if let Some(link) = inner.link_to(node) {
+            let _ = timeout(clock, interval * SLOWDOWN, link.monitored()).await;
+        }
+        soonest.await;
+        if supervisor.cast(PeerMessage::Beat).is_err() {
+            return;
+        }
     }
 }
 
@@ -279,6 +282,7 @@ impl Shell {
             life,
             secret.clone(),
             &self.inner.options,
+            self.inner.clock.monotonic(),
         ));
         link.stall(self.inner.is_cut_off(self.node));
         self.links.insert(number, Arc::clone(&link));
@@ -343,10 +347,13 @@ impl Shell {
             if self.inner.is_foreign(self.node) {
                 return self.handle(PeerMessage::Broken(link.number));
             }
-            link.tidy(self.inner.clock.monotonic());
-            if let Some(gate) = link.gate() {
-                let _ = gate.cast(GateMessage::Beat);
+            let (now, options) = (self.inner.clock.monotonic(), &self.inner.options);
+            link.tidy(now);
+            let has_calls = link.calls.available_permits() < options.max_calls_per_link;
+            if has_calls || self.inner.links_controllers(self.node) {
+                link.note_use(now);
             }
+            link.beat(now, options.idle_limit);
         }
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct LinkStream {
     pub(super) link: Arc<Link>,
     pub(super) label: String,
     pub(super) clock: SharedClock,
-    /// The link is considered lost if nothing is received for this long.
+    /// A monitored link is considered lost if nothing is received for this long.
     pub(super) idle_limit: Duration,
     pub(super) on_end: OnEnd,
 }
@@ -44,6 +44,7 @@ impl ClusterBidiStream for LinkStream {
             link: Arc::clone(&self.link),
             last_read: self.clock.monotonic(),
             idle: self.clock.sleep(self.idle_limit),
+            idle_at: self.clock.monotonic() + self.idle_limit,
             clock: self.clock,
             idle_limit: self.idle_limit,
             on_end: Some(self.on_end),
@@ -109,6 +110,8 @@ struct Reader {
     idle_limit: Duration,
     last_read: Duration,
     idle: Boxed,
+    /// When `idle` completes.
+    idle_at: Duration,
     on_end: Option<OnEnd>,
 }
 
@@ -135,13 +138,18 @@ impl Reader {
                 return Poll::Ready(Ok(buf.filled().len() - before));
             }
         }
+        let deadline = self
+            .link
+            .deadline(self.last_read, self.idle_limit, context.waker());
         loop {
-            ready!(self.idle.as_mut().poll(context));
-            let silent = self.clock.monotonic().saturating_sub(self.last_read);
-            if silent >= self.idle_limit {
+            if self.idle_at <= deadline {
+                ready!(self.idle.as_mut().poll(context));
+            }
+            let left = deadline.saturating_sub(self.clock.monotonic());
+            if left.is_zero() {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
-            self.idle = self.clock.sleep(self.idle_limit - silent);
+            (self.idle, self.idle_at) = (self.clock.sleep(left), deadline);
         }
     }
 }

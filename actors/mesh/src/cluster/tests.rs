@@ -12,6 +12,7 @@ use crate::{Incarnation, Mesh};
 
 mod control;
 mod data;
+mod heartbeats;
 mod hostile;
 mod process;
 mod proxy;

@@ -36,6 +36,9 @@ pub(super) enum Order {
     SetCluster(String),
     /// Done once the node has answered at its address.
     AwaitSeen(NodeId),
+    LearnBroker(NodeId, String),
+    /// Done once neither end monitors the link to the node.
+    AwaitUnmonitored(NodeId),
 }
 
 /// From a node.

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use odeon_kernel::clock::timeout;
 use odeon_kernel::locks::lock;
 use odeon_kernel::{Clock, SystemClock, TaskGuard};
 use odeon_model::NodeId;
@@ -111,6 +112,8 @@ impl Node {
             Order::Unregister(service) => self.mesh.unregister(service.leak()),
             Order::SetCluster(id) => self.mesh.set_cluster_id(&id),
             Order::AwaitSeen(node) => return self.await_seen(node),
+            Order::LearnBroker(node, address) => self.mesh.learn_broker(node, &address),
+            Order::AwaitUnmonitored(node) => return self.await_unmonitored(node),
             Order::CutOff(nodes) => self.mesh.cut_off(&nodes),
             Order::Handled(request, answer) => {
                 if let Some(reply) = lock(&self.handling).remove(&request) {
@@ -155,6 +158,17 @@ impl Node {
             };
             while !seen() {
                 SystemClock::new().sleep(Duration::from_millis(5)).await;
+            }
+            let _ = say.send(Report::Done);
+        });
+    }
+
+    fn await_unmonitored(&self, node: NodeId) {
+        let (link, say) = (self.mesh.inner.link_to(node).unwrap(), self.say.clone());
+        odeon_kernel::spawn(async move {
+            let (clock, poll) = (SystemClock::new(), Duration::from_millis(5));
+            while !link.is_closed() && timeout(&clock, poll, link.monitored()).await.is_ok() {
+                clock.sleep(poll).await;
             }
             let _ = say.send(Report::Done);
         });

@@ -146,6 +146,11 @@ impl Proxy {
         self.obeyed().await;
     }
 
+    pub(super) async fn run(&self, order: Order) {
+        self.shared.order(order);
+        self.obeyed().await;
+    }
+
     /// Sends its process a signal.
     pub(super) async fn signal(&self, signal: &str) {
         let id = lock(&self.process).as_ref().and_then(Child::id).unwrap();
