@@ -5,6 +5,7 @@
 //! Each node has at most one session: a new one ends the previous one.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ use super::Key;
 use super::session::{DeferredWatermarks, Follower, Next};
 use super::subscription::{Queue, Subscription};
 use super::wire::{
-    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, MAX_PARTS, MIN_REPLY_BYTES, Outcome, PROGRESS,
-    Part, Progress,
+    FETCH, Fetch, FetchResponse, MAX_HEAD_BYTES, MAX_PARTS, MAX_WAIT_MS, MIN_REPLY_BYTES, Outcome,
+    PROGRESS, Part, Progress, USUAL_WAIT_MS,
 };
 use crate::partition::leader::Report;
 use crate::partition::view::PartitionView;
@@ -33,9 +34,6 @@ mod sessions;
 mod tests;
 
 use reading::{Space, put_head, read};
-
-/// The upper limit for a fetch's `max_wait_ms`.
-const MAX_WAIT: Duration = Duration::from_secs(5);
 
 /// Serves the followers of other nodes. Clones share the state.
 #[derive(Debug, Clone)]
@@ -160,7 +158,7 @@ impl ReplicaServer {
         let session = Arc::new(Session {
             id: progress.session,
             node,
-            queue: Arc::new(Queue::new(self.inner.has_readers)),
+            queue: Arc::default(),
             watermarks: Mutex::default(),
             entries: Mutex::default(),
         });
@@ -224,7 +222,10 @@ impl ReplicaServer {
             allows_files: limits.allows_files,
         };
         self.take(&session, fetch.progress);
-        let wait = Duration::from_millis(fetch.max_wait_ms.into()).min(MAX_WAIT);
+        let wait = Duration::from_millis(fetch.max_wait_ms.min(MAX_WAIT_MS).into());
+        // A high watermark cannot wait for the end of a long fetch.
+        let is_eager = self.inner.has_readers || fetch.max_wait_ms > USUAL_WAIT_MS;
+        session.queue.is_eager.store(is_eager, Ordering::SeqCst);
         let clock = &self.inner.clock;
         let age = session.watermarks().age(clock.monotonic());
         let mut deadline = clock.sleep(wait.saturating_sub(age));
@@ -297,7 +298,7 @@ impl ReplicaServer {
         }
         match next {
             Next::Nothing => return None,
-            Next::SendWatermark if self.inner.has_readers => {}
+            Next::SendWatermark if session.queue.is_eager.load(Ordering::SeqCst) => {}
             Next::SendWatermark => {
                 session.watermarks().defer(key);
                 return None;

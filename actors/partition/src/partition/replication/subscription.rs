@@ -16,18 +16,11 @@ pub(crate) struct Queue {
     /// Notified when a change needs a response, or the queue is closed.
     pub(crate) signal: Signal,
     closed: AtomicBool,
-    has_readers: bool,
+    /// Whether a new high watermark wakes the session.
+    pub(crate) is_eager: AtomicBool,
 }
 
 impl Queue {
-    /// An empty queue. With `has_readers`, a new high watermark wakes its session.
-    pub(crate) fn new(has_readers: bool) -> Self {
-        Self {
-            has_readers,
-            ..Self::default()
-        }
-    }
-
     /// Takes the next partition. Any later change queues it again.
     pub(crate) fn next(&self) -> Option<Key> {
         let mut keys = locks::lock(&self.keys);
@@ -107,11 +100,14 @@ impl Subscribers {
         self.for_each(Subscription::wake);
     }
 
-    /// As [`Self::wake`] for a new high watermark, which can wait for the next response unless followers have readers.
+    /// As [`Self::wake`] for a new high watermark, which can wait for the next response unless the queue is eager.
     pub(crate) fn note_high_watermark(&self) {
-        self.for_each(|subscription| match subscription.queue.has_readers {
-            true => subscription.wake(),
-            false => subscription.enqueue(),
+        self.for_each(|subscription| {
+            // In this order, a fetch that makes the queue eager either finds the partition or is woken.
+            subscription.enqueue();
+            if subscription.queue.is_eager.load(Ordering::SeqCst) {
+                subscription.queue.signal.notify();
+            }
         });
     }
 

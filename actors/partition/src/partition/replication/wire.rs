@@ -25,6 +25,10 @@ pub(super) const MAX_CHANGES: usize = 3_000;
 pub(super) const MIN_REPLY_BYTES: usize = 256 * 1024;
 /// The highest value of [`Fetch::max_bytes`].
 pub(super) const MAX_REPLY_BYTES: usize = 2_000 * 1024;
+/// How long a fetch usually waits for records.
+pub(super) const USUAL_WAIT_MS: u32 = 500;
+/// The highest value of [`Fetch::max_wait_ms`].
+pub(super) const MAX_WAIT_MS: u32 = 5_000;
 /// The maximum number of parts in one response.
 pub(super) const MAX_PARTS: usize = 1_700;
 

@@ -23,9 +23,7 @@ use crate::partition::replication::wire::{
 };
 use crate::quota::{ReplicaQuota, Throttle};
 
-/// How long a fetch waits at the leaders' node.
-const MAX_WAIT_MS: u32 = 500;
-/// How long a response may make no progress beyond that.
+/// How long a response may make no progress after the fetch's wait at the leaders' node.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the next fetch waits for the positions of the followers that received records.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(10);
@@ -243,13 +241,14 @@ impl Fetching {
 
     fn fetch(&mut self, myself: &ActorRef<FetcherMsg>, progress: Progress) {
         let session = progress.session;
+        let brokers = || self.arguments.image.get().brokers().count();
         let fetch = Fetch {
             progress,
-            max_wait_ms: MAX_WAIT_MS,
+            max_wait_ms: self.state.max_wait_ms(brokers),
             max_bytes: self.state.max_bytes().min(self.window.size_bytes()),
         };
         self.fetched_at = self.arguments.clock.monotonic();
-        let deadline = Duration::from_millis(MAX_WAIT_MS.into()) + TIMEOUT;
+        let deadline = Duration::from_millis(fetch.max_wait_ms.into()) + TIMEOUT;
         let call = encode(&fetch, MAX_HEAD_BYTES).map(|request| {
             let (mesh, source) = (&self.arguments.mesh, self.arguments.source);
             mesh.call_data(source, FETCH, request, deadline)
@@ -299,6 +298,7 @@ impl Fetching {
         };
         self.backoff = BACKOFF;
         self.state.fetched();
+        self.state.set_idle(response.parts.is_empty());
         let size_bytes = response.parts.iter().map(|part| part.records.len()).sum();
         let now = self.arguments.clock.monotonic();
         let elapsed = now.saturating_sub(self.fetched_at);

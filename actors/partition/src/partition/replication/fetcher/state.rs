@@ -9,7 +9,8 @@ use odeon_model::{BrokerEpoch, LeaderEpoch, Offset};
 
 use crate::partition::replication::Key;
 use crate::partition::replication::wire::{
-    Change, MAX_CHANGES, MAX_REPLY_BYTES, MIN_REPLY_BYTES, Position, Progress,
+    Change, MAX_CHANGES, MAX_REPLY_BYTES, MAX_WAIT_MS, MIN_REPLY_BYTES, Position, Progress,
+    USUAL_WAIT_MS,
 };
 
 /// How long fetches stay pipelined after a large response or a `page-cache` write.
@@ -56,6 +57,8 @@ pub(super) struct FetcherState<H> {
     forgotten: BTreeSet<Key>,
     is_fetching: bool,
     is_reporting: bool,
+    /// Whether the last response was empty.
+    is_idle: bool,
     /// The last high watermark received from each leader.
     high_watermarks: BTreeMap<Key, Offset>,
     /// The followers that have not reported since they received a part of the last response.
@@ -81,6 +84,7 @@ impl<H> FetcherState<H> {
             forgotten: BTreeSet::new(),
             is_fetching: false,
             is_reporting: false,
+            is_idle: false,
             high_watermarks: BTreeMap::new(),
             awaited: BTreeSet::new(),
             late: Vec::new(),
@@ -99,6 +103,7 @@ impl<H> FetcherState<H> {
         (self.begins, self.is_known) = (true, false);
         self.changed = self.followed.keys().copied().collect();
         self.forgotten.clear();
+        self.is_idle = false;
         self.max_bytes = MIN_REPLY_BYTES;
         (self.is_fetching, self.is_reporting) = (false, false);
     }
@@ -180,6 +185,17 @@ impl<H> FetcherState<H> {
     /// The response to a fetch has arrived.
     pub(super) fn fetched(&mut self) {
         (self.is_fetching, self.is_known) = (false, true);
+    }
+
+    pub(super) fn set_idle(&mut self, is_idle: bool) {
+        self.is_idle = is_idle;
+    }
+
+    /// How long the next fetch may wait for records. A node has a fetcher for up to each of the other `brokers`, so
+    /// idle ones wait longer in a larger cluster. That delays only the detection of a broken connection.
+    pub(super) fn max_wait_ms(&self, brokers: impl FnOnce() -> usize) -> u32 {
+        let factor = if self.is_idle { brokers() / 3 } else { 1 };
+        USUAL_WAIT_MS * factor.clamp(1, (MAX_WAIT_MS / USUAL_WAIT_MS) as usize) as u32
     }
 
     pub(super) fn max_bytes(&self) -> usize {

@@ -241,3 +241,15 @@ fn responses_are_small_while_stalled_followers_hold_many() {
     state.moved(ONE, at(1, 5));
     assert_eq!(state.max_bytes(), MAX_REPLY_BYTES);
 }
+
+#[test]
+fn only_an_idle_fetcher_waits_longer_in_a_larger_cluster() {
+    let mut state = FetcherState::<()>::new(1);
+    let waits =
+        |state: &FetcherState<()>| [2, 3, 30, 300].map(|brokers| state.max_wait_ms(|| brokers));
+    assert_eq!(waits(&state), [500; 4]);
+    state.set_idle(true);
+    assert_eq!(waits(&state), [500, 500, 5_000, 5_000]);
+    state.begin(2);
+    assert_eq!(waits(&state), [500; 4]);
+}
