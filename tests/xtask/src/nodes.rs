@@ -13,6 +13,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::compat::broker::{CLUSTER_ID, Ports, free_ports, fresh, voters};
 use crate::sh::{self, Result};
 
+/// In a larger cluster, only the first three nodes are controllers.
+const MAX_CONTROLLERS: usize = 9;
+
 /// The broker that the nodes run.
 #[derive(Debug, Clone)]
 pub(crate) enum Make {
@@ -113,12 +116,19 @@ impl Nodes {
         let folder = fresh(&folders.next().ok_or("all numbers are taken")?)?;
         raise_file_limit()?;
         let ports = free_ports(count);
-        let voters = voters(&ports);
+        let controllers = if count > MAX_CONTROLLERS { 3 } else { count };
+        let voters = voters(&ports[..controllers]);
         for (id, own) in (1..).zip(&ports) {
             let path = folder.join(format!("{id}.properties"));
             let tls = stores.map(|stores| tls_properties(stores, *own));
-            let own = properties(&folder, id, *own) + &tls.unwrap_or_default();
-            fs::write(path, own + &voters + &replicas(count))?;
+            let mut text = properties(&folder, id, *own) + &tls.unwrap_or_default();
+            if id as usize > controllers {
+                text += &format!(
+                    "process.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:{}\n",
+                    own[0]
+                );
+            }
+            fs::write(path, text + &voters + &replicas(controllers))?;
         }
         if let Make::Kafka(jars) = make {
             // Odeon formats its directory by itself.

@@ -55,7 +55,7 @@ pub(crate) struct Arguments {
     benchmark: Option<Benchmark>,
     /// Only the rows whose names contain this; the service load's begin with "service"
     row: Option<String>,
-    /// Only these service loads from franz-go, in this order, such as 1/6/1000,3/48/full
+    /// Only these service loads, in this order, such as 1/6/1000,3/48/full,3/30/encoded
     #[arg(
         long = "rows",
         value_name = "NODES/PARTITIONS/RATE",
@@ -115,7 +115,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Benchmark {
-    /// Three nodes with thousands of partitions: creation, idle cost, a kill, a restart and a read
+    /// Many partitions or nodes: creation, idle cost, a kill, a restart and a read
     Scale(scale::Arguments),
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask versus scale`: three nodes with thousands of partitions, through a kill and a restart.
+//! `cargo xtask versus scale`: many partitions or nodes, through a kill and a restart.
 //!
 //! The client is in `tests/bench/service/scale`. Only one cluster runs at a time.
 
@@ -19,8 +19,7 @@ use crate::compat::broker::{fresh, kafka_jars};
 use crate::nodes::{Make, Nodes};
 use crate::sh::{self, Result};
 
-/// Every partition has a replica on each node.
-const NODES: usize = 3;
+const REPLICAS: f64 = 3.0;
 const KILLED_NODE: usize = 2;
 /// How long a cluster is idle before its idle cost is measured, and how long that takes.
 const IDLE: Duration = Duration::from_secs(10);
@@ -35,6 +34,9 @@ pub(crate) struct Arguments {
     /// The number of partitions, each with three replicas
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     partitions: u32,
+    /// The number of nodes; from ten on, only three are controllers
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(3..=300))]
+    nodes: u16,
     /// Another binary of Odeon to compare with
     #[arg(long, value_name = "BINARY")]
     baseline: Option<PathBuf>,
@@ -82,7 +84,7 @@ pub(super) fn run(arguments: &Arguments, odeon: &Path) -> Result<()> {
             system,
             figures: Vec::new(),
         };
-        let measured = start(&data, &make).and_then(|nodes| {
+        let measured = start(&data, &make, arguments.nodes.into()).and_then(|nodes| {
             let mut steps = Steps {
                 arguments,
                 program: &program,
@@ -117,8 +119,8 @@ pub(super) fn run(arguments: &Arguments, odeon: &Path) -> Result<()> {
     Ok(fs::remove_dir_all(data)?)
 }
 
-fn start(data: &Path, make: &Make) -> Result<Nodes> {
-    let mut nodes = Nodes::prepare(data, make, NODES)?;
+fn start(data: &Path, make: &Make, count: usize) -> Result<Nodes> {
+    let mut nodes = Nodes::prepare(data, make, count)?;
     nodes.heap_gb = 2;
     // The default. The other benchmarks check more often, which would count as idle cost here.
     nodes.configure("log.retention.check.interval.ms=300000\n")?;
@@ -149,7 +151,7 @@ impl Steps<'_> {
             Ok((cpu_s(&pids) - before) / IDLE.as_secs_f64()),
         );
         let memory_mb = resident_mb(&pids);
-        let replicas = f64::from(self.arguments.partitions) * NODES as f64;
+        let replicas = f64::from(self.arguments.partitions) * REPLICAS;
         column.add("Idle memory, MB", Ok(memory_mb));
         let replica_kb = match column.system {
             // The growth of Java's resident memory is mostly garbage.
@@ -173,8 +175,8 @@ impl Steps<'_> {
 
         column.add("Stop all nodes, s", self.stop());
         self.move_logs(&log("stop"))?;
-        (1..=NODES).for_each(|id| self.nodes.kill(id));
-        (1..=NODES).try_for_each(|id| self.nodes.spawn(id))?;
+        (1..=usize::from(self.arguments.nodes)).for_each(|id| self.nodes.kill(id));
+        (1..=usize::from(self.arguments.nodes)).try_for_each(|id| self.nodes.spawn(id))?;
         column.add(
             "Restart all nodes and write to all partitions, s",
             self.write("write"),
@@ -240,7 +242,7 @@ impl Steps<'_> {
     /// Moves what all nodes have logged so far into `file`, and returns the number of lines.
     fn move_logs(&self, file: &Path) -> Result<f64> {
         let mut all = Vec::new();
-        for id in 1..=NODES {
+        for id in 1..=usize::from(self.arguments.nodes) {
             all.extend(fs::read(self.nodes.log(id))?);
             fs::write(self.nodes.log(id), "")?;
         }

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 use odeon_launcher::{Process, READY_LIMIT};
 
 use super::rows::Neighbour;
-use super::{Load, Row, Sample, Service, System};
+use super::{Load, Sample, Service, System};
 use crate::sh::Result;
 use crate::versus::memory::evict;
 
@@ -19,12 +19,17 @@ impl Service<'_> {
         system: System,
         load: &Load<'_>,
     ) -> Result<Sample> {
-        let flood = self.create(TOPIC, &Row::flood(load.row.nodes), system, load.cluster)?;
-        if neighbour != Neighbour::Backfill {
+        let flood = self.create(TOPIC, &load.row.flood(), system, load.cluster)?;
+        if matches!(neighbour, Neighbour::ColdReader | Neighbour::Deletion) {
             flood.run(self.seconds * 3.0)?;
             evict(&load.cluster.folders(TOPIC)?)?;
         }
         let mut command = match neighbour {
+            Neighbour::EndedFlood => {
+                flood.run(self.seconds)?;
+                let sample = load.run(self.seconds)?;
+                return self.delete(&flood).map(|()| sample);
+            }
             Neighbour::Backfill => flood.command(self.seconds + 60.0),
             Neighbour::ColdReader => {
                 let mut consume = Command::new(self.odeon);

@@ -59,6 +59,9 @@ const COLUMNS: &[(&str, Metric)] = &[
     ("End-to-end p99, ms", P99),
     ("Ack p99, ms", |sample| sample.figures.ack_p99_ms),
     ("Broker CPU, µs/record", CPU),
+    ("Client CPU, µs/record", |sample| {
+        sample.client_cores * 1e6 / RATE(sample)
+    }),
     ("JIT compiler or system thread, % of CPU", THREAD_SHARE),
     ("Memory, MB", |sample| sample.peak_mb),
     ("Idle brokers, cores", |sample| sample.idle_cores),

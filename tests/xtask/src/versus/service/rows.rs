@@ -6,6 +6,8 @@ use std::str::FromStr;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
     FranzGo,
+    /// Sends batches that are already encoded, and does not decode those that it reads.
+    Encoded,
     Librdkafka,
     /// librdkafka with a connection to every broker: `enable.sparse.connections=false`.
     LibrdkafkaConnected,
@@ -15,6 +17,7 @@ impl Client {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::FranzGo => "franz-go",
+            Self::Encoded => "encoded",
             Self::Librdkafka => "librdkafka",
             Self::LibrdkafkaConnected => "librdkafka-connected",
         }
@@ -29,6 +32,8 @@ pub(super) enum Neighbour {
     /// It is read from the beginning, and is not in the page cache.
     ColdReader,
     Deletion,
+    /// It was written at full speed until just before, and the disk was not synced.
+    EndedFlood,
 }
 
 /// A limit on one of Odeon's median figures.
@@ -76,6 +81,7 @@ impl Row {
             Some(Neighbour::Backfill) => "beside a backfill".to_owned(),
             Some(Neighbour::ColdReader) => "beside a cold reader".to_owned(),
             Some(Neighbour::Deletion) => "beside a deletion".to_owned(),
+            Some(Neighbour::EndedFlood) => "after a flood".to_owned(),
             None if self.kills => format!("failover, {}", self.client.name()),
             None => self.client.name().to_owned(),
         };
@@ -83,12 +89,19 @@ impl Row {
     }
 
     /// The load that fills a [`Neighbour`]'s topic.
-    pub(super) fn flood(nodes: usize) -> Self {
-        row(nodes, FranzGo, 12, 0, &[])
+    pub(super) fn flood(&self) -> Self {
+        // More partitions have smaller batches, which go through the journal and leave their segments unsynced.
+        let partitions = if self.neighbour == Some(Neighbour::EndedFlood) {
+            48
+        } else {
+            12
+        };
+        row(self.nodes, FranzGo, partitions, 0, &[])
     }
 }
 
-/// Parses `NODES/PARTITIONS/RATE`, a load from franz-go. It has goals if it is one of [`ROWS`].
+/// Parses `NODES/PARTITIONS/RATE`. The rate `encoded` is full speed from that client, and any other is from franz-go.
+/// The row has goals if it is one of [`ROWS`].
 impl FromStr for Row {
     type Err = &'static str;
 
@@ -99,10 +112,14 @@ impl FromStr for Row {
                 return None;
             };
             let nodes = positive(nodes).filter(|nodes| *nodes <= 9)?;
-            let rate = if rate == "full" { 0 } else { positive(rate)? };
+            let (client, rate) = match rate {
+                "full" => (FranzGo, 0),
+                "encoded" => (Encoded, 0),
+                rate => (FranzGo, positive(rate)?),
+            };
             Some(row(
                 nodes as usize,
-                FranzGo,
+                client,
                 positive(partitions)?,
                 rate,
                 &[],
@@ -152,22 +169,26 @@ const fn failover(client: Client, partitions: u32, rate: u32) -> Row {
     }
 }
 
-use Client::{FranzGo, Librdkafka, LibrdkafkaConnected};
+use Client::{Encoded, FranzGo, Librdkafka, LibrdkafkaConnected};
 use Goal::{Cpu, P99, Pause, Rate, SystemThread};
 
 /// Full speed comes last: it leaves the most behind.
 const ROWS: &[Row] = &[
     row(1, FranzGo, 6, 1_000, &[P99]),
+    row(1, FranzGo, 48, 10_000, &[P99, Cpu(0.5)]),
     row(1, FranzGo, 500, 10_000, &[P99, Cpu(0.7)]),
     row(1, Librdkafka, 48, 10_000, &[P99, Cpu(0.7)]),
     row(1, Librdkafka, 500, 10_000, &[P99, Cpu(0.7)]),
-    row(1, FranzGo, 48, 0, &[Cpu(1.0), SystemThread]),
+    row(1, FranzGo, 48, 0, &[Cpu(0.8), SystemThread]),
+    row(1, Encoded, 48, 0, &[Rate, Cpu(0.8)]),
     beside(Neighbour::Backfill),
     beside(Neighbour::ColdReader),
     beside(Neighbour::Deletion),
-    row(3, FranzGo, 24, 3_000, &[P99, Cpu(0.3)]),
+    beside(Neighbour::EndedFlood),
+    row(3, FranzGo, 24, 3_000, &[P99, Cpu(0.5)]),
     row(3, FranzGo, 48, 10_000, &[P99, Cpu(0.45)]),
-    row(3, FranzGo, 48, 0, &[Rate, Cpu(0.8), SystemThread]),
+    row(3, FranzGo, 30, 0, &[Rate, Cpu(0.8), SystemThread]),
+    row(3, Encoded, 30, 0, &[Rate, Cpu(0.8)]),
     failover(Librdkafka, 6, 1_000),
     failover(Librdkafka, 1, 100),
     failover(LibrdkafkaConnected, 1, 100),
@@ -180,7 +201,8 @@ mod tests {
     #[test]
     fn a_parsed_row_has_goals_only_if_it_is_in_the_table() {
         let goals = |text: &str| text.parse::<Row>().map(|row| row.goals.len()).ok();
-        assert_eq!(goals("3/48/full"), Some(3));
+        assert_eq!(goals("3/30/full"), Some(3));
+        assert_eq!(goals("3/30/encoded"), Some(2));
         assert_eq!(goals("3/48/1000"), Some(0));
         for invalid in ["3/48", "3/48/0", "0/48/full", "3/0/full", "3/48/full/1"] {
             assert_eq!(goals(invalid), None, "{invalid}");

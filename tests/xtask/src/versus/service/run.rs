@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use super::Row;
+use super::rows::{Neighbour, Row};
 use crate::nodes::Nodes;
 use crate::sh::{self, Result};
 use crate::versus::stats::{cpu_s, forget_peak, machine_s, peak_mb, threads_cpu_s};
@@ -45,6 +45,7 @@ pub(super) struct Sample {
     pub(super) watched_cores: f64,
     /// The cores that the brokers of the other clusters used during the run.
     pub(super) idle_cores: f64,
+    pub(super) client_cores: f64,
     pub(super) peak_mb: f64,
     /// The cores that other processes, kernel threads and the host took.
     pub(super) other_cores: f64,
@@ -125,7 +126,9 @@ impl Load<'_> {
     /// Measures a [`Self::command`], and calls `at_start` when the measured interval starts.
     pub(super) fn run_with(&self, mut command: Command, at_start: AtStart<'_>) -> Result<Sample> {
         // Otherwise this run's fsyncs would compete with the writeback of what an earlier run left in the page cache.
-        rustix::fs::sync();
+        if self.row.neighbour != Some(Neighbour::EndedFlood) {
+            rustix::fs::sync();
+        }
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -168,6 +171,7 @@ impl Load<'_> {
             figures: serde_json::from_str(&next_line()?)?,
             broker_cores,
             watched_cores,
+            client_cores,
             idle_cores: 0.0,
             other_cores: (all_cores - broker_cores - client_cores).max(0.0),
         })
