@@ -52,8 +52,11 @@ scenario("the control topic's page and its dump show no configuration", async (p
   const topic = "odeon-connect-connect-cluster";
   await page.goto(`/topics/${topic}?start=beginning&filter=config/writer`);
   await see(page.locator(".record"), "[hidden]");
-  const dump = await eventually(() => cluster.cli(`dump-log --deep odeon-data-1/${topic}-0`));
-  assert.match(dump, /config\/writer payload: \[hidden\]/);
+  const dump = await eventually(async () => {
+    const text = await cluster.cli(`dump-log --deep odeon-data-1/${topic}-0`);
+    assert.match(text, /config\/writer payload: \[hidden\]/);
+    return text;
+  });
   assert.doesNotMatch(dump + (await page.content()), /db\.password/);
 });
 

@@ -10,4 +10,5 @@ pub(crate) mod index;
 pub(crate) mod journal;
 pub(crate) mod quarantine;
 pub(crate) mod stalls;
+pub(crate) mod tail;
 pub(crate) mod topic_id;

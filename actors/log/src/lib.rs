@@ -63,7 +63,7 @@ pub use partition::sync::{Backlog, SyncDone, SyncJob};
 pub use partition::tiering::ClosedSegment;
 pub use partition::timestamps::FoundTimestamp;
 pub use partition::verify::Verified;
-pub use partition::write::Written;
+pub use partition::write::{Deferral, Written};
 pub use partition::writer::{LogWriter, Origin, Staged};
 pub use tools::dump::{Dumped, dump};
 

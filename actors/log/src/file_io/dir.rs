@@ -11,11 +11,12 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::{ByteBudget, Signal};
 use odeon_model::{TopicPartition, Uuid};
 
-use crate::error::{LogError, Result};
+use crate::error::{At, LogError, Result};
 use crate::file_io::checkpoints::Checkpoints;
 use crate::file_io::disk_headroom::{self, Room};
 use crate::file_io::journal::Journal;
 use crate::file_io::stalls::Stalls;
+use crate::file_io::tail::{MAX_TAILS, Tails};
 
 /// The maximum number of concurrent syncs. More would only queue in the file system's journal.
 const SYNCS_AT_ONCE: usize = 4;
@@ -62,6 +63,7 @@ pub struct DirState {
     damage_found: Signal,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) journal: Journal,
+    pub(crate) tails: Tails,
     /// The logs are being closed: no compaction replaces segments any more.
     pub(crate) swaps_are_over: Mutex<bool>,
     /// The compacted logs that may have more to compact since the last [`DirState::take_grown`].
@@ -76,6 +78,7 @@ impl DirState {
         Self {
             checkpoints: Checkpoints::new(disk.clone(), path.clone(), reserve.clone()),
             journal: Journal::new(disk.clone(), path.clone(), reserve.clone()),
+            tails: Tails::default(),
             path,
             id,
             offline,
@@ -145,9 +148,28 @@ impl DirState {
         &self.damage_found
     }
 
-    /// Notified when [`LogManager::retire_journal_step`](crate::LogManager::retire_journal_step) has work.
-    pub fn journal_file_closed(&self) -> &Signal {
-        &self.journal.file_closed
+    /// Notified when [`LogManager::sync_journaled`](crate::LogManager::sync_journaled) has work.
+    pub fn sync_due(&self) -> &Signal {
+        &self.journal.sync_due
+    }
+
+    /// Notified when [`DirState::write_oldest_tails`] has work.
+    pub fn tail_added(&self) -> &Signal {
+        &self.tails.added
+    }
+
+    /// Writes and frees the [deferred](crate::Deferral) appends of some logs; four calls reach all. Returns whether any
+    /// are left. Blocks.
+    pub fn write_oldest_tails(&self) -> bool {
+        if !self.is_offline()
+            && let Err(error) = self
+                .tails
+                .release(MAX_TAILS / 4)
+                .at("writing a segment in", &self.path)
+        {
+            self.judge(&error);
+        }
+        !self.is_offline() && !self.tails.is_empty()
     }
 
     /// Returns the number of logs in the directory.

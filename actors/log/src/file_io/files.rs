@@ -8,12 +8,14 @@ use std::collections::{HashSet, VecDeque};
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, RwLock, TryLockError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, RwLock, TryLockError, Weak};
 
+use odeon_kernel::ByteBudget;
 use odeon_kernel::disk::{DiskFile, OpenMode, SharedDisk};
 use odeon_kernel::locks::{lock, read, write};
 
 use crate::error::{At, Result};
+use crate::file_io::tail::{MAX_TAILS, Tail, TailedFile, Tails};
 
 mod sparing;
 
@@ -52,6 +54,8 @@ pub(crate) struct FileCache {
     capacity: usize,
     open: AtomicUsize,
     queue: Mutex<VecDeque<Weak<FileSlot>>>,
+    /// A permit for each tail, which also keeps a file open.
+    tails: ByteBudget,
 }
 
 impl FileCache {
@@ -60,6 +64,7 @@ impl FileCache {
             capacity: capacity.max(8),
             open: AtomicUsize::new(0),
             queue: Mutex::new(VecDeque::new()),
+            tails: ByteBudget::new((capacity / 4).clamp(1, MAX_TAILS) as u64),
         })
     }
 
@@ -126,6 +131,8 @@ pub(crate) struct FileSlot {
     cache: Arc<FileCache>,
     handle: Mutex<Option<Arc<dyn DiskFile>>>,
     used: AtomicBool,
+    /// Only the file of a segment's batches has one.
+    tail: OnceLock<Arc<Tail>>,
 }
 
 impl FileSlot {
@@ -142,7 +149,43 @@ impl FileSlot {
             cache: cache.clone(),
             handle: Mutex::new(None),
             used: AtomicBool::new(false),
+            tail: OnceLock::new(),
         })
+    }
+
+    /// Allows [`FileSlot::defer`]. Call it before the file is opened.
+    pub(crate) fn with_tail(self: Arc<Self>) -> Arc<Self> {
+        self.tail.get_or_init(Arc::default);
+        self
+    }
+
+    /// Appends at `position` in memory, unless the node has too many tails. Returns whether it did.
+    pub(crate) fn defer(
+        self: &Arc<Self>,
+        slices: &[IoSlice<'_>],
+        position: u64,
+        tails: &Tails,
+    ) -> Result<bool> {
+        let Some(tail) = self.tail.get().cloned() else {
+            return Ok(false);
+        };
+        let file = TailedFile {
+            file: self.open_file(OpenMode::ReadWrite)?,
+            tail,
+        };
+        let deferred = file.defer(slices, position, tails, || self.cache.tails.try_acquire(1));
+        deferred.or_else(|error| Err(error).at("writing", &self.path()))
+    }
+
+    /// See [`Tail::written_to`].
+    pub(crate) fn written_to(&self) -> u64 {
+        self.tail.get().map_or(u64::MAX, |tail| tail.written_to())
+    }
+
+    /// Writes the deferred appends to the file.
+    pub(crate) fn flush(&self) -> Result<()> {
+        let flushed = self.tail.get().map_or(Ok(()), |tail| tail.flush());
+        flushed.or_else(|error| Err(error).at("writing", &self.path()))
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -165,6 +208,14 @@ impl FileSlot {
     }
 
     fn open(self: &Arc<Self>, mode: OpenMode) -> Result<Arc<dyn DiskFile>> {
+        let file = self.open_file(mode)?;
+        Ok(match self.tail.get().cloned() {
+            Some(tail) => Arc::new(TailedFile { file, tail }),
+            None => file,
+        })
+    }
+
+    fn open_file(self: &Arc<Self>, mode: OpenMode) -> Result<Arc<dyn DiskFile>> {
         self.used.store(true, Ordering::Relaxed);
         let opened = {
             let mut handle = lock(&self.handle);

@@ -1,6 +1,6 @@
 //! A log directory's write-ahead journal: one fsync makes small appends to many logs durable.
 //!
-//! A log writes to its segment as usual and submits a copy of the bytes. A commit writes all submitted copies to the
+//! A log appends to its segment as usual and submits a copy of the bytes. A commit writes all submitted copies to the
 //! active journal file and syncs it. When that file is full, commits continue in the other one, the segments are
 //! synced in the background, and the full file is retired. After a crash, replay writes the copies to the segments
 //! again before recovery reads them.
@@ -16,7 +16,7 @@
 //! Locks are taken in the order `retiring`, a log's `core`, `files`, `fences`, `queue`. Only `queue` is taken on
 //! async threads, and no I/O is done under it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -40,6 +40,10 @@ pub(crate) use rotation::Retirement;
 
 /// After this number of consecutive syncs by one log, the journal is bypassed: it would save no fsync.
 const LONE_SYNCS: u32 = 16;
+
+/// A log with this many bytes of entries is synced early, so that neither a retirement nor the kernel has much to
+/// write at a time.
+const EARLY_SYNC_BYTES: usize = 128 << 10;
 
 /// Receives whether an entry was committed.
 pub(crate) type OnCommit = Box<dyn FnOnce(bool) + Send>;
@@ -67,10 +71,12 @@ impl std::fmt::Debug for Submitted {
 }
 
 /// The last entry of a log that is neither retired nor fenced.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct LastEntry {
     sequence: Sequence,
     end_offset: Offset,
+    /// The size of the log's batches since its last early sync.
+    unsynced_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -91,6 +97,8 @@ struct Queue {
     /// No live file has an entry up to this one.
     retired_through: Sequence,
     logs: BTreeMap<TopicPartition, LastEntry>,
+    /// The logs that wait for an early sync, oldest first.
+    early_syncs: VecDeque<TopicPartition>,
     /// The log that synced last, and how many more of its syncs would use the journal.
     last_syncer: Option<(u64, u32)>,
 }
@@ -108,8 +116,8 @@ pub(crate) struct Journal {
     fences: Mutex<Table>,
     /// Held during a step of a retirement. True once the directory is shutting down.
     pub(crate) retiring: Mutex<bool>,
-    /// Notified when a file is ready to be retired.
-    pub(crate) file_closed: Signal,
+    /// Notified when a file is ready to be retired, or a log joins the queue of early syncs.
+    pub(crate) sync_due: Signal,
     /// Whether the log directory may have quarantined journal files.
     pub(crate) has_quarantine: AtomicBool,
 }
@@ -125,7 +133,7 @@ impl Journal {
             files: Mutex::default(),
             fences: Mutex::default(),
             retiring: Mutex::default(),
-            file_closed: Signal::new(),
+            sync_due: Signal::new(),
             has_quarantine: AtomicBool::new(false),
         }
     }
@@ -157,13 +165,31 @@ impl Journal {
         let mut queue = lock(&self.queue);
         queue.last_sequence += 1;
         entry.sequence = queue.last_sequence;
-        let last = LastEntry {
+        let last = queue.logs.entry(entry.partition.clone()).or_default();
+        let is_waiting = last.unsynced_bytes >= EARLY_SYNC_BYTES;
+        *last = LastEntry {
             sequence: entry.sequence,
             end_offset: entry.end_offset,
+            unsynced_bytes: last.unsynced_bytes + entry.batches.len(),
         };
-        queue.logs.insert(entry.partition.clone(), last);
+        if !is_waiting && last.unsynced_bytes >= EARLY_SYNC_BYTES {
+            queue.early_syncs.push_back(entry.partition.clone());
+            self.sync_due.notify();
+        }
         queue.submitted.push(Submitted { entry, on_commit });
         !std::mem::replace(&mut queue.has_committer, true)
+    }
+
+    /// Takes the log that has waited longest for an early sync, with the end offset of its last entry.
+    pub(crate) fn next_early_sync(&self) -> Option<(TopicPartition, Offset)> {
+        let mut queue = lock(&self.queue);
+        loop {
+            let partition = queue.early_syncs.pop_front()?;
+            if let Some(last) = queue.logs.get_mut(&partition) {
+                last.unsynced_bytes = 0;
+                return Some((partition, last.end_offset));
+            }
+        }
     }
 
     /// Returns whether a replay could find entries of this partition.

@@ -95,6 +95,7 @@ impl Shared {
 
     /// Syncs the log and invalidates its journal entries, so that its segments may be truncated or replaced. Blocks.
     pub(crate) fn leave_journal(&self, core: &mut Core) -> Result<()> {
+        self.write_deferred()?;
         core.append_copy = None;
         let dir = self.dir();
         if !dir.journal.may_have_entries(&self.partition) {

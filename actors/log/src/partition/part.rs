@@ -83,6 +83,7 @@ impl LogReader {
             };
             let below = self.bytes_below(segment, position, upper_bound);
             let limit = position + max_bytes.min(PART_BYTES_MAX).min(below) as u64;
+            let limit = limit.min(segment.log.written_to());
             if limit < position + PART_BYTES_MIN || self.must_verify(segment, position) {
                 return Ok(None);
             }

@@ -21,6 +21,8 @@ use crate::partition::writer::LogWriter;
 const AHEAD_FROM_BYTES: u64 = 1 << 20;
 /// The same where acknowledgements do not wait for the disk.
 const AHEAD_FROM_CACHED_BYTES: u64 = 16 << 20;
+/// At least this is reserved for deferred appends, whatever the size of their segment.
+const AHEAD_MIN_BYTES: u64 = 256 << 10;
 /// At most this is reserved by an append.
 const AHEAD_BYTES: u64 = 64 << 20;
 /// A log is busy if one sync finds so much.
@@ -136,6 +138,11 @@ impl Reserve {
         self.active.as_ref().map_or(0, |claim| claim.size_bytes)
     }
 
+    /// Whether the active segment has its blocks up to `position`.
+    pub(crate) fn covers(&self, position: u64) -> bool {
+        self.active.is_some() && position <= self.up_to
+    }
+
     /// In all.
     pub(crate) fn size_bytes(&self) -> u64 {
         let spare = self.spare.as_ref();
@@ -171,8 +178,9 @@ impl Shared {
         file: &dyn DiskFile,
         (start, bytes): (u64, u64),
         config: &LogConfig,
+        is_deferred: bool,
     ) {
-        if start < AHEAD_FROM_BYTES || start + bytes <= reserve.up_to {
+        if (start < AHEAD_FROM_BYTES && !is_deferred) || start + bytes <= reserve.up_to {
             return;
         }
         // What settles for the page cache only saves processor time by it, and waits behind no sync for that.
@@ -182,7 +190,7 @@ impl Shared {
         }
         reserve.release_active();
         let room = u64::from(config.segment_bytes).saturating_sub(start);
-        let want = start.min(AHEAD_BYTES).min(room);
+        let want = start.clamp(AHEAD_MIN_BYTES, AHEAD_BYTES).min(room);
         let claim = (want >= bytes).then(|| Claim::take(self.dir(), want));
         let Some(claim) = claim.flatten() else {
             return;

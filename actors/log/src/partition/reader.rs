@@ -205,14 +205,14 @@ impl LogReader {
         // Verification also looks at the batch after the last one.
         let below = self.bytes_below(segment, position, upper);
         let max_read = max_bytes.min(if verifies { left } else { below });
-        let (file, path) = (segment.log.get()?, segment.log.path());
+        let file = segment.log.get()?;
         let fetch = |bytes: usize| -> Result<Option<Buffer>> {
             let mut buffer = Buffer::of(bytes.min(left));
             let read = match from {
                 Source::Disk | Source::Scrub => file.read_at(buffer.as_mut(), position).map(Some),
                 Source::Memory => file.read_cached_at(buffer.as_mut(), position),
             };
-            let read = read.at("reading", &path)?;
+            let read = read.or_else(|error| Err(error).at("reading", &segment.log.path()))?;
             Ok(read.map(|read| {
                 buffer.truncate(read);
                 buffer

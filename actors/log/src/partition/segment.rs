@@ -119,7 +119,7 @@ impl Segment {
         let slot = |suffix| place.slot(file_name(base_offset, suffix) + more);
         Arc::new(Self {
             base_offset,
-            log: slot(LOG),
+            log: slot(LOG).with_tail(),
             index: IndexFile::new(slot(INDEX)),
             time_index: IndexFile::new(slot(TIME_INDEX)),
             txn_index: IndexFile::optional(slot(TXN_INDEX)),

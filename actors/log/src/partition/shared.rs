@@ -21,6 +21,7 @@ use crate::format::producer_state::{ProducerEntry, ProducerStates};
 use crate::format::txn_index::TxnStep;
 use crate::lease::Lease;
 use crate::partition::copies::Copies;
+use crate::partition::deferring::AppendRate;
 use crate::partition::journaling::AppendCopy;
 use crate::partition::log::LogView;
 use crate::partition::losses::Losses;
@@ -124,6 +125,7 @@ pub(crate) struct Core {
     /// The latest appends in `unsynced`, for the journal.
     pub(crate) append_copy: Option<AppendCopy>,
     pub(crate) reserve: Reserve,
+    pub(crate) append_rate: AppendRate,
     pub(crate) growth: Growth,
     pub(crate) deletions: Vec<Deletion>,
     /// The offset of the newest producer snapshot on disk.

@@ -51,11 +51,16 @@ pub struct SyncDone {
 enum Medium {
     Segments,
     Journal,
-    /// The journal declined them.
+    /// The journal declined them, or the disk had no space for those that were deferred.
     Nowhere,
 }
 
 impl SyncDone {
+    /// Returns whether nothing became durable and the log needs another sync.
+    pub fn is_declined(&self) -> bool {
+        matches!(self.result, Ok(Medium::Nowhere))
+    }
+
     pub(crate) fn of_journal(ticket: u64, target: Offset, is_durable: bool) -> Self {
         let medium = match is_durable {
             true => Medium::Journal,
@@ -86,7 +91,16 @@ impl SyncJob {
         SyncDone {
             ticket: self.ticket,
             target: self.target,
-            result: result.map(|()| Medium::Segments),
+            result: match result {
+                Err(error)
+                    if error.is_out_of_room()
+                        && !error.is_out_of_descriptors()
+                        && !self.dir.is_offline() =>
+                {
+                    Ok(Medium::Nowhere)
+                }
+                result => result.map(|()| Medium::Segments),
+            },
         }
     }
 }
@@ -98,6 +112,8 @@ pub(crate) fn sync_all(shared: &Shared, dir: &DirState, work: &Unsynced) -> Resu
     let _one_at_a_time = lock(&shared.fsync);
     dir.check()?;
     shared.check_usable()?;
+    // A full disk here is no failed fsync.
+    shared.write_deferred()?;
     let result = sync_files(shared, work);
     if let Err(error) = &result
         && !error.is_out_of_descriptors()

@@ -9,9 +9,10 @@ use odeon_model::Offset;
 use crate::config::{LogConfig, SyncMode};
 use crate::error::{At, Result};
 use crate::format::producer_snapshot;
+use crate::partition::log::Log;
 use crate::partition::preallocation::Spare;
 use crate::partition::segment::Segment;
-use crate::partition::shared::{Core, StagedBatch};
+use crate::partition::shared::{Core, Shared, StagedBatch};
 use crate::partition::writer::LogWriter;
 
 /// What [`LogWriter::write`] did.
@@ -21,6 +22,36 @@ pub struct Written {
     pub log_end: Offset,
     /// Bytes written.
     pub bytes: u64,
+}
+
+/// Whether a write may leave its batches in the process's memory. Readers see them in either case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deferral {
+    /// No batch is acknowledged before [`LogView::flushed`](crate::LogView::flushed) has passed it.
+    Allowed,
+    /// The whole log reaches the kernel, so that it survives the end of the process.
+    Forbidden,
+}
+
+impl Log {
+    /// Passes any [deferred](Deferral) appends to the kernel.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn write_deferred(&self) -> Result<()> {
+        self.shared.write_deferred()
+    }
+}
+
+impl Shared {
+    /// Only the active segment can have a tail, because a roll writes it.
+    pub(crate) fn write_deferred(&self) -> Result<()> {
+        self.judge(
+            self.segments()
+                .last()
+                .map_or(Ok(()), |active| active.log.flush()),
+        )
+    }
 }
 
 impl LogWriter {
@@ -43,6 +74,14 @@ impl LogWriter {
     /// log: to the clients of this call the outcome is unknown. A disk is full for records before it is
     /// for what else a node writes.
     pub fn write(&mut self) -> Result<Written> {
+        self.write_with(Deferral::Forbidden)
+    }
+
+    /// As [`LogWriter::write`], which it equals with [`Deferral::Forbidden`].
+    ///
+    /// # Errors
+    /// As [`LogWriter::write`].
+    pub fn write_with(&mut self, deferral: Deferral) -> Result<Written> {
         let config = self.shared.config();
         let mut core = self.core()?;
         let core = &mut *core;
@@ -51,6 +90,12 @@ impl LogWriter {
             ..Written::default()
         };
         if core.staged.is_empty() {
+            // The caller may acknowledge a duplicate of a deferred batch.
+            // A retry is also what shows the caller that a full disk blocks its syncs.
+            if deferral == Deferral::Forbidden || self.shared.dir().ran_out.load(Ordering::Relaxed)
+            {
+                self.shared.write_deferred()?;
+            }
             return Ok(written);
         }
         if let Err(error) = self.take_room(&core.staged) {
@@ -68,7 +113,7 @@ impl LogWriter {
                 .take_while(|batch| batch.opens.is_none())
                 .count();
             let (group, behind) = rest.split_at(more + 1);
-            match self.write_group(core, first, group, &config) {
+            match self.write_group(core, first, group, &config, deferral) {
                 Ok(bytes) => written.bytes += bytes,
                 Err(error) => break Err(error),
             }
@@ -114,6 +159,7 @@ impl LogWriter {
         first: &StagedBatch,
         group: &[StagedBatch],
         config: &LogConfig,
+        deferral: Deferral,
     ) -> Result<u64> {
         let shared = &*self.shared;
         let first_offset = first.batch.header().base_offset;
@@ -142,18 +188,31 @@ impl LogWriter {
             .iter()
             .map(|staged| staged.batch.size_bytes() as u64)
             .sum();
-        let file = active.log.get()?;
-        shared.reserve_ahead(&mut core.reserve, &*file, (start, bytes), config);
+        let (file, dir) = (active.log.get()?, shared.dir());
+        let defers = deferral == Deferral::Allowed
+            && config.sync == SyncMode::Durable
+            && dir.journal.is_in_use()
+            && !dir.ran_out.load(Ordering::Relaxed)
+            && core.append_rate.note(bytes, shared.clock.monotonic());
+        shared.reserve_ahead(&mut core.reserve, &*file, (start, bytes), config, defers);
         let mut slices = Vec::with_capacity(group.len() * 2);
         for staged in group {
             slices.push(IoSlice::new(staged.batch.head()));
             slices.push(IoSlice::new(staged.batch.body()));
         }
+        // Without its blocks, the later write could find the disk full after the acknowledgement.
+        let is_deferred = defers
+            && core.reserve.covers(start + bytes)
+            && active.log.defer(&slices, start, &dir.tails)?;
+        if !is_deferred {
+            // A failure here needs no rollback.
+            active.log.flush()?;
+        }
         core.touched = true;
         core.unsynced.add(&active);
         core.unsynced.size_bytes += bytes;
         core.growth.add(bytes);
-        if let Err(error) = file.write_all_at(&slices, start) {
+        if !is_deferred && let Err(error) = file.write_all_at(&slices, start) {
             // Nothing of it may stay behind the end: the next write could be shorter.
             if let Err(worse) = file.set_len(start) {
                 shared
@@ -211,6 +270,8 @@ impl LogWriter {
         let shared = &*self.shared;
         let old = shared.segments().last().cloned();
         if let Some(old) = &old {
+            // After a kill, a gap here would cost the records of the next segment.
+            old.log.flush()?;
             old.finish(false)?;
         }
         let save = |bytes| shared.place().save_snapshot(base_offset, bytes);

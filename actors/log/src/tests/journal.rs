@@ -3,11 +3,12 @@
 mod fixture;
 mod model;
 mod power;
+mod tails;
 
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use odeon_kernel::sim::{DiskFault, DiskOp};
+use odeon_kernel::sim::{DiskFault, DiskOp, SimClock};
 use odeon_kernel::{Disk, OpenMode};
 
 use super::*;
@@ -35,7 +36,9 @@ fn open_dirs(
         journal_bytes,
     };
     let rng = Arc::new(Rng::from_seed(seed));
-    let manager = LogManager::open(config, Arc::new(disk.clone()), clock(), rng)?;
+    // It stands still, so whether appends are deferred does not depend on the machine's speed.
+    let clock = Arc::new(SimClock::new(clock().now_ms()));
+    let manager = LogManager::open(config, Arc::new(disk.clone()), clock, rng)?;
     let summary = manager.load_all()?;
     Ok((manager, summary))
 }

@@ -3,6 +3,8 @@
 //! A log directory runs a limited number of syncs at a time, and a sync covers what was written while it waited. Small
 //! appends go to the directory's journal instead, where one commit serves all logs that are waiting.
 
+use std::time::Duration;
+
 use odeon_kernel::budget::Permit;
 use odeon_kernel::{Blocking, SharedClock, spawn};
 use odeon_log::{JournalCommit, Journaled, Lane, LogError, LogWriter, Retained, SyncDone};
@@ -14,6 +16,9 @@ use super::batching::{Batcher, Ticket};
 
 /// A `flush.ms` of ten years or more disables the timer.
 pub(super) const NEVER_MS: i64 = 10 * 365 * 24 * 60 * 60 * 1000;
+
+/// The delay before a sync is repeated that had no disk space for deferred appends.
+const FULL_DISK_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Chooses the I/O queue for a write-behind sync. A log runs one sync at a time, so if its settings can require an
 /// urgent one, this sync must not queue after the background syncs of other logs.
@@ -123,7 +128,7 @@ where
     }
     let slots = writer.log().directory().slots(lane).clone();
     if let Some(slot) = slots.try_acquire(1) {
-        return run(writer, Turn(slot), blocking, to);
+        return run(writer, Turn(slot), blocking, clock, to);
     }
     let to = to.clone();
     spawn(async move {
@@ -159,6 +164,7 @@ pub(super) fn run<M>(
     writer: &mut LogWriter,
     Turn(slot): Turn,
     blocking: Blocking,
+    clock: &SharedClock,
     to: &ActorRef<M>,
 ) -> Result<bool, LogError>
 where
@@ -167,7 +173,7 @@ where
     let Some(job) = writer.sync_job()? else {
         return Ok(false);
     };
-    let to = to.clone();
+    let (clock, to) = (clock.clone(), to.clone());
     let work = move || {
         let done = job.run();
         drop(slot);
@@ -175,6 +181,9 @@ where
     };
     spawn(async move {
         let done = blocking.run(work).await;
+        if done.is_declined() {
+            clock.sleep(FULL_DISK_BACKOFF).await;
+        }
         let _ = to.cast(IoEvent::Done(done, None).into());
     });
     Ok(true)

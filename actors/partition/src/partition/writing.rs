@@ -1,7 +1,8 @@
 //! Where leaders and followers write: on their own thread, which is the fastest, unless their disk stalls.
 
 use odeon_kernel::{Blocking, SharedClock};
-use odeon_log::{Lane, LogError, LogWriter, Written};
+use odeon_log::{Deferral, Lane, Log, LogError, LogWriter, Written};
+use odeon_model::config::{Durability, TopicConfig};
 
 /// Writes what is staged. Not cancel safe: it may be written all the same.
 ///
@@ -9,6 +10,7 @@ use odeon_log::{Lane, LogError, LogWriter, Written};
 /// As [`LogWriter::write`].
 pub(super) async fn write(
     writer: &mut LogWriter,
+    deferral: Deferral,
     blocking: Blocking,
     clock: &SharedClock,
 ) -> Result<Written, LogError> {
@@ -16,15 +18,16 @@ pub(super) async fn write(
     let began = clock.monotonic();
     if dir.stalls().is_likely(began) {
         // Boxed, or each message of an actor would carry its room.
-        return Box::pin(aside(writer.clone(), blocking, clock.clone())).await;
+        return Box::pin(aside(writer.clone(), deferral, blocking, clock.clone())).await;
     }
-    let written = writer.write();
+    let written = writer.write_with(deferral);
     dir.stalls().note(began, clock.monotonic());
     written
 }
 
 async fn aside(
     mut writer: LogWriter,
+    deferral: Deferral,
     blocking: Blocking,
     clock: SharedClock,
 ) -> Result<Written, LogError> {
@@ -32,12 +35,20 @@ async fn aside(
     let turn = dir.slots(Lane::Write).acquire(1).await;
     let work = move || {
         let began = clock.monotonic();
-        let written = writer.write();
+        let written = writer.write_with(deferral);
         dir.stalls().note(began, clock.monotonic());
         drop(turn);
         written
     };
     blocking.run(work).await
+}
+
+/// With `page-cache` durability, the whole log counts as written, including what was deferred under other settings.
+pub(super) fn prepare_durability(log: &Log, config: &TopicConfig) -> Result<(), LogError> {
+    match config.durability {
+        Durability::PageCache => log.write_deferred(),
+        Durability::Fsync => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -71,9 +71,28 @@ impl LogManager {
         state.journal.close_active();
     }
 
+    /// Runs one round of the syncs behind a directory's journal: a share of a retirement, or else one early sync.
+    /// Returns whether to call it again after a pause. See [`DirState::sync_due`]. Blocks.
+    pub fn sync_journaled(&self, dir: &Arc<DirState>) -> bool {
+        let steps = dir.journal.retirement_steps_due();
+        if steps > 0 {
+            let is_complete = (0..steps).all(|_| self.retire_journal_step(dir));
+            return is_complete || dir.journal.retirement_steps_due() == 0;
+        }
+        let is_stopping = lock(&dir.journal.retiring);
+        let Some((partition, end)) = dir.journal.next_early_sync().filter(|_| !*is_stopping) else {
+            return false;
+        };
+        if let Some(log) = self.journaled_log(dir, &partition) {
+            // A disk error takes the directory offline, and the retirement retries after any other error.
+            let _ = log.sync_segments(end);
+        }
+        true
+    }
+
     /// Takes one step towards freeing a closed file of a directory's journal: syncs one log, or retires the file.
-    /// Returns whether to call it again now. See [`DirState::journal_file_closed`]. Blocks.
-    pub fn retire_journal_step(&self, dir: &Arc<DirState>) -> bool {
+    /// Returns whether it did. Blocks.
+    pub(crate) fn retire_journal_step(&self, dir: &Arc<DirState>) -> bool {
         let is_stopping = lock(&dir.journal.retiring);
         if *is_stopping || dir.is_offline() {
             return false;

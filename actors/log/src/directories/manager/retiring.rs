@@ -71,6 +71,7 @@ impl LogManager {
             .get(partition)
             .filter(|log| log.shared.check_usable().is_ok())
         {
+            log.write_deferred()?;
             later_if_full(log.sync_segments(log.view().durable_end()))?;
         }
         let (_, path) = self.retire(partition, STRAY_DIR)?;

@@ -20,6 +20,9 @@ use crate::format::journal::{
 };
 use crate::format::meta::MetaProperties;
 
+/// The most rounds over which a retirement is spread.
+const RETIREMENT_ROUNDS: usize = 200;
+
 /// An open journal file whose name is durable.
 #[derive(Debug)]
 pub(super) struct Slot {
@@ -46,6 +49,8 @@ struct ClosedFile {
     last_sequence: Sequence,
     /// The logs that may not be synced yet, with the offsets that their segments must reach.
     logs: Vec<(TopicPartition, Offset)>,
+    /// Their number when the file was closed.
+    log_count: usize,
 }
 
 #[derive(Debug, Default)]
@@ -139,12 +144,14 @@ impl Journal {
 
     fn close(&self, files: &mut Files) {
         if let Some(active) = files.active.take() {
+            let logs = self.logs();
             files.closed.push_back(ClosedFile {
                 slot: active.slot,
                 last_sequence: active.last_sequence,
-                logs: self.logs(),
+                log_count: logs.len(),
+                logs,
             });
-            self.file_closed.notify();
+            self.sync_due.notify();
         }
     }
 
@@ -171,6 +178,23 @@ impl Journal {
             Some((partition, end)) => Retirement::Sync(partition.clone(), *end),
             None => Retirement::Finish,
         })
+    }
+
+    /// Returns how many steps of a retirement to take now. That is enough to finish in [`RETIREMENT_ROUNDS`] calls, and
+    /// before the active file is a third full.
+    pub(crate) fn retirement_steps_due(&self) -> usize {
+        let files = lock(&self.files);
+        let Some(oldest) = files.closed.front() else {
+            return 0;
+        };
+        let used_bytes = match files.closed.len() {
+            1 => files.active.as_ref().map_or(0, |active| active.position),
+            _ => files.limit_bytes,
+        };
+        let (steps, done) = (oldest.log_count + 1, oldest.log_count - oldest.logs.len());
+        let due = (3 * used_bytes * steps as u64 / files.limit_bytes.max(1)) as usize;
+        due.saturating_sub(done)
+            .max(steps.div_ceil(RETIREMENT_ROUNDS))
     }
 
     /// Completes a [`Retirement::Sync`].

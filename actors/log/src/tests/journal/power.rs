@@ -96,7 +96,8 @@ impl Process<'_> {
             .batches
             .push((model.end, model.end + count, run.stamp));
         model.end += count;
-        match writer.write() {
+        let deferral = [Deferral::Allowed, Deferral::Forbidden][usize::from(run.rng.below(8) == 0)];
+        match writer.write_with(deferral) {
             Err(error) if error.is_out_of_room() => {
                 model.batches.pop();
                 model.end -= count;
@@ -227,14 +228,17 @@ impl Process<'_> {
         };
         let dir = replica.log.directory();
         match self.run.rng.below(40) {
-            0..=1 => self.append(index)?,
+            0 => self.append(index)?,
+            // A log must be busy before its appends are deferred.
+            1 => (0..10).try_for_each(|_| self.append(index))?,
             2..=11 => self.append(index).and_then(|()| self.begin_sync(index))?,
             12 => self.begin_sync(index)?,
             13..=25 => self.advance_sync(),
             26..=32 => self.acknowledge()?,
-            33..=36 => drop(self.manager.retire_journal_step(&dir)),
+            33..=35 => drop(self.manager.retire_journal_step(&dir)),
+            36 => drop(self.manager.sync_journaled(&dir)),
             37 if self.run.rng.below(3) == 0 => self.manager.rotate_journal(&dir),
-            37 => {}
+            37 => drop(dir.write_oldest_tails()),
             _ => self.change(index)?,
         }
         Ok(())

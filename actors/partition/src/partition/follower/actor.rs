@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Stall, StallKind, Stalls, Watch, spawn};
-use odeon_log::{Lease, Log, LogError, LogManager, LogWriter, Origin};
+use odeon_log::{Deferral, Lease, Log, LogError, LogManager, LogWriter, Origin};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{LeaderEpoch, NodeId, Offset};
@@ -28,7 +28,7 @@ use crate::partition::summaries::Summaries;
 use crate::partition::syncing::IoEvent;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
-use crate::partition::writing::write;
+use crate::partition::writing::{prepare_durability, write};
 use crate::settings::log_config;
 
 mod provenance;
@@ -148,6 +148,7 @@ impl Actor for PartitionFollower {
         let settings = log_config(&arguments.config, arguments.producer_id_expiration_ms);
         arguments.log.set_config(settings);
         let writer = arguments.log.take_lease(lease)?;
+        prepare_durability(&arguments.log, &arguments.config)?;
         let now = arguments.clock.monotonic();
         let mut following = Following {
             stall: arguments.stalls.track(&APPENDING),
@@ -212,6 +213,7 @@ impl Actor for PartitionFollower {
                 config,
                 producer_id_expiration_ms,
             } => {
+                prepare_durability(&following.arguments.log, &config)?;
                 let settings = log_config(&config, producer_id_expiration_ms);
                 following.arguments.log.set_config(settings);
                 following.arguments.producer_id_expiration_ms = producer_id_expiration_ms;
@@ -378,7 +380,7 @@ impl Following {
             self.writer.stage(batch, Origin::Replica)?;
         }
         let (blocking, clock) = (self.arguments.blocking, &self.arguments.clock);
-        if let Err(error) = write(&mut self.writer, blocking, clock).await {
+        if let Err(error) = write(&mut self.writer, Deferral::Allowed, blocking, clock).await {
             tracing::error!(partition = %self.arguments.log.partition(), %error, "follower failed to write to its log");
             if error.takes_dir_offline() || matches!(error, LogError::Fenced { .. }) {
                 return Err(error);

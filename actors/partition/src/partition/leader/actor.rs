@@ -28,6 +28,7 @@ use crate::partition::summaries::Summaries;
 use crate::partition::syncing::IoEvent;
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
+use crate::partition::writing::prepare_durability;
 use crate::settings::log_config;
 
 /// The actor. See [`super`].
@@ -179,6 +180,7 @@ impl Actor for PartitionLeader {
             arguments.producer_id_expiration_ms,
         ));
         let mut writer = log.take_lease(lease)?;
+        prepare_durability(&log, &arguments.config)?;
         if is_planted(Bug::RestartAfterCut) && writer.latest_epoch() == Some(arguments.leader_epoch)
         {
             writer.truncate_to(log.view().flushed())?;
@@ -306,6 +308,7 @@ impl Actor for PartitionLeader {
                 producer_id_expiration_ms,
             } => {
                 state.arguments.producer_id_expiration_ms = producer_id_expiration_ms;
+                prepare_durability(&state.arguments.log, &config)?;
                 state.configure(&myself, config);
             }
             LeaderMsg::SetReplicas(partition) => {

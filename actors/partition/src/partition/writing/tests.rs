@@ -60,7 +60,9 @@ async fn writes_leave_their_thread_for_as_long_as_their_disk_is_slow() {
         watch.time.advance(Duration::from_millis(pause_ms));
         *watch.step.lock().unwrap() = Duration::from_millis(takes_ms);
         stage(&mut writer);
-        let written = write(&mut writer, Blocking::Pool, &clock).await.unwrap();
+        let written = write(&mut writer, Deferral::Forbidden, Blocking::Pool, &clock)
+            .await
+            .unwrap();
         assert_eq!(written.log_end, log_end);
         let here = Some(thread::current().id());
         assert_eq!(*watch.seen_by.lock().unwrap() == here, is_here, "{log_end}");
@@ -76,7 +78,12 @@ fn a_disk_that_stalls_holds_only_a_few_threads() {
     dir.stalls().note(Duration::ZERO, Duration::from_secs(1));
     let others = dir.slots(Lane::Write).try_acquire(4).unwrap();
     stage(&mut writer);
-    let mut writing = pin!(write(&mut writer, Blocking::Inline, &clock));
+    let mut writing = pin!(write(
+        &mut writer,
+        Deferral::Forbidden,
+        Blocking::Inline,
+        &clock
+    ));
     assert!(writing.as_mut().now_or_never().is_none());
     assert_eq!(log.view().log_end(), 0);
     drop(others);

@@ -70,7 +70,13 @@ impl Following {
         myself: &ActorRef<FollowerMsg>,
         turn: Turn,
     ) -> Result<(), LogError> {
-        self.is_syncing = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
+        self.is_syncing = syncing::run(
+            &mut self.writer,
+            turn,
+            self.arguments.blocking,
+            &self.arguments.clock,
+            myself,
+        )?;
         if !self.is_syncing {
             // The report of an append may have waited for this sync.
             self.report_position();

@@ -66,7 +66,13 @@ impl Leading {
         myself: &ActorRef<LeaderMsg>,
         turn: Turn,
     ) -> Result<(), LogError> {
-        let runs = syncing::run(&mut self.writer, turn, self.arguments.blocking, myself)?;
+        let runs = syncing::run(
+            &mut self.writer,
+            turn,
+            self.arguments.blocking,
+            &self.arguments.clock,
+            myself,
+        )?;
         self.decide.set_syncing(runs);
         Ok(())
     }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use odeon_kernel::StallKind;
-use odeon_log::LogError;
+use odeon_log::{Deferral, LogError};
 use odeon_model::{ErrorCode, Offset};
 use odeon_records::{PreparedBatch, TimestampType};
 use ractor::ActorRef;
@@ -161,7 +161,11 @@ impl Leading {
         let _ticket = self.ticket.take();
         let unwritten = std::mem::take(&mut self.unwritten);
         let (blocking, clock) = (self.arguments.blocking, &self.arguments.clock);
-        let written = match write(&mut self.writer, blocking, clock).await {
+        let deferral = match unwritten.iter().any(|one| one.acks != Acks::All) {
+            true => Deferral::Forbidden,
+            false => Deferral::Allowed,
+        };
+        let written = match write(&mut self.writer, deferral, blocking, clock).await {
             Ok(written) => written,
             Err(error) => return self.failed_write(myself, unwritten, error),
         };
@@ -220,7 +224,11 @@ impl Leading {
         let is_fatal = error.takes_dir_offline() || matches!(error, LogError::Fenced { .. });
         // The first batches may have been written. After fencing or a directory failure, the outcome is unknown.
         let log_end = self.arguments.log.view().log_end();
-        let is_written = |one: &Unwritten| !is_fatal && one.ack.appended.last_offset < log_end;
+        let is_written = |one: &Unwritten| {
+            // A duplicate's original may still be deferred.
+            let is_doubtful = one.ack.appended.duplicate && one.acks != Acks::All;
+            !is_fatal && !is_doubtful && one.ack.appended.last_offset < log_end
+        };
         let (written, refused) = unwritten.into_iter().partition(is_written);
         for Unwritten { id, ack, .. } in refused {
             self.lose(id);
