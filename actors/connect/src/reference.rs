@@ -9,7 +9,11 @@ use odeon_connect_data::ConfigKey;
 
 use crate::plugin::{Plugin, PluginInfo, PluginKind};
 
-/// Describes `described` as Markdown: a section for each plugin, with a table of its keys.
+/// A plugin that shares fewer keys with an earlier one repeats them.
+const MIN_SHARED_KEYS: usize = 6;
+
+/// Describes `described` as Markdown: a section for each plugin, with a table of its keys. A plugin that shares many
+/// keys with an earlier one links to that section for them.
 pub fn plugin_reference(described: &[Plugin]) -> String {
     let infos: Vec<_> = described.iter().map(PluginInfo::of).collect();
     let mut page = String::new();
@@ -41,6 +45,28 @@ fn section(page: &mut String, heading: &str, text: &str, keys: &[ConfigKey]) -> 
     Ok(())
 }
 
+/// Removes the keys that the most similar of the `earlier` sections has too, and returns a paragraph that links to it.
+fn link_shared_keys(keys: &mut Vec<ConfigKey>, earlier: &[(&str, &[ConfigKey])]) -> Option<String> {
+    let &(name, theirs) = earlier
+        .iter()
+        .min_by_key(|(_, theirs)| keys.iter().filter(|key| !theirs.contains(key)).count())?;
+    let shared: Vec<String> = keys
+        .iter()
+        .filter(|key| theirs.contains(key))
+        .map(|key| format!("`{}`", key.name))
+        .collect();
+    if shared.len() < MIN_SHARED_KEYS {
+        return None;
+    }
+    keys.retain(|key| !theirs.contains(key));
+    let link = format!("[{name}](#{})", name.to_lowercase());
+    Some(if shared.len() == theirs.len() {
+        format!("\n\nIt has all keys of {link}.")
+    } else {
+        format!("\n\nIt has these keys of {link}: {}.", shared.join(", "))
+    })
+}
+
 fn plugins(page: &mut String, infos: &[&PluginInfo]) -> std::fmt::Result {
     for (heading, kinds) in [
         ("Connectors", PluginKind::CONNECTORS),
@@ -51,6 +77,7 @@ fn plugins(page: &mut String, infos: &[&PluginInfo]) -> std::fmt::Result {
         if infos.iter().any(|one| kinds.contains(&one.kind)) {
             write!(page, "\n## {heading}\n")?;
         }
+        let mut earlier: Vec<(&str, &[ConfigKey])> = Vec::new();
         // The two forms of a transform have the same keys.
         for plugin in infos
             .iter()
@@ -67,8 +94,14 @@ fn plugins(page: &mut String, infos: &[&PluginInfo]) -> std::fmt::Result {
             } else {
                 ""
             };
-            let text = format!("Class `{}`{forms}. {}", plugin.class, plugin.documentation);
-            section(page, &format!("### {name}"), &text, &plugin.keys)?;
+            let mut keys = plugin.keys.clone();
+            let shared = link_shared_keys(&mut keys, &earlier).unwrap_or_default();
+            let text = format!(
+                "Class `{}`{forms}. {}{shared}",
+                plugin.class, plugin.documentation
+            );
+            section(page, &format!("### {name}"), &text, &keys)?;
+            earlier.push((name, plugin.keys.as_slice()));
         }
     }
     Ok(())
