@@ -3,11 +3,24 @@
 use bytes::Bytes;
 use odeon_actors::tiering::restore::{RestoreOptions, restore};
 
-use super::{Tiered, down, nodes, simulate};
+use super::{TOPIC, Tiered, down, nodes, simulate};
 
 impl Tiered {
     pub(super) async fn take_over(&self) {
         self.try_take_over().await.unwrap();
+        // A write to the previous leader epoch would be retried, and these writes are not idempotent.
+        let has_new_epoch = || {
+            let image = self.cluster.image(1).unwrap();
+            let partition = image.partition(TOPIC, 0).unwrap();
+            let route = self.cluster.with_node(partition.leader, |node| {
+                node.handle().routing.get(self.id, 0)
+            });
+            route
+                .flatten()
+                .is_some_and(|route| route.view.leader_epoch == partition.leader_epoch)
+        };
+        self.until("the leader has its new epoch", has_new_epoch)
+            .await;
     }
 
     pub(super) async fn try_take_over(&self) -> Result<(), String> {
