@@ -140,7 +140,8 @@ impl Trial {
     async fn repair_rebuilt(&mut self, odeon: &Odeon) {
         let first = std::mem::replace(&mut self.repaired, self.script.rebuilt.len());
         for table in BTreeSet::from_iter(&self.script.rebuilt[first..]) {
-            let report = format!(".{table} may lack");
+            // The report has its commands only once the table is streamed, which a lock may have delayed.
+            let report = format!(".{table}`. To end this report");
             let problem = odeon.wait_reported(&self.name, &report).await;
             odeon.wait_caught_up(&self.sink_name()).await;
             self.target.as_mut().unwrap().empty(table).await;
