@@ -71,10 +71,7 @@ impl Actor for Shop {
 }
 
 #[tokio::main]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "in Odeon itself supervisors start actors"
-)]
+#[expect(clippy::disallowed_methods, reason = "in Odeon itself supervisors start actors")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let node = Node::builder().start().await?;
     let client = Client::connect(&node.bootstrap()).await?;

@@ -27,15 +27,8 @@ pub(crate) enum Command {
     Balance,
     Deposit(u32),
     Withdraw(u32),
-    Transfer {
-        to: String,
-        cents: u32,
-    },
-    Schedule {
-        name: String,
-        delay_ms: u64,
-        command: Box<Command>,
-    },
+    Transfer { to: String, cents: u32 },
+    Schedule { name: String, delay_ms: u64, command: Box<Command> },
 }
 
 /// Every change of a balance.
@@ -45,10 +38,7 @@ pub(crate) fn ledger() -> Topic<String, i64> {
 
 impl Account {
     fn book(&mut self, cents: i64, effects: &mut Effects<'_, Self>) -> Result<(), BoxError> {
-        self.cents = self
-            .cents
-            .checked_add_signed(cents)
-            .ok_or("insufficient funds")?;
+        self.cents = self.cents.checked_add_signed(cents).ok_or("insufficient funds")?;
         effects.emit(&ledger(), effects.key().clone(), cents);
         Ok(())
     }
@@ -72,11 +62,7 @@ impl DurableActor for Account {
                 self.book(-i64::from(cents), effects)?;
                 effects.send(to, Command::Deposit(cents));
             }
-            Command::Schedule {
-                name,
-                delay_ms,
-                command,
-            } => {
+            Command::Schedule { name, delay_ms, command } => {
                 effects.set_timer(&name, Duration::from_millis(delay_ms), *command);
             }
         }
@@ -86,9 +72,8 @@ impl DurableActor for Account {
 
 /// Repeats a request until its outcome is known.
 async fn serve(accounts: &Caller<Account>, id: &str, request: &str) -> Result<u64, BoxError> {
-    let (account, command) = request
-        .split_once(' ')
-        .ok_or("expected REQUEST-ID ACCOUNT COMMAND")?;
+    let (account, command) =
+        request.split_once(' ').ok_or("expected REQUEST-ID ACCOUNT COMMAND")?;
     let command: Command = serde_json::from_str(command)?;
     loop {
         match accounts.ask_with_id(id, account, command.clone()).await {

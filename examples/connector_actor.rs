@@ -73,15 +73,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .start()
         .await?;
     let producer = node.client().await?.producer(Default::default())?;
-    producer
-        .send(Record::to("greetings").value("hello"))
-        .await?;
+    producer.send(Record::to("greetings").value("hello")).await?;
 
     let config = json!({"connector.class": "Printer", "topics": "greetings", "value.converter": "StringConverter"});
     let worker = node.connect().ok_or("the node has no Connect worker")?;
-    worker
-        .request(Request::new("PUT", "/connectors/printer/config").json(&config))
-        .await;
+    worker.request(Request::new("PUT", "/connectors/printer/config").json(&config)).await;
     printer.stored.notified().await;
     node.stop().await;
     Ok(())

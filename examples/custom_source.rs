@@ -32,9 +32,7 @@ impl Source for Counter {
 
     async fn open(config: CounterConfig, task: &TaskContext) -> Result<Self> {
         let position = task.position(&json!({"input": "counter"}));
-        let next = position
-            .and_then(|offset| offset["next"].as_u64())
-            .unwrap_or(0);
+        let next = position.and_then(|offset| offset["next"].as_u64()).unwrap_or(0);
         Ok(Self { config, next })
     }
 
@@ -52,10 +50,7 @@ impl Source for Counter {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let node = odeon::Node::builder()
-        .plugin(Plugin::source::<Counter>())
-        .start()
-        .await?;
+    let node = odeon::Node::builder().plugin(Plugin::source::<Counter>()).start().await?;
     let worker = node.connect().ok_or("the node has no Connect worker")?;
     let mut consumer = node.client().await?.consumer(ConsumerConfig {
         isolation: Isolation::ReadCommitted,
@@ -69,9 +64,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         "limit": 3,
         "value.converter": "StringConverter",
     });
-    worker
-        .request(Request::new("PUT", "/connectors/counter/config").json(&config))
-        .await;
+    worker.request(Request::new("PUT", "/connectors/counter/config").json(&config)).await;
     println!("{}", read(&mut consumer, 3).await?);
 
     println!("the limit is raised, which restarts the task");

@@ -25,10 +25,8 @@ struct Billing {
 impl Billing {
     async fn start(bootstrap: &str) -> Result<Self, ClientError> {
         let client = Client::connect(bootstrap).await?;
-        let mut orders = client.consumer(ConsumerConfig {
-            reset: OffsetReset::Earliest,
-            ..Default::default()
-        });
+        let mut orders =
+            client.consumer(ConsumerConfig { reset: OffsetReset::Earliest, ..Default::default() });
         orders.subscribe(GroupConfig::new("billing", vec!["orders".to_owned()]));
         let bills = client.producer(Default::default())?;
         Ok(Self { orders, bills })

@@ -21,16 +21,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let producer = client.producer(Default::default())?;
     let record = Record::to("greetings").key("world").value("hello");
     let written = producer.send(record).await?;
-    println!(
-        "written at offset {} of greetings-{}",
-        written.offset, written.partition
-    );
+    println!("written at offset {} of greetings-{}", written.offset, written.partition);
     producer.close().await;
 
-    let mut consumer = client.consumer(ConsumerConfig {
-        reset: OffsetReset::Earliest,
-        ..Default::default()
-    });
+    let mut consumer =
+        client.consumer(ConsumerConfig { reset: OffsetReset::Earliest, ..Default::default() });
     consumer.subscribe(GroupConfig::new("readers", vec!["greetings".to_owned()]));
     let mut records = Vec::new();
     while records.is_empty() {

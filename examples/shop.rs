@@ -60,15 +60,7 @@ fn shop() -> Result<Topology, Error> {
         .aggregate("revenue", || 0, |sum, order| *sum += order.cents)
         .when_closed()
         .flat_map(|window, cents| {
-            window.map(|window| {
-                (
-                    window.key,
-                    Revenue {
-                        minute_ms: window.start,
-                        cents,
-                    },
-                )
-            })
+            window.map(|window| (window.key, Revenue { minute_ms: window.start, cents }))
         })
         .to(&revenue());
     minutes.late().to(&Topic::new("late-orders", Json));
@@ -79,19 +71,10 @@ fn demonstrate(topology: Topology) -> Result<(), Error> {
     println!("{topology}");
     let mut driver = Driver::new(topology).partitions(3);
     for (name, country) in [("ann", "NZ"), ("bob", "NZ")] {
-        driver.send(
-            &customers(),
-            name.to_owned(),
-            Customer {
-                country: country.to_owned(),
-            },
-        )?;
+        driver.send(&customers(), name.to_owned(), Customer { country: country.to_owned() })?;
     }
-    for (name, cents, placed_ms) in [
-        ("ann", 250, 1_000),
-        ("eve", 999, 2_000),
-        ("bob", 100, 59_000),
-    ] {
+    for (name, cents, placed_ms) in [("ann", 250, 1_000), ("eve", 999, 2_000), ("bob", 100, 59_000)]
+    {
         driver.send(&orders(), name.to_owned(), Order { cents, placed_ms })?;
     }
     driver.advance_stream_time(65_000)?;
@@ -108,7 +91,5 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     // Without new orders, the last minute would otherwise stay open.
     let config = Config::default().advance_when_idle(10 * SECOND);
-    Ok(shop()?
-        .run(&Client::connect(&bootstrap).await?, config)
-        .await?)
+    Ok(shop()?.run(&Client::connect(&bootstrap).await?, config).await?)
 }

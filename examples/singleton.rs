@@ -51,9 +51,7 @@ impl Actor for Journal {
     ) -> Result<(), ActorProcessingErr> {
         // These calls fail once another instance has replaced this one.
         let transaction = producer.begin().await?;
-        transaction
-            .enqueue(Record::to("journal").value(entry.0))
-            .await?;
+        transaction.enqueue(Record::to("journal").value(entry.0)).await?;
         transaction.commit().await?;
         let (node, epoch) = (context.node_id(), context.epoch());
         let _ = reply.send(Receipt { node, epoch });

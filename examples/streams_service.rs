@@ -25,10 +25,7 @@ use odeon_streams::{Answer, Application, Config, KeyValueQuery, Plan, StoreHandl
 type Counts = StoreHandle<KeyValueQuery<String, i64>>;
 
 async fn add_line(line: String, producer: web::Data<Producer>) -> Result<HttpResponse> {
-    producer
-        .send(Record::to("lines").value(line))
-        .await
-        .map_err(ErrorServiceUnavailable)?;
+    producer.send(Record::to("lines").value(line)).await.map_err(ErrorServiceUnavailable)?;
     Ok(HttpResponse::Accepted().finish())
 }
 
@@ -37,26 +34,16 @@ async fn count(
     request: HttpRequest,
     counts: web::Data<Counts>,
 ) -> Result<HttpResponse> {
-    Ok(
-        match counts
-            .get(word.into_inner())
-            .await
-            .map_err(ErrorServiceUnavailable)?
-        {
-            Answer::Here(found) => {
-                HttpResponse::Ok().body(format!("{}\n", found.value.unwrap_or(0)))
-            }
-            Answer::Elsewhere(Some(address)) => {
-                let location = format!("http://{address}{}", request.path());
-                HttpResponse::TemporaryRedirect()
-                    .insert_header((LOCATION, location))
-                    .finish()
-            }
-            Answer::Elsewhere(None) | Answer::Restoring(_) => HttpResponse::ServiceUnavailable()
-                .insert_header((RETRY_AFTER, 1))
-                .finish(),
-        },
-    )
+    Ok(match counts.get(word.into_inner()).await.map_err(ErrorServiceUnavailable)? {
+        Answer::Here(found) => HttpResponse::Ok().body(format!("{}\n", found.value.unwrap_or(0))),
+        Answer::Elsewhere(Some(address)) => {
+            let location = format!("http://{address}{}", request.path());
+            HttpResponse::TemporaryRedirect().insert_header((LOCATION, location)).finish()
+        }
+        Answer::Elsewhere(None) | Answer::Restoring(_) => {
+            HttpResponse::ServiceUnavailable().insert_header((RETRY_AFTER, 1)).finish()
+        }
+    })
 }
 
 async fn metrics(application: web::Data<Application>) -> String {
@@ -71,10 +58,8 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
         Some(broker) => broker.bootstrap().to_owned(),
         None => env::var("BOOTSTRAP")?,
     };
-    let listener = TcpListener::bind((
-        "127.0.0.1",
-        env::var("PORT").map_or(Ok(8080), |port| port.parse())?,
-    ))?;
+    let listener =
+        TcpListener::bind(("127.0.0.1", env::var("PORT").map_or(Ok(8080), |port| port.parse())?))?;
     let address = listener.local_addr()?;
     let client = Client::connect(&bootstrap).await?;
     client.topic("lines", true).await?;
@@ -82,17 +67,11 @@ async fn main() -> std::result::Result<(), Box<dyn Error>> {
     let plan = Plan::new("word-service");
     let _counts = plan
         .stream(&Topic::<String, String>::new("lines", Text))
-        .flat_map_values(|line| {
-            line.split_whitespace()
-                .map(str::to_lowercase)
-                .collect::<Vec<_>>()
-        })
+        .flat_map_values(|line| line.split_whitespace().map(str::to_lowercase).collect::<Vec<_>>())
         .group_by("words", |_key, word| word.clone())
         .count("counts");
-    let application = plan
-        .build()?
-        .start(&client, Config::default().address(address.to_string()))
-        .await?;
+    let application =
+        plan.build()?.start(&client, Config::default().address(address.to_string())).await?;
 
     let counts: web::Data<Counts> = web::Data::new(application.key_value_store("counts")?);
     let producer = web::Data::new(client.producer(Default::default())?);

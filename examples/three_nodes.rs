@@ -30,10 +30,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     write(&producer, 10..20).await?;
     producer.close().await;
 
-    let mut consumer = client.consumer(ConsumerConfig {
-        reset: OffsetReset::Earliest,
-        ..Default::default()
-    });
+    let mut consumer =
+        client.consumer(ConsumerConfig { reset: OffsetReset::Earliest, ..Default::default() });
     consumer.subscribe(GroupConfig::new("readers", vec!["orders".to_owned()]));
     let mut count = 0;
     while count < 20 {

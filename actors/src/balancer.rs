@@ -61,21 +61,14 @@ pub async fn report(node: &NodeHandle) -> Report {
         Settings::read(node).status(summary)
     });
     let restrictions = Restrictions::of(&node.image.get(), &node.properties);
-    Report {
-        status,
-        restrictions,
-    }
+    Report { status, restrictions }
 }
 
 async fn request_status(node: &NodeHandle) -> Result<BalancerStatus, String> {
     let leader = node.quorum.role().borrow().leader;
     let leader = leader.ok_or("there is no active controller")?;
-    let response = node
-        .mesh
-        .call(leader, STATUS_SERVICE, Bytes::new(), STATUS_TIMEOUT);
-    let response = response
-        .await
-        .map_err(|error| survey::describe(leader, &error))?;
+    let response = node.mesh.call(leader, STATUS_SERVICE, Bytes::new(), STATUS_TIMEOUT);
+    let response = response.await.map_err(|error| survey::describe(leader, &error))?;
     let status: BalancerStatus =
         decode(&response, MAX_MESSAGE_BYTES).map_err(|error| error.to_string())?;
     if status.mode.is_empty() {

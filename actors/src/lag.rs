@@ -80,9 +80,7 @@ pub fn serve(mesh: &dyn Mesh, routing: Arc<RoutingTable>) {
     let respond = move |_, keys: Vec<Key>| {
         let of = |(topic, partition): &Key| routing.get(Uuid(*topic), *partition);
         let routes = keys.iter().map(of);
-        let found: Vec<_> = routes
-            .map(|route| Some(route?.view.high_watermark()))
-            .collect();
+        let found: Vec<_> = routes.map(|route| Some(route?.view.high_watermark())).collect();
         std::future::ready(Ok(found))
     };
     odeon_mesh::serve(mesh, SERVICE, MAX_MESSAGE_BYTES, respond);
@@ -147,10 +145,7 @@ pub async fn high_watermarks(
         if let Some(route) = node.routing.get(topic, index) {
             found.insert((topic, index), route.view.high_watermark());
         } else if let Some(partition) = image.partition_by_id(topic, index) {
-            leaders
-                .entry(partition.leader)
-                .or_default()
-                .push((topic.0, index));
+            leaders.entry(partition.leader).or_default().push((topic.0, index));
         }
     }
     leaders.remove(&NO_LEADER);

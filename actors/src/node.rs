@@ -116,9 +116,7 @@ impl NodeHandle {
     /// The settings of a supervisor that counts its events, and reports its failing children, in this node.
     pub fn supervisor_options(&self, name: &str) -> SupervisorOptions {
         let options = SupervisorOptions::new(name, self.clock.clone());
-        options
-            .counters(self.actors.clone())
-            .stalls(self.stalls.clone())
+        options.counters(self.actors.clone()).stalls(self.stalls.clone())
     }
 
     /// The handles that tiered storage uses.
@@ -164,11 +162,8 @@ impl NodeParts {
     /// The leader to report to clients. It is `NO_LEADER` instead of this broker while its replica is suspended.
     pub fn leader_for_clients(&self, partition: &PartitionImage) -> NodeId {
         let own = self.node_id;
-        let is_suspended = || {
-            self.routing
-                .suspension()
-                .is_some_and(|one| one.covers(own, partition))
-        };
+        let is_suspended =
+            || self.routing.suspension().is_some_and(|one| one.covers(own, partition));
         match partition.leader == own && is_suspended() {
             true => NO_LEADER,
             false => partition.leader,
@@ -199,10 +194,7 @@ impl NodeParts {
                 }
             }
         };
-        if odeon_kernel::clock::timeout(&*self.clock, LEAD_LIMIT, waiting)
-            .await
-            .is_err()
-        {
+        if odeon_kernel::clock::timeout(&*self.clock, LEAD_LIMIT, waiting).await.is_err() {
             tracing::warn!(
                 ?topics,
                 "timed out waiting for this broker to become the leader of newly created partitions"

@@ -44,12 +44,7 @@ impl PeerLinks {
                 };
             }
         });
-        Self {
-            mesh,
-            clock,
-            losses,
-            _following: following,
-        }
+        Self { mesh, clock, losses, _following: following }
     }
 
     /// How long ago the link to `node` was lost. `None` if it is up, or if there never was one.

@@ -114,10 +114,7 @@ impl Nodes {
 
     /// Orders nodes by how likely a copy to them is to fail.
     pub(crate) fn risk(&self, node: NodeId) -> (bool, usize) {
-        (
-            self.failing.contains(&node),
-            self.failed_copies.get(&node).copied().unwrap_or(0),
-        )
+        (self.failing.contains(&node), self.failed_copies.get(&node).copied().unwrap_or(0))
     }
 
     fn assign(&mut self, partition: &mut Placement, from: NodeId, to: NodeId) {
@@ -167,9 +164,7 @@ pub(crate) fn even_counts(partitions: &mut [Placement], nodes: &mut Nodes) -> us
         |partition: &mut Placement, from, to| nodes.borrow_mut().assign(partition, from, to);
     // Without racks the first goal is always reached, and no node both gains and loses replicas.
     let goals = [Goal::Quotas, Goal::Totals].into_iter();
-    goals
-        .map(|goal| load.pursue(goal, partitions, candidates, assign))
-        .sum()
+    goals.map(|goal| load.pursue(goal, partitions, candidates, assign)).sum()
 }
 
 /// Evens out the preferred leaders, which copies no data.
@@ -181,10 +176,7 @@ pub(crate) fn even_leaders(partitions: &mut [Placement], nodes: &BTreeSet<NodeId
 pub(crate) fn spread_racks(partitions: &mut [Placement], nodes: &mut Nodes) -> usize {
     let (mut totals, mut moves) = (Totals::new(partitions), 0);
     for partition in partitions {
-        let sources = partition
-            .replicas
-            .iter()
-            .filter(|from| nodes.ids.contains(from));
+        let sources = partition.replicas.iter().filter(|from| nodes.ids.contains(from));
         let pairs = sources.flat_map(|&from| nodes.ids.iter().map(move |&to| (from, to)));
         let gaining = pairs.filter(|&(from, to)| {
             rack_gain(&nodes.racks, &partition.replicas, from, to) > 0
@@ -203,21 +195,14 @@ pub(crate) fn spread_racks(partitions: &mut [Placement], nodes: &mut Nodes) -> u
 
 /// The number of racks that replicas are known to be in. A node without a rack may be in any other node's.
 pub fn rack_count(racks: &Racks, replicas: impl IntoIterator<Item = NodeId>) -> usize {
-    let known = replicas
-        .into_iter()
-        .filter_map(|node| racks.get(&node)?.as_ref());
+    let known = replicas.into_iter().filter_map(|node| racks.get(&node)?.as_ref());
     BTreeSet::from_iter(known).len().max(1)
 }
 
 /// By how much a move changes the number of a partition's racks.
 pub(crate) fn rack_gain(racks: &Racks, replicas: &[NodeId], from: NodeId, to: NodeId) -> i64 {
     let rack = |node: NodeId| racks.get(&node).and_then(Option::as_ref);
-    let staying = || {
-        replicas
-            .iter()
-            .filter(|id| **id != from)
-            .filter_map(|id| rack(*id))
-    };
+    let staying = || replicas.iter().filter(|id| **id != from).filter_map(|id| rack(*id));
     let adds_rack = |node| {
         rack(node)
             .is_some_and(|own| staying().next().is_some() && staying().all(|other| other != own))
@@ -273,13 +258,7 @@ pub fn decommission(
     let mut left = Vec::new();
     for (index, partition) in held {
         let (replicas, bytes) = (&partition.replicas, partition.bytes);
-        let free = || {
-            nodes
-                .ids
-                .iter()
-                .copied()
-                .filter(|id| nodes.can_serve(partition, *id))
-        };
+        let free = || nodes.ids.iter().copied().filter(|id| nodes.can_serve(partition, *id));
         let fitting = free().filter(|id| nodes.space.fits(*id, bytes, Level::Emergency));
         let best = fitting.min_by_key(|id| {
             let gain = rack_gain(&nodes.racks, replicas, node, *id);

@@ -198,9 +198,7 @@ fn run_parsed(command: Command, plugins: Vec<Plugin>) -> ExitCode {
     if let Err(failure) = logging::start(is_node) {
         return failure.report();
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -67,11 +67,7 @@ impl Rest {
                 }
                 Err(source) => {
                     let (address, listener) = (format!("{host}:{port}"), LISTENER.to_owned());
-                    return Err(NodeError::Listen {
-                        address,
-                        listener,
-                        source,
-                    });
+                    return Err(NodeError::Listen { address, listener, source });
                 }
             };
             if !listening.address().ip().is_loopback() && !config.has_credentials() && !has_login {
@@ -93,10 +89,7 @@ pub(crate) fn worker_config(
 ) -> Result<WorkerConfig, NodeError> {
     let config = WorkerConfig::new(properties, data_dirs).map_err(|errors| {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
-        NodeError::Unsupported(format!(
-            "invalid Connect configuration: {}",
-            errors.join("; ")
-        ))
+        NodeError::Unsupported(format!("invalid Connect configuration: {}", errors.join("; ")))
     })?;
     for warning in config.warnings() {
         tracing::warn!("Connect worker setting {warning}");
@@ -123,11 +116,8 @@ pub(crate) fn child_spec(
         let (listening, security) = rest.as_ref()?;
         let arguments = (listening.socket(), served.clone(), security.clone());
         let slot = Slot::new(clock.clone());
-        Some(ChildSpec::actor(
-            "Rest",
-            Restart::Permanent,
-            &slot,
-            move || (ConnectRest, arguments.clone()),
-        ))
+        Some(ChildSpec::actor("Rest", Restart::Permanent, &slot, move || {
+            (ConnectRest, arguments.clone())
+        }))
     })
 }

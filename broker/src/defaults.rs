@@ -15,10 +15,7 @@ pub fn default_properties(listen: &HostPort, data: &str) -> ConfigMap {
     let properties = [
         ("node.id", "1".to_owned()),
         ("process.roles", "broker,controller".to_owned()),
-        (
-            "listeners",
-            format!("{},{LONE_CONTROLLER}", client_listener(listen)),
-        ),
+        ("listeners", format!("{},{LONE_CONTROLLER}", client_listener(listen))),
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("controller.quorum.voters", LONE_VOTERS.to_owned()),
         ("log.dirs", data.to_owned()),
@@ -29,19 +26,14 @@ pub fn default_properties(listen: &HostPort, data: &str) -> ConfigMap {
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
     ];
     let properties = properties.into_iter();
-    properties
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect()
+    properties.map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
 /// Returns the configuration of a single throwaway node. It is like [`default_properties`], but internal topics
 /// have one partition instead of 50.
 pub fn ephemeral_properties(listen: &HostPort) -> ConfigMap {
     let mut properties = default_properties(listen, "memory");
-    for name in [
-        "offsets.topic.num.partitions",
-        "transaction.state.log.num.partitions",
-    ] {
+    for name in ["offsets.topic.num.partitions", "transaction.state.log.num.partitions"] {
         properties.insert(name.to_owned(), "1".to_owned());
     }
     properties
@@ -74,10 +66,7 @@ pub fn cluster_properties(nodes: &[HostPort], node: usize, data: &str) -> Option
     let mut properties = default_properties(clients, data);
     let properties_of_many = [
         ("node.id", node.to_string()),
-        (
-            "listeners",
-            format!("PLAINTEXT://{clients},CONTROLLER://{controller}"),
-        ),
+        ("listeners", format!("PLAINTEXT://{clients},CONTROLLER://{controller}")),
         ("controller.quorum.voters", voters.join(",")),
     ];
     for (name, value) in properties_of_many {
@@ -114,9 +103,7 @@ pub(crate) fn replica_properties(nodes: usize) -> ConfigMap {
         ("transaction.state.log.min.isr", in_sync),
     ];
     let properties = properties.into_iter();
-    properties
-        .map(|(name, value)| (name.to_owned(), value.to_string()))
-        .collect()
+    properties.map(|(name, value)| (name.to_owned(), value.to_string())).collect()
 }
 
 const LONE_VOTERS: &str = "1@127.0.0.1:0";
@@ -142,9 +129,7 @@ pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
     let listeners = wanted.get("listeners").or(properties.get("listeners"));
     if listeners.is_some_and(|listeners| listeners.contains(LONE_CONTROLLER))
         && let Some(map) = wanted.get_mut("listener.security.protocol.map")
-        && !map
-            .split(',')
-            .any(|entry| entry.trim().to_uppercase().starts_with("CONTROLLER"))
+        && !map.split(',').any(|entry| entry.trim().to_uppercase().starts_with("CONTROLLER"))
     {
         map.push_str(",CONTROLLER:PLAINTEXT");
     }
@@ -157,9 +142,7 @@ pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
     if wanted.contains_key("controller.quorum.bootstrap.servers")
         && is_default("controller.quorum.voters", LONE_VOTERS)
     {
-        wanted
-            .entry("controller.quorum.voters".to_owned())
-            .or_default();
+        wanted.entry("controller.quorum.voters".to_owned()).or_default();
     }
     if !wanted.contains_key("controller.quorum.voters")
         && is_default("controller.quorum.voters", LONE_VOTERS)
@@ -177,9 +160,7 @@ pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
 /// Whether a host stands for all interfaces.
 pub(crate) fn is_every_interface(host: &str) -> bool {
     host.is_empty()
-        || host
-            .parse::<std::net::IpAddr>()
-            .is_ok_and(|address| address.is_unspecified())
+        || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
 #[cfg(test)]
@@ -188,10 +169,7 @@ mod tests {
     use odeon_model::config::BrokerConfig;
 
     fn config(host: &str, port: u16) -> BrokerConfig {
-        let listen = HostPort {
-            host: host.to_owned(),
-            port,
-        };
+        let listen = HostPort { host: host.to_owned(), port };
         let (config, unknown) =
             BrokerConfig::from_properties(&default_properties(&listen, "some/dir")).unwrap();
         assert!(unknown.is_empty(), "{unknown:?}");
@@ -213,10 +191,7 @@ mod tests {
 
     #[test]
     fn the_nodes_of_a_cluster_agree_about_its_voters() {
-        let at = |port| HostPort {
-            host: "127.0.0.1".to_owned(),
-            port,
-        };
+        let at = |port| HostPort { host: "127.0.0.1".to_owned(), port };
         let nodes = [at(9092), at(9094), at(9096)];
         let voters = "1@127.0.0.1:9093,2@127.0.0.1:9095,3@127.0.0.1:9097";
         for node in 1..=3 {
@@ -235,10 +210,7 @@ mod tests {
 
     #[test]
     fn whoever_sets_listeners_or_the_id_of_a_lone_node_need_not_know_its_controller() {
-        let listen = HostPort {
-            host: "127.0.0.1".to_owned(),
-            port: 0,
-        };
+        let listen = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
         let mut properties = default_properties(&listen, "some/dir");
         let wanted = [("listeners", "PLAINTEXT://:9092"), ("node.id", "5")];
         let wanted = wanted.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -253,10 +225,7 @@ mod tests {
     fn bootstrap_servers_replace_the_default_voter() {
         let listen = odeon_client::parse_address("127.0.0.1:0").unwrap();
         let mut properties = default_properties(&listen, "some/dir");
-        let servers = (
-            "controller.quorum.bootstrap.servers".to_owned(),
-            "a:9093".to_owned(),
-        );
+        let servers = ("controller.quorum.bootstrap.servers".to_owned(), "a:9093".to_owned());
         set_over(&mut properties, [servers].into());
         let (config, _) = BrokerConfig::from_properties(&properties).unwrap();
         assert_eq!(config.quorum.voters, []);

@@ -179,12 +179,7 @@ impl Node {
         password_check: Option<PasswordCheck>,
         actors: Vec<application::Definition>,
     ) -> BoxFuture<'static, Result<Self, NodeError>> {
-        Box::pin(Self::bind_and_start(
-            options,
-            connect,
-            password_check,
-            actors,
-        ))
+        Box::pin(Self::bind_and_start(options, connect, password_check, actors))
     }
 
     async fn bind_and_start(
@@ -197,11 +192,7 @@ impl Node {
         supported::check_supported(&options.config, &options.mesh)?;
         application::check(&actors, &options)?;
         let sasl = sasl::prepare(&options.config, password_check, Blocking::Pool).await?;
-        let bound = if options.serves {
-            open::bind(&options.config).await?
-        } else {
-            Vec::new()
-        };
+        let bound = if options.serves { open::bind(&options.config).await? } else { Vec::new() };
         let console = match &options.console {
             Some((host, port)) => Some(open::bind_one("console", host, *port).await?),
             None => None,

@@ -26,18 +26,12 @@ impl Resolved {
 /// Resolves the references to the providers that `config.providers` lists. Reads files.
 pub(crate) fn resolve(submitted: &ConfigMap) -> Result<Resolved, ConfigError> {
     let (mut properties, mut secrets) = (submitted.clone(), Vec::new());
-    if properties
-        .get(PROVIDERS)
-        .is_some_and(|list| !list.trim().is_empty())
-    {
+    if properties.get(PROVIDERS).is_some_and(|list| !list.trim().is_empty()) {
         (properties, secrets) = odeon_connect::resolve_own_references(&properties)
             .map_err(|error| ConfigError::new(PROVIDERS, error.to_string()))?;
         properties.retain(|key, _| !key.starts_with(PROVIDERS));
     }
-    Ok(Resolved {
-        properties,
-        secrets: Secrets::of(&secrets).beside(submitted, &[]),
-    })
+    Ok(Resolved { properties, secrets: Secrets::of(&secrets).beside(submitted, &[]) })
 }
 
 /// Like [`BrokerConfig::from_properties`], but first resolves `${file:PATH:KEY}`, `${directory:PATH:FILE}` and

@@ -18,10 +18,7 @@ pub const DEFAULT_PORT: u16 = 9092;
 /// # Errors
 /// [`ClientError::InvalidAddress`] for the first invalid address, or if the list is empty.
 pub fn parse_addresses(text: &str) -> Result<Vec<HostPort>, ClientError> {
-    let parts = text
-        .split(',')
-        .map(str::trim)
-        .filter(|part| !part.is_empty());
+    let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     let addresses = parts.map(parse_address).collect::<Result<Vec<_>, _>>()?;
     if addresses.is_empty() {
         return Err(ClientError::InvalidAddress(text.to_owned()));
@@ -62,10 +59,7 @@ pub fn parse_address(text: &str) -> Result<HostPort, ClientError> {
         Some(port) => port.parse().map_err(|_| invalid())?,
         None => DEFAULT_PORT,
     };
-    Ok(HostPort {
-        host: host.to_owned(),
-        port,
-    })
+    Ok(HostPort { host: host.to_owned(), port })
 }
 
 #[cfg(test)]
@@ -89,17 +83,7 @@ mod tests {
 
     #[test]
     fn what_is_no_address_is_refused() {
-        for text in [
-            "",
-            ":1",
-            "a:",
-            "a:x",
-            "a:70000",
-            "[::1",
-            "[::1]x",
-            "a b:1",
-            "http://a:1",
-        ] {
+        for text in ["", ":1", "a:", "a:x", "a:70000", "[::1", "[::1]x", "a b:1", "http://a:1"] {
             assert!(parse_addresses(text).is_err(), "{text}");
         }
     }

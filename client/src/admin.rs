@@ -218,9 +218,7 @@ impl Admin {
     ) -> Result<R::Response, ClientError> {
         let version = connection.version_up_to::<R>(i16::MAX)?;
         let timeout = self.client.config().request_timeout;
-        connection
-            .call_at(&request(version), version, timeout)
-            .await
+        connection.call_at(&request(version), version, timeout).await
     }
 
     /// Fetches current metadata for the cluster and all its topics.
@@ -261,8 +259,7 @@ impl Admin {
         validate_only: bool,
     ) -> Result<Results<CreatedTopic>, ClientError> {
         let attempt = |topics| self.create_topics_once(topics, validate_only);
-        self.within_mutation_quota(topics.to_vec(), |topic| &topic.name, attempt)
-            .await
+        self.within_mutation_quota(topics.to_vec(), |topic| &topic.name, attempt).await
     }
 
     #[inline(never)]
@@ -329,10 +326,8 @@ impl Admin {
     /// The cluster does not respond.
     pub async fn delete_topics(&self, names: &[&str]) -> Result<Results<()>, ClientError> {
         let names = names.iter().map(|name| (*name).to_owned()).collect();
-        self.within_mutation_quota(names, String::as_str, |names| {
-            self.delete_topics_once(names)
-        })
-        .await
+        self.within_mutation_quota(names, String::as_str, |names| self.delete_topics_once(names))
+            .await
     }
 
     async fn delete_topics_once(
@@ -340,16 +335,12 @@ impl Admin {
         names: Vec<String>,
     ) -> Result<(Results<()>, Duration), ClientError> {
         let request = |version| {
-            let mut request = DeleteTopicsRequest {
-                timeout_ms: self.timeout_ms(),
-                ..Default::default()
-            };
+            let mut request =
+                DeleteTopicsRequest { timeout_ms: self.timeout_ms(), ..Default::default() };
             let names = names.iter().cloned();
             if version >= 6 {
-                let topics = names.map(|name| DeleteTopicState {
-                    name: Some(name),
-                    ..Default::default()
-                });
+                let topics =
+                    names.map(|name| DeleteTopicState { name: Some(name), ..Default::default() });
                 request.topics = topics.collect();
             } else {
                 request.topic_names = names.collect();
@@ -380,9 +371,8 @@ impl Admin {
     /// The cluster rejects the request or does not respond.
     pub async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), ClientError> {
         let attempt = |_| self.create_partitions_once(topic, count);
-        let results = self
-            .within_mutation_quota(vec![topic.to_owned()], String::as_str, attempt)
-            .await?;
+        let results =
+            self.within_mutation_quota(vec![topic.to_owned()], String::as_str, attempt).await?;
         results.into_iter().try_for_each(|(_, result)| result)?;
         self.client.forget_topic(topic);
         Ok(())
@@ -411,10 +401,7 @@ impl Admin {
             .await?;
         let results = response.results.iter().map(|result| {
             let what = || format!("add partitions to topic '{topic}'");
-            (
-                topic.to_owned(),
-                check(what, result.error_code, result.error_message.as_ref()),
-            )
+            (topic.to_owned(), check(what, result.error_code, result.error_message.as_ref()))
         });
         Ok((results.collect(), throttle_time(&response)))
     }

@@ -284,10 +284,7 @@ impl Client {
     /// Explains an unreachable address that the user did not configure, if the cluster is reachable at another.
     pub(crate) fn advertised_address_note(&self, address: &HostPort) -> Option<String> {
         let (cluster, bootstrap) = (self.cluster(), &self.inner.config.bootstrap);
-        let broker = cluster
-            .brokers
-            .values()
-            .find(|one| one.address == *address)?;
+        let broker = cluster.brokers.values().find(|one| one.address == *address)?;
         if bootstrap.contains(address) || self.inner.pool.any_open().is_none() {
             return None;
         }
@@ -339,10 +336,7 @@ impl Client {
                 return Err(last);
             }
             let shown: Vec<_> = addresses.iter().map(ToString::to_string).collect();
-            Err(ClientError::NoBroker {
-                addresses: shown.join(", "),
-                last: Box::new(last),
-            })
+            Err(ClientError::NoBroker { addresses: shown.join(", "), last: Box::new(last) })
         })
     }
 
@@ -408,8 +402,7 @@ impl Client {
         &self,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        self.patiently(|| async { self.any_broker().await?.call(request).await })
-            .await
+        self.patiently(|| async { self.any_broker().await?.call(request).await }).await
     }
 
     /// Retries an idempotent operation until the API timeout. A failure to connect is not retried.

@@ -39,11 +39,7 @@ pub struct CommittedOffset {
 impl CommittedOffset {
     /// Creates a committed offset without a leader epoch or metadata.
     pub fn at(offset: Offset) -> Self {
-        Self {
-            offset,
-            leader_epoch: -1,
-            metadata: String::new(),
-        }
+        Self { offset, leader_epoch: -1, metadata: String::new() }
     }
 }
 
@@ -65,11 +61,7 @@ pub(crate) struct Committer {
 impl Committer {
     /// The identity of a client outside the group. The coordinator rejects its commits while the group has members.
     pub(crate) fn outsider() -> Self {
-        Self {
-            generation: -1,
-            member_id: String::new(),
-            instance_id: None,
-        }
+        Self { generation: -1, member_id: String::new(), instance_id: None }
     }
 }
 
@@ -110,13 +102,7 @@ impl GroupMetadata {
         &self,
         offsets: &BTreeMap<TopicPartition, CommittedOffset>,
     ) -> Result<(), ClientError> {
-        commit(
-            &mut self.coordinator.clone(),
-            &self.committer,
-            offsets,
-            &self.topic_ids,
-        )
-        .await
+        commit(&mut self.coordinator.clone(), &self.committer, offsets, &self.topic_ids).await
     }
 }
 
@@ -175,9 +161,8 @@ fn first_error(response: &OffsetFetchResponse) -> i16 {
         once(group.error_code).chain(partitions.map(|one| one.error_code))
     });
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    let mut codes = once(response.error_code)
-        .chain(of_groups)
-        .chain(partitions.map(|one| one.error_code));
+    let mut codes =
+        once(response.error_code).chain(of_groups).chain(partitions.map(|one| one.error_code));
     codes.find(|code| *code != 0).unwrap_or(0)
 }
 
@@ -218,12 +203,7 @@ fn fetch_request(
         });
         topics.collect()
     });
-    OffsetFetchRequest {
-        group_id: group.to_owned(),
-        topics,
-        require_stable,
-        ..Default::default()
-    }
+    OffsetFetchRequest { group_id: group.to_owned(), topics, require_stable, ..Default::default() }
 }
 
 /// Fails unless every `requested` partition has a result. A broker reports one without a commit as offset -1.
@@ -239,11 +219,8 @@ fn read(
     }
     let mut answers = PartitionResults::new();
     let mut add = |topic: &str, index, offset, leader_epoch, metadata: Option<String>, code| {
-        let committed = CommittedOffset {
-            offset,
-            leader_epoch,
-            metadata: metadata.unwrap_or_default(),
-        };
+        let committed =
+            CommittedOffset { offset, leader_epoch, metadata: metadata.unwrap_or_default() };
         let answer = check(|| format!("{} ({topic}-{index})", what()), code, None);
         let answer = answer.map(|()| Some(committed).filter(|one| one.offset >= 0));
         answers.insert(TopicPartition::new(topic, index), answer);
@@ -252,28 +229,14 @@ fn read(
         for one in topic.partitions {
             let (offset, epoch) = (one.committed_offset, one.committed_leader_epoch);
             let index = one.partition_index;
-            add(
-                &topic.name,
-                index,
-                offset,
-                epoch,
-                one.metadata,
-                one.error_code,
-            );
+            add(&topic.name, index, offset, epoch, one.metadata, one.error_code);
         }
     }
     for topic in response.topics {
         for one in topic.partitions {
             let (offset, epoch) = (one.committed_offset, one.committed_leader_epoch);
             let index = one.partition_index;
-            add(
-                &topic.name,
-                index,
-                offset,
-                epoch,
-                one.metadata,
-                one.error_code,
-            );
+            add(&topic.name, index, offset, epoch, one.metadata, one.error_code);
         }
     }
     let missing = requested.iter().filter(|one| !answers.contains_key(*one));
@@ -301,9 +264,7 @@ impl<'a> CommitTopics<'a> {
                 commit.recreated = Some(partition);
                 continue;
             }
-            let topic = commit
-                .topics
-                .entry((&partition.topic, id.unwrap_or(TopicId::ZERO)));
+            let topic = commit.topics.entry((&partition.topic, id.unwrap_or(TopicId::ZERO)));
             topic.or_default().push((partition.partition, offset));
         }
         commit
@@ -365,15 +326,13 @@ pub(crate) fn commit<'a>(
         let mut topics = Vec::new();
         for (&(name, topic_id), offsets) in &commit.topics {
             let partitions =
-                offsets
-                    .iter()
-                    .map(|(index, committed)| OffsetCommitRequestPartition {
-                        partition_index: *index,
-                        committed_offset: committed.offset,
-                        committed_leader_epoch: committed.leader_epoch,
-                        committed_metadata: Some(committed.metadata.clone()),
-                        ..Default::default()
-                    });
+                offsets.iter().map(|(index, committed)| OffsetCommitRequestPartition {
+                    partition_index: *index,
+                    committed_offset: committed.offset,
+                    committed_leader_epoch: committed.leader_epoch,
+                    committed_metadata: Some(committed.metadata.clone()),
+                    ..Default::default()
+                });
             topics.push(OffsetCommitRequestTopic {
                 name: name.to_owned(),
                 topic_id,
@@ -393,9 +352,8 @@ pub(crate) fn commit<'a>(
         let response = coordinator
             .call::<OffsetCommitRequest>(newest, timeout, request, |response| {
                 let topics = response.topics.iter();
-                let mut codes = topics
-                    .flat_map(|topic| &topic.partitions)
-                    .map(|one| one.error_code);
+                let mut codes =
+                    topics.flat_map(|topic| &topic.partitions).map(|one| one.error_code);
                 codes.find(|code| *code != 0).unwrap_or(0)
             })
             .await?;

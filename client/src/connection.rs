@@ -184,9 +184,7 @@ impl Connection {
             Ok(Self::start(reader, writer, Arc::clone(&name), options))
         };
         let dial =
-            options
-                .departures
-                .guard(&*options.clock, &name, ApiKey::ApiVersions, Box::pin(dial));
+            options.departures.guard(&*options.clock, &name, ApiKey::ApiVersions, Box::pin(dial));
         let connection = clock::timeout(&*options.clock, options.connect_timeout, dial)
             .await
             .map_err(|_| failed(format!("timed out after {:?}", options.connect_timeout)))?
@@ -291,12 +289,9 @@ impl Connection {
     pub(crate) fn version_up_to<R: Request>(&self, limit: i16) -> Result<i16, ClientError> {
         let ours = R::KEY.stable_versions();
         let newest = limit.min(*ours.end());
-        self.versions()
-            .choose(R::KEY, *ours.start(), newest)
-            .ok_or_else(|| ClientError::Unsupported {
-                address: Arc::clone(self.address()),
-                api: R::KEY,
-            })
+        self.versions().choose(R::KEY, *ours.start(), newest).ok_or_else(|| {
+            ClientError::Unsupported { address: Arc::clone(self.address()), api: R::KEY }
+        })
     }
 
     /// Queues a request, which is sent after those queued before it.
@@ -331,11 +326,7 @@ impl Connection {
             let _ = left.send(());
         } else {
             let (_, segments) = self.encode(request, version)?;
-            self.queue(Outgoing {
-                segments,
-                waiter: None,
-                left: Some(left),
-            })?;
+            self.queue(Outgoing { segments, waiter: None, left: Some(left) })?;
         }
         let connection = self.clone();
         Ok(async move { connection.wait_for(R::KEY, has_left, timeout).await })
@@ -349,8 +340,7 @@ impl Connection {
     /// There is no common version, the request times out, the connection closes, or the response is malformed.
     pub(crate) async fn call<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         let version = self.version_up_to::<R>(i16::MAX)?;
-        self.call_at(request, version, self.inner.options.request_timeout)
-            .await
+        self.call_at(request, version, self.inner.options.request_timeout).await
     }
 
     /// As [`Connection::call`], in a version and with a timeout of the caller's choice.
@@ -374,20 +364,13 @@ impl Connection {
     ) -> Result<oneshot::Receiver<Bytes>, ClientError> {
         let (correlation_id, segments) = self.encode(request, version)?;
         let (answer, receiver) = oneshot::channel();
-        let waiter = Some(Waiter {
-            correlation_id,
-            answer,
-        });
+        let waiter = Some(Waiter { correlation_id, answer });
         let link = &self.inner.link;
         if link.in_flight.fetch_add(1, Ordering::Relaxed) >= MAX_IN_FLIGHT {
             link.in_flight.fetch_sub(1, Ordering::Relaxed);
             return Err(link.too_many_requests());
         }
-        self.queue(Outgoing {
-            segments,
-            waiter,
-            left: None,
-        })?;
+        self.queue(Outgoing { segments, waiter, left: None })?;
         Ok(receiver)
     }
 
@@ -396,10 +379,7 @@ impl Connection {
         request: &R,
         version: i16,
     ) -> Result<(i32, Vec<Bytes>), ClientError> {
-        let correlation_id = self
-            .inner
-            .next_correlation_id
-            .fetch_add(1, Ordering::Relaxed);
+        let correlation_id = self.inner.next_correlation_id.fetch_add(1, Ordering::Relaxed);
         let client_id = Some(&*self.inner.options.client_id);
         let segments = encode_request(correlation_id, client_id, version, request)?;
         Ok((correlation_id, segments))

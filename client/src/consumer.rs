@@ -129,10 +129,7 @@ impl Position {
 
     /// Where the next fetch begins.
     fn wanted(&self) -> Option<Place> {
-        let next = Place {
-            offset: self.next?,
-            epoch: self.epoch,
-        };
+        let next = Place { offset: self.next?, epoch: self.epoch };
         let ahead = self.ahead.filter(|ahead| ahead.offset > next.offset);
         Some(ahead.unwrap_or(next))
     }
@@ -270,14 +267,9 @@ impl Consumer {
     pub async fn end_offsets(&self) -> Result<BTreeMap<TopicPartition, Offset>, ClientError> {
         let partitions = self.positions.keys().cloned();
         let wanted = partitions.map(|one| (one, OffsetSpec::Latest)).collect();
-        let found = self
-            .client
-            .list_offsets(&wanted, self.config.isolation)
-            .await?;
+        let found = self.client.list_offsets(&wanted, self.config.isolation).await?;
         let known = found.into_iter();
-        Ok(known
-            .filter_map(|(one, found)| Some((one, found?.offset)))
-            .collect())
+        Ok(known.filter_map(|(one, found)| Some((one, found?.offset))).collect())
     }
 
     /// Returns the next records, all from one partition. The result is empty if nothing arrives within

@@ -101,9 +101,7 @@ impl Coordinator {
                 Ok(connection) => return Ok(connection),
                 Err(error) => {
                     self.note_failure(&error);
-                    self.client
-                        .retry_after(error, &mut backoff, &deadline)
-                        .await?;
+                    self.client.retry_after(error, &mut backoff, &deadline).await?;
                 }
             }
         }
@@ -133,9 +131,7 @@ impl Coordinator {
     fn note_failure(&self, error: &ClientError) {
         let now = self.client.clock().monotonic();
         let mut current = locks::lock(&self.outage);
-        let mut outage = current
-            .as_ref()
-            .map_or(Outage::new(now), |(outage, _)| *outage);
+        let mut outage = current.as_ref().map_or(Outage::new(now), |(outage, _)| *outage);
         if outage.note_failure(now) {
             let of_kind = |kind| (self.kind == kind).then_some(&*self.key);
             tracing::warn!(
@@ -168,8 +164,7 @@ impl Coordinator {
         request: impl Fn(i16) -> R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ClientError> {
-        self.call_while(newest, timeout, request, code, is_coordinator_error)
-            .await
+        self.call_while(newest, timeout, request, code, is_coordinator_error).await
     }
 
     /// As [`Coordinator::call`], but retries after every retriable error code.
@@ -180,8 +175,7 @@ impl Coordinator {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ClientError> {
         let timeout = self.client.config().request_timeout;
-        self.call_while(newest, timeout, request, code, ErrorCode::is_retriable)
-            .await
+        self.call_while(newest, timeout, request, code, ErrorCode::is_retriable).await
     }
 
     /// As [`Coordinator::call`], with a single attempt. The caller must check for all error codes, including retriable
@@ -214,19 +208,12 @@ impl Coordinator {
                 Ok(response) => self.rejection::<R>(code(&response), &response),
                 Err(error) => error,
             };
-            self.client
-                .retry_after(error, &mut backoff, &deadline)
-                .await?;
+            self.client.retry_after(error, &mut backoff, &deadline).await?;
         }
     }
 
     fn rejection<R: Request>(&self, code: i16, response: &R::Response) -> ClientError {
-        let what = format!(
-            "send {:?} to the coordinator of {} '{}'",
-            R::KEY,
-            self.kind,
-            self.key
-        );
+        let what = format!("send {:?} to the coordinator of {} '{}'", R::KEY, self.kind, self.key);
         ClientError::refused(what, code, error_message(response))
     }
 
@@ -250,9 +237,7 @@ impl Coordinator {
         let result = match self.connect().await {
             Ok(connection) => {
                 let version = connection.version_up_to::<R>(newest)?;
-                connection
-                    .call_at(&request(version), version, timeout)
-                    .await
+                connection.call_at(&request(version), version, timeout).await
             }
             Err(error) => Err(error),
         };
@@ -290,10 +275,8 @@ impl Coordinator {
 
     async fn find_at(&self, connection: Connection) -> Result<HostPort, ClientError> {
         let version = connection.version_up_to::<FindCoordinatorRequest>(i16::MAX)?;
-        let mut request = FindCoordinatorRequest {
-            key_type: self.kind.key_type(),
-            ..Default::default()
-        };
+        let mut request =
+            FindCoordinatorRequest { key_type: self.kind.key_type(), ..Default::default() };
         if version >= 4 {
             request.coordinator_keys = vec![self.key.to_string()];
         } else {

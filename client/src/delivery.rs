@@ -90,10 +90,7 @@ impl<M: ractor::Message + From<Delivered>> Recipient for ActorRef<M> {
     }
 
     fn is_stopped(&self) -> bool {
-        matches!(
-            self.get_status(),
-            ActorStatus::Stopping | ActorStatus::Stopped
-        )
+        matches!(self.get_status(), ActorStatus::Stopping | ActorStatus::Stopped)
     }
 }
 
@@ -145,10 +142,7 @@ impl DeliveryConfig {
     pub fn new(group: GroupConfig) -> Self {
         Self {
             group,
-            consumer: ConsumerConfig {
-                reset: OffsetReset::Earliest,
-                ..Default::default()
-            },
+            consumer: ConsumerConfig { reset: OffsetReset::Earliest, ..Default::default() },
             max_unanswered: 4,
             max_records: 500,
         }

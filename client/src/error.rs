@@ -179,9 +179,7 @@ pub enum ClientError {
 
 /// The broker's message is at least as specific as the standard text of the code, so it replaces that text.
 fn explanation(code: ErrorCode, message: Option<&str>) -> &str {
-    message
-        .filter(|text| !text.is_empty())
-        .unwrap_or(code.message())
+    message.filter(|text| !text.is_empty()).unwrap_or(code.message())
 }
 
 pub(crate) fn detail(message: Option<&str>) -> String {
@@ -206,10 +204,7 @@ impl ClientError {
     }
 
     pub(crate) fn timeout(what: impl Into<String>, limit: Duration) -> Self {
-        Self::Timeout {
-            what: what.into(),
-            timeout_ms: limit.as_millis(),
-        }
+        Self::Timeout { what: what.into(), timeout_ms: limit.as_millis() }
     }
 
     /// `what` failed because a Metadata response lists no brokers. The error is retriable.
@@ -225,10 +220,7 @@ impl ClientError {
     }
 
     pub(crate) fn malformed(address: &Arc<str>, error: &DecodeError) -> Self {
-        Self::Malformed {
-            address: Arc::clone(address),
-            reason: error.to_string().into(),
-        }
+        Self::Malformed { address: Arc::clone(address), reason: error.to_string().into() }
     }
 
     /// Marks this as the last error of a call that was retried until `timeout`. The variant and the code stay.
@@ -246,9 +238,7 @@ impl ClientError {
     pub(crate) fn aborts(self) -> Self {
         match self {
             Self::TransactionAborted { .. } | Self::ProducerFenced(_) => self,
-            cause => Self::TransactionAborted {
-                cause: Some(Box::new(cause)),
-            },
+            cause => Self::TransactionAborted { cause: Some(Box::new(cause)) },
         }
     }
 
@@ -267,10 +257,7 @@ impl ClientError {
     pub fn is_retriable(&self) -> bool {
         match self {
             // The client has already gone back to its bootstrap addresses.
-            Self::Refused {
-                code: ErrorCode::RebootstrapRequired,
-                ..
-            } => true,
+            Self::Refused { code: ErrorCode::RebootstrapRequired, .. } => true,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::NoBroker { last, .. } => last.is_retriable(),
             Self::Remote { retriable, .. } => *retriable,
@@ -336,10 +323,7 @@ mod tests {
     #[test]
     fn an_error_names_the_operation_the_code_and_the_message() {
         let error = ClientError::refused("create topic a", 36, Some("it is there".to_owned()));
-        assert_eq!(
-            error.to_string(),
-            "create topic a: TOPIC_ALREADY_EXISTS: it is there"
-        );
+        assert_eq!(error.to_string(), "create topic a: TOPIC_ALREADY_EXISTS: it is there");
         assert_eq!(
             ClientError::refused("create topic a", 36, None).to_string(),
             "create topic a: TOPIC_ALREADY_EXISTS: the topic already exists"
@@ -364,10 +348,7 @@ mod tests {
 
     #[test]
     fn a_lost_connection_is_retriable() {
-        let error = ClientError::Disconnected {
-            address: "a:1".into(),
-            reason: "gone".into(),
-        };
+        let error = ClientError::Disconnected { address: "a:1".into(), reason: "gone".into() };
         assert!(error.is_retriable());
         assert!(ClientError::refused("x", 6, None).is_retriable());
         assert!(!ClientError::refused("x", 10, None).is_retriable());

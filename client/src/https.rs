@@ -36,11 +36,7 @@ impl<In: Transport> Connector<In> for TlsConnector {
         tcp: Option<In>,
     ) -> Result<Option<TlsTransport>, ureq::Error> {
         let tcp = tcp.ok_or(ureq::Error::ConnectionFailed)?;
-        let host = details
-            .uri
-            .host()
-            .unwrap_or_default()
-            .trim_matches(['[', ']']);
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(std::io::Error::other)?;
         let session = ClientConnection::new(self.0.clone(), name).map_err(std::io::Error::other)?;
         let socket = TransportAdapter::new(tcp.boxed(), details.current_time.clone());

@@ -114,10 +114,7 @@ pub struct Assignment {
 impl Assignment {
     /// Creates an assignment.
     pub fn new(partitions: Vec<TopicPartition>, user_data: Bytes) -> Self {
-        Self {
-            partitions,
-            user_data,
-        }
+        Self { partitions, user_data }
     }
 }
 
@@ -172,10 +169,8 @@ impl Membership {
         self.heartbeats = None;
         // A new channel, so that a heartbeat of the last generation cannot report to this one.
         self.interruption = watch::Sender::new(Some(Interruption::Rebalance));
-        let (metadata, timeout) = (
-            payloads::encode_subscription(topics, user_data)?,
-            self.timeout(),
-        );
+        let (metadata, timeout) =
+            (payloads::encode_subscription(topics, user_data)?, self.timeout());
         loop {
             let (config, identity) = (&self.config, &self.identity);
             let request = |_| JoinGroupRequest {
@@ -212,10 +207,8 @@ impl Membership {
                     self.identity.member_id = response.member_id;
                     self.identity.generation = response.generation_id;
                     self.start_heartbeats();
-                    let members = response
-                        .members
-                        .into_iter()
-                        .filter(|_| !response.skip_assignment);
+                    let members =
+                        response.members.into_iter().filter(|_| !response.skip_assignment);
                     let members =
                         members.map(|one| payloads::decode_subscriber(one.member_id, one.metadata));
                     return members.collect::<Result<_, _>>().map(Joined::Member);
@@ -262,11 +255,7 @@ impl Membership {
             | ErrorCode::UnknownMemberId
             | ErrorCode::IllegalGeneration => Ok(None),
             _ => {
-                check(
-                    || format!("sync group '{}'", config.group_id),
-                    response.error_code,
-                    None,
-                )?;
+                check(|| format!("sync group '{}'", config.group_id), response.error_code, None)?;
                 payloads::decode_assignment(response.assignment).map(Some)
             }
         }
@@ -279,9 +268,7 @@ impl Membership {
     pub async fn interrupted(&self) -> Interruption {
         let mut receiver = self.interruption.subscribe();
         let seen = receiver.wait_for(Option::is_some).await;
-        seen.ok()
-            .and_then(|seen| *seen)
-            .unwrap_or(Interruption::Lost)
+        seen.ok().and_then(|seen| *seen).unwrap_or(Interruption::Lost)
     }
 
     /// Returns the member's identity in the generation that it joined last, for reading and committing offsets.
@@ -322,20 +309,14 @@ impl Membership {
 
     /// The response to a join or sync comes when the last member has joined or has been dropped.
     fn timeout(&self) -> Duration {
-        self.config
-            .rebalance_timeout
-            .saturating_add(Duration::from_secs(5))
+        self.config.rebalance_timeout.saturating_add(Duration::from_secs(5))
     }
 
     fn start_heartbeats(&mut self) {
         self.interruption.send_replace(None);
         let (config, identity) = (self.config.clone(), self.identity.clone());
-        let beats = send_heartbeats(
-            self.coordinator.clone(),
-            config,
-            identity,
-            self.interruption.clone(),
-        );
+        let beats =
+            send_heartbeats(self.coordinator.clone(), config, identity, self.interruption.clone());
         self.heartbeats = Some(TaskGuard::spawn(beats));
     }
 }
@@ -354,21 +335,14 @@ async fn send_heartbeats(
         ..Default::default()
     };
     loop {
-        coordinator
-            .client
-            .clock()
-            .sleep(config.heartbeat_interval)
-            .await;
+        coordinator.client.clock().sleep(config.heartbeat_interval).await;
         let call = coordinator.call::<HeartbeatRequest>(
             i16::MAX,
             config.session_timeout,
             request,
             |one| one.error_code,
         );
-        match call
-            .await
-            .map(|response| ErrorCode::from_code(response.error_code))
-        {
+        match call.await.map(|response| ErrorCode::from_code(response.error_code)) {
             Ok(ErrorCode::None) => {}
             Ok(ErrorCode::RebalanceInProgress) => {
                 interruption.send_replace(Some(Interruption::Rebalance));

@@ -59,9 +59,7 @@ pub struct Topic {
 impl Topic {
     /// Returns the partition with this index.
     pub fn partition(&self, index: PartitionId) -> Option<&Partition> {
-        let at = self
-            .partitions
-            .binary_search_by_key(&index, |partition| partition.index);
+        let at = self.partitions.binary_search_by_key(&index, |partition| partition.index);
         at.ok().map(|at| &self.partitions[at])
     }
 
@@ -181,8 +179,7 @@ impl Cluster {
 
     /// The highest leader epoch seen for a partition, or -1.
     pub(crate) fn leader_epoch(&self, of: &TopicPartition) -> LeaderEpoch {
-        self.last_known_partition(of)
-            .map_or(-1, |partition| partition.leader_epoch)
+        self.last_known_partition(of).map_or(-1, |partition| partition.leader_epoch)
     }
 
     /// A topic's metadata, if it is valid and was fetched at `since` or later.
@@ -257,9 +254,7 @@ impl Cluster {
         let empty = Self::default();
         let before = if is_other_cluster { &empty } else { self };
         let mut cluster = before.clone();
-        cluster
-            .topics
-            .retain(|_, known| !known.is_invalid || now < known.learned + INVALID_LIMIT);
+        cluster.topics.retain(|_, known| !known.is_invalid || now < known.learned + INVALID_LIMIT);
         if all {
             cluster.forget_topics();
         }
@@ -283,15 +278,8 @@ impl Cluster {
             return (cluster, errors);
         }
         let brokers = response.brokers.into_iter().filter_map(|broker| {
-            let address = HostPort {
-                host: broker.host,
-                port: u16::try_from(broker.port).ok()?,
-            };
-            let broker = Broker {
-                id: broker.node_id,
-                address,
-                rack: broker.rack,
-            };
+            let address = HostPort { host: broker.host, port: u16::try_from(broker.port).ok()? };
+            let broker = Broker { id: broker.node_id, address, rack: broker.rack };
             Some((broker.id, broker))
         });
         cluster.brokers = brokers.collect();
@@ -308,12 +296,7 @@ impl Known {
             (now < since + STALE_LIMIT && keep_newer_partitions(&mut topic, &old.topic))
                 .then_some(since)
         });
-        Self {
-            topic: Arc::new(topic),
-            learned: now,
-            is_invalid: false,
-            stale_since,
-        }
+        Self { topic: Arc::new(topic), learned: now, is_invalid: false, stale_since }
     }
 }
 

@@ -117,15 +117,9 @@ impl Client {
     /// A deposed leader reports an end offset that is too low, and a new client has no epoch to notice that by.
     pub(crate) async fn confirm_leaders(&self, wanted: &Wanted) -> Result<(), ClientError> {
         let mut replicated = Vec::new();
-        for (partition, _) in wanted
-            .iter()
-            .filter(|(_, spec)| **spec != OffsetSpec::Earliest)
-        {
+        for (partition, _) in wanted.iter().filter(|(_, spec)| **spec != OffsetSpec::Earliest) {
             let topic = self.topic(&partition.topic, false).await?;
-            if topic
-                .partition(partition.partition)
-                .is_some_and(|one| one.replicas.len() > 1)
-            {
+            if topic.partition(partition.partition).is_some_and(|one| one.replicas.len() > 1) {
                 replicated.push(partition.clone());
             }
         }
@@ -186,11 +180,7 @@ impl Client {
             // It may have been added since.
             self.forget_topic(&partition.topic);
             let code = ErrorCode::UnknownTopicOrPartition.code();
-            return Err(ClientError::refused(
-                format!("partition {partition}"),
-                code,
-                None,
-            ));
+            return Err(ClientError::refused(format!("partition {partition}"), code, None));
         };
         found.leader.ok_or_else(|| {
             self.forget_topic(&partition.topic);
@@ -257,10 +247,8 @@ impl Client {
         let mut failure = None;
         for (partition, code, offset) in answers {
             // Every log has a start and an end. Only a search by timestamp can find nothing.
-            let is_bound = matches!(
-                asked.get(&partition),
-                Some(OffsetSpec::Earliest | OffsetSpec::Latest)
-            );
+            let is_bound =
+                matches!(asked.get(&partition), Some(OffsetSpec::Earliest | OffsetSpec::Latest));
             let code = match code {
                 0 if is_bound && offset.offset < 0 => ErrorCode::OffsetNotAvailable.code(),
                 code => code,

@@ -114,10 +114,7 @@ pub(crate) struct Sticky {
 
 impl Sticky {
     pub(crate) const fn new() -> Self {
-        Self {
-            current: None,
-            bytes: 0,
-        }
+        Self { current: None, bytes: 0 }
     }
 
     /// The partition for the next record; partitions without a leader are avoided.
@@ -130,9 +127,7 @@ impl Sticky {
     ) -> Option<PartitionId> {
         if let Some(current) = self.current
             && self.bytes < batch_bytes
-            && topic
-                .partition(current)
-                .is_some_and(|one| one.leader.is_some())
+            && topic.partition(current).is_some_and(|one| one.leader.is_some())
         {
             self.bytes += record_bytes;
             return Some(current);

@@ -45,10 +45,7 @@ impl fmt::Debug for Pool {
 
 impl Pool {
     pub(crate) fn new(options: ConnectionOptions) -> Self {
-        Self {
-            options,
-            slots: Mutex::default(),
-        }
+        Self { options, slots: Mutex::default() }
     }
 
     /// Returns the connection to `address`, and opens it if necessary.

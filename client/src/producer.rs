@@ -219,9 +219,7 @@ pub struct Producer {
 
 impl fmt::Debug for Producer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Producer")
-            .field("config", &self.config)
-            .finish_non_exhaustive()
+        f.debug_struct("Producer").field("config", &self.config).finish_non_exhaustive()
     }
 }
 
@@ -341,15 +339,15 @@ impl Producer {
         let _hurry = Urgent::new(&self.shared);
         let wait = self.shared.memory.acquire(bytes);
         let limit = self.config.max_block;
-        clock::timeout(&**self.client.clock(), limit, wait)
-            .await
-            .map_err(|_| ClientError::Timeout {
+        clock::timeout(&**self.client.clock(), limit, wait).await.map_err(|_| {
+            ClientError::Timeout {
                 what: format!(
                     "producer buffer memory{}",
                     detail(self.shared.lock().last_error.as_deref())
                 ),
                 timeout_ms: limit.as_millis(),
-            })
+            }
+        })
     }
 
     /// Sends all enqueued records and waits until each is acknowledged or has failed. Each [`Delivery`] has the

@@ -22,10 +22,7 @@ pub struct Connections {
 impl Connections {
     /// Creates a set of connections with the client's settings.
     pub fn new(client: &Client) -> Self {
-        Self {
-            client: client.clone(),
-            pool: Arc::new(client.new_pool()),
-        }
+        Self { client: client.clone(), pool: Arc::new(client.new_pool()) }
     }
 
     /// Returns the connection to a broker.
@@ -34,10 +31,7 @@ impl Connections {
     /// The cached metadata does not list the broker, or it cannot be reached.
     pub async fn to(&self, broker: NodeId) -> Result<RawConnection, ClientError> {
         let cluster = self.client.cluster();
-        self.pool
-            .get(cluster.reach(broker)?)
-            .await
-            .map(RawConnection)
+        self.pool.get(cluster.reach(broker)?).await.map(RawConnection)
     }
 
     /// Returns the client's connection to any broker.

@@ -98,10 +98,7 @@ mod tests {
     #[test]
     fn a_negative_throttle_time_is_ignored() {
         for (throttle_time_ms, expected_ms) in [(250, 250), (-1, 0)] {
-            let response = m::HeartbeatResponse {
-                throttle_time_ms,
-                ..Default::default()
-            };
+            let response = m::HeartbeatResponse { throttle_time_ms, ..Default::default() };
             assert_eq!(throttle_time(&response), Duration::from_millis(expected_ms));
         }
     }

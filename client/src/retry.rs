@@ -64,11 +64,7 @@ impl Outage {
     const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
     pub(crate) fn new(now: Duration) -> Self {
-        Self {
-            since: now,
-            last_failure: now,
-            next_warning: now + Self::FIRST_WARNING,
-        }
+        Self { since: now, last_failure: now, next_warning: now + Self::FIRST_WARNING }
     }
 
     /// The time from the first failure to the last.

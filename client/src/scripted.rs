@@ -60,10 +60,7 @@ struct Sent<R> {
 fn scripted<F: Future<Output = ()> + Send + 'static>(test: impl Fn(Brokers) -> F) {
     for seed in 0..5 {
         let clock = SimClock::new(0);
-        let brokers = Brokers {
-            clock: clock.clone(),
-            state: Arc::default(),
-        };
+        let brokers = Brokers { clock: clock.clone(), state: Arc::default() };
         brokers.on(|_, _: &ApiVersionsRequest| versions());
         brokers.on(|_, _: &MetadataRequest| metadata(1, 0));
         brokers.on(|_, _: &FindCoordinatorRequest| coordinator(1));
@@ -105,11 +102,7 @@ impl Brokers {
         let state = self.state.lock().unwrap();
         let sent = state.sent.iter().filter_map(|(broker, at, body)| {
             let request = body.downcast_ref::<R>()?.clone();
-            Some(Sent {
-                broker: *broker,
-                at: *at,
-                request,
-            })
+            Some(Sent { broker: *broker, at: *at, request })
         });
         sent.collect()
     }
@@ -124,10 +117,7 @@ impl Brokers {
     }
 
     async fn client_of(&self, bootstrap: NodeId) -> Client {
-        let address = HostPort {
-            host: "broker".to_owned(),
-            port: bootstrap.try_into().unwrap(),
-        };
+        let address = HostPort { host: "broker".to_owned(), port: bootstrap.try_into().unwrap() };
         let config = ClientConfig {
             transport: Some(Arc::new(self.clone())),
             clock: Arc::new(self.clock.clone()),
@@ -170,11 +160,7 @@ impl Transport for Brokers {
     fn open(&self, address: &HostPort, _: &Arc<str>) -> Option<Box<dyn Session>> {
         let (broker, (requests, received)) = (address.port.into(), mpsc::unbounded_channel());
         odeon_kernel::spawn(self.clone().serve(broker, received));
-        Some(Box::new(Connection {
-            brokers: self.clone(),
-            broker,
-            requests,
-        }))
+        Some(Box::new(Connection { brokers: self.clone(), broker, requests }))
     }
 }
 
@@ -193,11 +179,7 @@ impl Session for Connection {
                 }
             };
         }
-        let sent = (
-            self.broker,
-            self.brokers.now(),
-            odeon_protocol::for_each_api!(copy),
-        );
+        let sent = (self.broker, self.brokers.now(), odeon_protocol::for_each_api!(copy));
         self.brokers.state.lock().unwrap().sent.push(sent);
         self.requests.send(request).is_ok()
     }

@@ -92,25 +92,19 @@ impl Sasl {
     /// `PLAIN`: sends the password to the broker. Without TLS, anyone on the network can read it.
     pub fn plain(username: impl Into<String>, password: impl Into<String>) -> Self {
         let credentials = Credentials::new(username, password);
-        Self {
-            mechanism: Mechanism::Plain(credentials),
-        }
+        Self { mechanism: Mechanism::Plain(credentials) }
     }
 
     /// `SCRAM-SHA-256`: both sides prove that they know the password.
     pub fn scram_sha_256(username: impl Into<String>, password: impl Into<String>) -> Self {
         let credentials = Credentials::new(username, password);
-        Self {
-            mechanism: Mechanism::Scram(ScramHash::Sha256, credentials),
-        }
+        Self { mechanism: Mechanism::Scram(ScramHash::Sha256, credentials) }
     }
 
     /// `SCRAM-SHA-512`: both sides prove that they know the password.
     pub fn scram_sha_512(username: impl Into<String>, password: impl Into<String>) -> Self {
         let credentials = Credentials::new(username, password);
-        Self {
-            mechanism: Mechanism::Scram(ScramHash::Sha512, credentials),
-        }
+        Self { mechanism: Mechanism::Scram(ScramHash::Sha512, credentials) }
     }
 
     /// SCRAM with a delegation token: its id, and its HMAC in base64. The client acts as the token's owner.
@@ -119,13 +113,8 @@ impl Sasl {
     }
 
     pub(crate) fn scram(hash: ScramHash, username: &str, password: &str, is_token: bool) -> Self {
-        let credentials = Credentials {
-            is_token,
-            ..Credentials::new(username, password)
-        };
-        Self {
-            mechanism: Mechanism::Scram(hash, credentials),
-        }
+        let credentials = Credentials { is_token, ..Credentials::new(username, password) };
+        Self { mechanism: Mechanism::Scram(hash, credentials) }
     }
 
     /// `OAUTHBEARER`: authenticates with a token from an issuer that the brokers trust. `tokens` is called for
@@ -147,9 +136,7 @@ impl Sasl {
             let token = tokens();
             Box::pin(async move { token.await.map_err(Into::into) })
         });
-        Self {
-            mechanism: Mechanism::OAuthBearer(source),
-        }
+        Self { mechanism: Mechanism::OAuthBearer(source) }
     }
 
     /// The value of `sasl.mechanism`.
@@ -171,11 +158,7 @@ impl fmt::Debug for Sasl {
 
 impl Credentials {
     fn new(username: impl Into<String>, password: impl Into<String>) -> Self {
-        Self {
-            username: username.into(),
-            password: password.into(),
-            is_token: false,
-        }
+        Self { username: username.into(), password: password.into(), is_token: false }
     }
 }
 
@@ -185,10 +168,7 @@ mod tests {
 
     #[test]
     fn debug_output_omits_secrets() {
-        let certificate = ClientCertificate {
-            chain: Vec::new(),
-            key: b"secret".to_vec(),
-        };
+        let certificate = ClientCertificate { chain: Vec::new(), key: b"secret".to_vec() };
         let shown = format!("{:?} {certificate:?}", Sasl::plain("alice", "secret"));
         assert_eq!(shown, "Sasl(\"PLAIN\") ClientCertificate { .. }");
     }

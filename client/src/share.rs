@@ -80,12 +80,7 @@ impl LockId {
 
     #[cfg(test)]
     pub(crate) fn of_offset(offset: Offset) -> Self {
-        Self {
-            node: 0,
-            partition: (TopicId::ZERO, 0),
-            offset,
-            request: 0,
-        }
+        Self { node: 0, partition: (TopicId::ZERO, 0), offset, request: 0 }
     }
 }
 
@@ -233,9 +228,7 @@ impl ShareConsumer {
             if !records.is_empty() || deadline.is_over() {
                 return Ok(records);
             }
-            shared
-                .wait(&shared.progress, deadline.left().min(TICK))
-                .await;
+            shared.wait(&shared.progress, deadline.left().min(TICK)).await;
         }
     }
 
@@ -281,8 +274,7 @@ impl ShareConsumer {
 
     /// Returns the last error if the group's coordinator has been unavailable for the client's `api_timeout`.
     pub fn coordinator_error(&self) -> Option<ClientError> {
-        self.coordinator
-            .failing_for(self.shared.client.config().api_timeout)
+        self.coordinator.failing_for(self.shared.client.config().api_timeout)
     }
 
     /// Takes the background task's error, if it has one.

@@ -32,14 +32,8 @@ pub struct StateReader {
 
 /// The high watermarks, which include open transactions. A deposed leader may report an earlier one.
 pub async fn ends(client: &Client, partitions: &[TopicPartition]) -> Result<Ends, ClientError> {
-    let latest = partitions
-        .iter()
-        .map(|one| (one.clone(), OffsetSpec::Latest))
-        .collect();
-    let found = client
-        .admin()
-        .list_offsets(&latest, Isolation::ReadUncommitted)
-        .await?;
+    let latest = partitions.iter().map(|one| (one.clone(), OffsetSpec::Latest)).collect();
+    let found = client.admin().list_offsets(&latest, Isolation::ReadUncommitted).await?;
     let end = |one: &TopicPartition| match found.get(one) {
         Some(Some(end)) => Ok((one.clone(), end.offset)),
         _ => Err(ClientError::NoLeader(one.clone())),
@@ -63,18 +57,8 @@ impl StateReader {
             reset: OffsetReset::Error,
             ..ConsumerConfig::default()
         });
-        consumer.assign(
-            ends.keys()
-                .map(|one| (one.clone(), Start::Find(OffsetSpec::Earliest))),
-        );
-        Self {
-            client: client.clone(),
-            consumer,
-            topic_id,
-            ends,
-            max_wait,
-            deadline: None,
-        }
+        consumer.assign(ends.keys().map(|one| (one.clone(), Start::Find(OffsetSpec::Earliest))));
+        Self { client: client.clone(), consumer, topic_id, ends, max_wait, deadline: None }
     }
 
     /// A reader of the topic's first partition up to its high watermark, with uncommitted records.
@@ -85,13 +69,7 @@ impl StateReader {
     ) -> Result<Self, ClientError> {
         let id = client.topic(topic, false).await?.id;
         let ends = ends(client, &[TopicPartition::new(topic, 0)]).await?;
-        Ok(Self::new(
-            client,
-            id,
-            ends,
-            Isolation::ReadUncommitted,
-            max_wait,
-        ))
+        Ok(Self::new(client, id, ends, Isolation::ReadUncommitted, max_wait))
     }
 
     /// Moves the ends forward. Returns `false` if they cannot belong to the same logs, so that a new reader is needed.
@@ -109,9 +87,7 @@ impl StateReader {
 
     /// Whether polls have returned every record before the ends.
     pub fn is_at_end(&self) -> bool {
-        self.ends
-            .iter()
-            .all(|(one, end)| self.position(one) >= *end)
+        self.ends.iter().all(|(one, end)| self.position(one) >= *end)
     }
 
     /// The next records. None is skipped: the caller decides about each that `decode` rejects. Cancel safe.

@@ -38,10 +38,7 @@ pub(crate) struct Listing {
 
 impl Listing {
     pub(crate) fn new(blocked: &BlockedRecords, record: &ConsumedRecord) -> Self {
-        Self {
-            blocked: Arc::clone(blocked),
-            key: (record.partition.clone(), record.offset),
-        }
+        Self { blocked: Arc::clone(blocked), key: (record.partition.clone(), record.offset) }
     }
 
     pub(crate) fn update(&self, reason: &str) {
@@ -83,13 +80,7 @@ impl Subscription {
         blocked: BlockedRecords,
         run: impl FnOnce(StopSignal) -> BoxFuture<'static, Result<(), ClientError>>,
     ) -> Self {
-        Self::spawn_for(
-            client,
-            &config.group_id,
-            config.rebalance_timeout / 2,
-            blocked,
-            run,
-        )
+        Self::spawn_for(client, &config.group_id, config.rebalance_timeout / 2, blocked, run)
     }
 
     /// `after_drop` is the drain timeout of a subscription that is dropped.
@@ -159,10 +150,7 @@ impl Subscription {
     pub async fn stop_with_timeout(mut self, drain_timeout: Duration) {
         let _ = self.stop.send(drain_timeout);
         let limit = drain_timeout.saturating_add(CLOSE_TIMEOUT);
-        if clock::timeout(&*self.clock, limit, &mut self.task)
-            .await
-            .is_err()
-        {
+        if clock::timeout(&*self.clock, limit, &mut self.task).await.is_err() {
             self.task.abort();
             tracing::warn!(
                 group = self.group,

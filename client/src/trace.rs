@@ -21,11 +21,7 @@ pub(crate) fn in_span<F: Future>(
     group: &str,
     attempt: F,
 ) -> impl Future<Output = F::Output> + use<F> {
-    let header = |name| {
-        record
-            .header(name)
-            .filter(|value| value.len() <= MAX_HEADER_BYTES)
-    };
+    let header = |name| record.header(name).filter(|value| value.len() <= MAX_HEADER_BYTES);
     let traceparent = header(TRACEPARENT);
     let span = tracing::info_span!(
         "handle",

@@ -177,8 +177,7 @@ impl TypedConsumer {
     where
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        self.start_with_decoder(|record| std::future::ready(Ok(record)), handler)
-            .await
+        self.start_with_decoder(|record| std::future::ready(Ok(record)), handler).await
     }
 
     /// Like [`start`](Self::start), with a decoder that may depend on a service such as a schema registry. The timeout
@@ -248,17 +247,11 @@ impl TypedConsumer {
             "a group id and at least one topic"
         } else if group.auto_commit_interval.is_none() {
             "an auto_commit_interval, at which it commits the handled records"
-        } else if self
-            .dead_letters
-            .as_ref()
-            .is_some_and(|topic| group.topics.contains(topic))
-        {
+        } else if self.dead_letters.as_ref().is_some_and(|topic| group.topics.contains(topic)) {
             "a dead letter topic that is not one of its inputs"
         } else {
             return group.check();
         };
-        Err(ClientError::InvalidConfig(format!(
-            "a typed consumer requires {problem}"
-        )))
+        Err(ClientError::InvalidConfig(format!("a typed consumer requires {problem}")))
     }
 }

@@ -164,11 +164,7 @@ impl Workers {
     fn idle(&self) -> usize {
         let members = self.0.borrow();
         members.idle.len()
-            - members
-                .idle
-                .iter()
-                .take_while(|(_, worker)| worker.has_stopped())
-                .count()
+            - members.idle.iter().take_while(|(_, worker)| worker.has_stopped()).count()
     }
 
     /// Takes the worker that has been idle longest.
@@ -180,11 +176,7 @@ impl Workers {
             members.busy.extend(found.as_ref().map(|(id, _)| *id));
             false
         });
-        found.map(|(id, worker)| BusyWorker {
-            id,
-            worker,
-            workers: self.clone(),
-        })
+        found.map(|(id, worker)| BusyWorker { id, worker, workers: self.clone() })
     }
 }
 
@@ -196,9 +188,7 @@ impl Default for Workers {
 
 impl fmt::Debug for Workers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Workers")
-            .field("idle", &self.idle())
-            .finish_non_exhaustive()
+        f.debug_struct("Workers").field("idle", &self.idle()).finish_non_exhaustive()
     }
 }
 

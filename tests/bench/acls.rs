@@ -30,16 +30,9 @@ type Arrangement = (&'static str, fn(usize) -> Acl);
 
 const ARRANGEMENTS: [Arrangement; 3] = [
     ("1,000 users with 100 topics each", |number| {
-        Acl::allow(
-            format!("User:service-{}", number / 100),
-            Write,
-            Topic,
-            topic(number),
-        )
+        Acl::allow(format!("User:service-{}", number / 100), Write, Topic, topic(number))
     }),
-    ("one user with 100,000 topics", |number| {
-        Acl::allow(USER, Write, Topic, topic(number))
-    }),
+    ("one user with 100,000 topics", |number| Acl::allow(USER, Write, Topic, topic(number))),
     ("one user with 100,000 prefixes", |number| {
         Acl::allow(USER, Write, Topic, topic(number)).prefixed()
     }),
@@ -53,36 +46,24 @@ async fn start(acl: Option<fn(usize) -> Acl>) -> Result<(Node, Producer)> {
     let mut builder = Node::builder();
     if acl.is_some() {
         let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-        builder = builder
-            .set("authorizer.class.name", class)
-            .set("odeon.acl.local.principal", USER);
+        builder =
+            builder.set("authorizer.class.name", class).set("odeon.acl.local.principal", USER);
     }
     let node = builder.start().await?;
     if let Some(acl) = acl {
         let mut acls: Vec<Acl> = (0..ACLS).map(acl).collect();
-        acls.push(Acl::allow(
-            USER,
-            odeon_client::AclOperation::Create,
-            Topic,
-            TOPIC,
-        ));
+        acls.push(Acl::allow(USER, odeon_client::AclOperation::Create, Topic, TOPIC));
         for chunk in acls.chunks(10_000) {
             node.handle().controller.create_acls(chunk.to_vec()).await?;
         }
     }
-    let config = ProducerConfig {
-        linger: Duration::ZERO,
-        ..ProducerConfig::default()
-    };
+    let config = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::default() };
     let producer = node.client().await?.producer(config)?;
     Ok((node, producer))
 }
 
 fn time_verdict(node: &Node) -> Duration {
-    let requester = Requester {
-        principal: USER,
-        host: "10.0.0.1",
-    };
+    let requester = Requester { principal: USER, host: "10.0.0.1" };
     let (authorizer, started) = (&node.gateway().authorizer, Instant::now());
     for _ in 0..VERDICTS {
         let resource = black_box(Resource::topic(TOPIC));

@@ -52,9 +52,7 @@ fn processor_time() -> Result<Duration> {
     // Behind the name, which may contain anything: user and system time are the 12th and 13th, in ticks.
     let (_, fields) = stat.rsplit_once(')').ok_or("no times")?;
     let ticks = fields.split_whitespace().skip(11).take(2);
-    let ticks = ticks
-        .map(str::parse::<u64>)
-        .sum::<std::result::Result<u64, _>>()?;
+    let ticks = ticks.map(str::parse::<u64>).sum::<std::result::Result<u64, _>>()?;
     Ok(Duration::from_millis(ticks * 10))
 }
 
@@ -87,10 +85,7 @@ fn starts() -> Result<()> {
         ms(STARTS / 2),
         ms(STARTS - 1)
     );
-    println!(
-        "resident growth: {:.1} MB",
-        grown_kb[STARTS / 2] as f64 / 1_000.0
-    );
+    println!("resident growth: {:.1} MB", grown_kb[STARTS / 2] as f64 / 1_000.0);
     Ok(())
 }
 
@@ -127,10 +122,8 @@ async fn measured(work: impl Future<Output = Result<()>>) -> Result<String> {
 
 async fn round_trips(client: &Client) -> Result<(u128, u128)> {
     // With the default linger, every record would wait 5 ms and hide the difference between the paths.
-    let producer = client.producer(ProducerConfig {
-        linger: Duration::ZERO,
-        ..ProducerConfig::default()
-    })?;
+    let producer =
+        client.producer(ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::default() })?;
     let mut times_us = Vec::with_capacity(ROUND_TRIPS);
     for _ in 0..ROUND_TRIPS {
         let begun = Instant::now();
@@ -146,9 +139,7 @@ async fn write(client: &Client) -> Result<()> {
     let producer = client.producer(Default::default())?;
     let value = bytes::Bytes::from(vec![b'x'; RECORD_BYTES]);
     for _ in 0..RECORDS {
-        producer
-            .enqueue(Record::to("many").value(value.clone()))
-            .await?;
+        producer.enqueue(Record::to("many").value(value.clone())).await?;
     }
     producer.close().await;
     Ok(())
@@ -156,10 +147,7 @@ async fn write(client: &Client) -> Result<()> {
 
 async fn read(client: &Client) -> Result<()> {
     let mut consumer = client.consumer(ConsumerConfig::default());
-    let all = (
-        TopicPartition::new("many", 0),
-        Start::Find(OffsetSpec::Earliest),
-    );
+    let all = (TopicPartition::new("many", 0), Start::Find(OffsetSpec::Earliest));
     consumer.assign([all]);
     let mut left = RECORDS;
     while left > 0 {

@@ -35,10 +35,7 @@ const BATCH_BYTES: usize = 16 << 10;
 const REQUESTS: usize = if cfg!(debug_assertions) { 300 } else { 3_000 };
 
 async fn produce(client: &mut TcpStream, topic: &str, batch: Bytes) -> Result<Duration> {
-    let partition = PartitionProduceData {
-        records: Some(batch),
-        ..Default::default()
-    };
+    let partition = PartitionProduceData { records: Some(batch), ..Default::default() };
     let topic = TopicProduceData {
         name: topic.to_owned(),
         partition_data: vec![partition],
@@ -65,25 +62,10 @@ async fn time_load(node: &Node) -> Result<()> {
     let fields = (0..10)
         .map(|index| format!(r#"{{\"name\":\"field_{index}\",\"type\":[\"null\",\"string\"]}}"#));
     let fields = fields.collect::<Vec<_>>().join(",");
-    let topic = node
-        .handle()
-        .image
-        .get()
-        .topic("_schemas")
-        .ok_or("no topic")?
-        .id;
-    let leader = node
-        .handle()
-        .routing
-        .get(topic, 0)
-        .ok_or("no leader")?
-        .leader;
+    let topic = node.handle().image.get().topic("_schemas").ok_or("no topic")?.id;
+    let leader = node.handle().routing.get(topic, 0).ok_or("no leader")?.leader;
     for id in 1..=SCHEMAS {
-        let name = format!(
-            r#""subject":"t{}-value","version":{}"#,
-            id % 10_000,
-            1 + id / 10_000
-        );
+        let name = format!(r#""subject":"t{}-value","version":{}"#, id % 10_000, 1 + id / 10_000);
         let schema = format!(r#"{{\"type\":\"record\",\"name\":\"R{id}\",\"fields\":[{fields}]}}"#);
         let key = format!(r#"{{"keytype":"SCHEMA",{name},"magic":1}}"#);
         let value = format!(r#"{{{name},"id":{id},"schema":"{schema}","deleted":false}}"#);
@@ -104,16 +86,10 @@ async fn time_load(node: &Node) -> Result<()> {
         }
     }
     let (registry, started) = (&node.gateway().registry, Instant::now());
-    while registry
-        .request(Request::new("GET", "/config", ""), Arc::new(Unrestricted))
-        .await
-        .status
+    while registry.request(Request::new("GET", "/config", ""), Arc::new(Unrestricted)).await.status
         != 200
     {
-        assert!(
-            started.elapsed() < Duration::from_secs(120),
-            "the topic does not load"
-        );
+        assert!(started.elapsed() < Duration::from_secs(120), "the topic does not load");
     }
     let (elapsed, loaded) = (started.elapsed(), registry.statistics());
     assert_eq!(loaded.versions, SCHEMAS);
@@ -129,21 +105,13 @@ async fn time_validation(
     codec: Compression,
     value_bytes: usize,
 ) -> Result<()> {
-    let (mut builder, rng) = (
-        BatchBuilder::new().codec(codec),
-        odeon_kernel::Rng::from_seed(1),
-    );
+    let (mut builder, rng) = (BatchBuilder::new().codec(codec), odeon_kernel::Rng::from_seed(1));
     for _ in 0..BATCH_BYTES / value_bytes {
         let letters = (5..value_bytes).map(|_| b'a' + rng.below(8) as u8);
         builder.push(
             -1,
             None,
-            Some(
-                &[0, 0, 0, 0, 1]
-                    .into_iter()
-                    .chain(letters)
-                    .collect::<Vec<_>>(),
-            ),
+            Some(&[0, 0, 0, 0, 1].into_iter().chain(letters).collect::<Vec<_>>()),
             &[],
         )?;
     }
@@ -164,15 +132,8 @@ async fn time_validation(
 async fn main() -> Result<()> {
     let node = Node::builder().start().await?;
     let mut topics = ["t0", "t1", "_schemas"].map(NewTopic::named);
-    topics[1].configs.push((
-        "confluent.value.schema.validation".to_owned(),
-        "true".to_owned(),
-    ));
-    node.client()
-        .await?
-        .admin()
-        .create_topics(&topics, false)
-        .await?;
+    topics[1].configs.push(("confluent.value.schema.validation".to_owned(), "true".to_owned()));
+    node.client().await?.admin().create_topics(&topics, false).await?;
     time_load(&node).await?;
     let mut client = TcpStream::connect(node.bootstrap()).await?;
     client.set_nodelay(true)?;

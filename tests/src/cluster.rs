@@ -188,14 +188,9 @@ impl ClusterBuilder {
     /// One does not start.
     pub async fn start(self) -> TestCluster {
         let cluster = self.build();
-        let boots: Vec<_> = cluster
-            .ids()
-            .map(|id| spawn(cluster.clone().boot(id)))
-            .collect();
+        let boots: Vec<_> = cluster.ids().map(|id| spawn(cluster.clone().boot(id))).collect();
         for boot in boots {
-            boot.await
-                .expect("a boot does not panic")
-                .expect("the node starts");
+            boot.await.expect("a boot does not panic").expect("the node starts");
         }
         cluster
     }
@@ -215,13 +210,7 @@ impl ClusterBuilder {
                 machine.watch(*id, history.clone());
             }
         }
-        let cluster = TestCluster {
-            inner: Arc::new(Inner {
-                builder: self,
-                network,
-                machines,
-            }),
-        };
+        let cluster = TestCluster { inner: Arc::new(Inner { builder: self, network, machines }) };
         for id in cluster.ids() {
             cluster.slow_disk(id, None);
             cluster.hang_disk(id, None);
@@ -253,9 +242,7 @@ struct Inner {
 
 impl fmt::Debug for TestCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("TestCluster")
-            .field("running", &self.running())
-            .finish_non_exhaustive()
+        f.debug_struct("TestCluster").field("running", &self.running()).finish_non_exhaustive()
     }
 }
 
@@ -327,8 +314,7 @@ impl TestCluster {
         bytes: u64,
         foreign_percent: u64,
     ) {
-        self.machine(id)
-            .set_volume(directory, bytes, foreign_percent);
+        self.machine(id).set_volume(directory, bytes, foreign_percent);
     }
 
     /// A node's clock, which may be told to jump.
@@ -401,10 +387,8 @@ impl TestCluster {
             mesh: MeshSource::Local(self.inner.network.clone()),
             ..NodeOptions::new(self.config(id))
         };
-        let store = builder
-            .stores
-            .get(&id)
-            .map(|store| (builder.wrap_store)(Arc::new(store.clone())));
+        let store =
+            builder.stores.get(&id).map(|store| (builder.wrap_store)(Arc::new(store.clone())));
         // In a task of its own, which goes on when this life is over meanwhile.
         let start = spawn(Box::pin(Node::start_on_with_store(seams, options, store)));
         let started = life.or_end(start).await;
@@ -441,10 +425,7 @@ impl TestCluster {
         let client = format!("PLAINTEXT://node{id}:9092");
         let (roles, listeners) = match self.is_voter(id) {
             true if !self.is_broker(id) => ("controller", format!("CONTROLLER://node{id}:9093")),
-            true => (
-                "broker,controller",
-                format!("{client},CONTROLLER://node{id}:9093"),
-            ),
+            true => ("broker,controller", format!("{client},CONTROLLER://node{id}:9093")),
             false => ("broker", client),
         };
         for (key, value) in [
@@ -549,10 +530,7 @@ impl TestCluster {
 
     /// The brokers that are running.
     pub fn running_brokers(&self) -> Vec<NodeId> {
-        self.running()
-            .into_iter()
-            .filter(|id| self.is_broker(*id))
-            .collect()
+        self.running().into_iter().filter(|id| self.is_broker(*id)).collect()
     }
 
     /// A stream to a node that runs, as a client would have it.
@@ -593,9 +571,7 @@ impl TestCluster {
             .running()
             .into_iter()
             .filter_map(|id| self.with_node(id, |node| *node.handle().quorum.role().borrow()));
-        roles
-            .max_by_key(|role| role.term)
-            .and_then(|role| role.leader)
+        roles.max_by_key(|role| role.term).and_then(|role| role.leader)
     }
 
     /// The leader of a partition and its epoch, by the newest image.

@@ -37,10 +37,7 @@ impl Default for NodeBuilder {
         let properties = [
             ("node.id", "1"),
             ("process.roles", "broker,controller"),
-            (
-                "listeners",
-                "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-            ),
+            ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
             ("controller.listener.names", "CONTROLLER"),
             ("controller.quorum.voters", "1@127.0.0.1:0"),
             ("offsets.topic.replication.factor", "1"),
@@ -51,10 +48,7 @@ impl Default for NodeBuilder {
             ("group.initial.rebalance.delay.ms", "0"),
         ];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Self {
-            properties: properties.into(),
-            authorizer: Arc::new(AllowAll),
-        }
+        Self { properties: properties.into(), authorizer: Arc::new(AllowAll) }
     }
 }
 
@@ -78,8 +72,7 @@ impl NodeBuilder {
     /// # Panics
     /// It does not start.
     pub async fn start(self) -> TestNode {
-        self.start_in(TempDir::new().expect("a temporary directory"))
-            .await
+        self.start_in(TempDir::new().expect("a temporary directory")).await
     }
 
     async fn start_in(mut self, dir: TempDir) -> TestNode {
@@ -88,18 +81,10 @@ impl NodeBuilder {
         let properties = self.properties.clone().into_iter().collect();
         let (config, unknown) = BrokerConfig::from_properties(&properties).expect("a valid config");
         assert!(unknown.is_empty(), "unknown properties: {unknown:?}");
-        let options = NodeOptions {
-            authorizer: self.authorizer.clone(),
-            ..NodeOptions::new(config)
-        };
-        let node = Box::pin(Node::start(options))
-            .await
-            .expect("the node starts");
-        TestNode {
-            node,
-            builder: self,
-            dir,
-        }
+        let options =
+            NodeOptions { authorizer: self.authorizer.clone(), ..NodeOptions::new(config) };
+        let node = Box::pin(Node::start(options)).await.expect("the node starts");
+        TestNode { node, builder: self, dir }
     }
 }
 
@@ -132,11 +117,7 @@ impl TestNode {
     /// There is no such listener.
     pub fn address_of(&self, listener: &str) -> SocketAddr {
         let listeners = self.node.listeners();
-        listeners
-            .iter()
-            .find(|(name, _)| name == listener)
-            .expect("the listener is there")
-            .1
+        listeners.iter().find(|(name, _)| name == listener).expect("the listener is there").1
     }
 
     /// Opens a connection.
@@ -207,9 +188,7 @@ impl TestNode {
             names.find(|name| coordinator_for(name, count) == partition)
         };
         let names = (0..count).map(name);
-        names
-            .map(|name| name.expect("some name falls on each partition"))
-            .collect()
+        names.map(|name| name.expect("some name falls on each partition")).collect()
     }
 }
 
@@ -268,42 +247,25 @@ pub fn create_topic_request(
         configs: configs.collect(),
         ..Default::default()
     };
-    CreateTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: 10_000,
-        ..Default::default()
-    }
+    CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() }
 }
 
 /// A request for the metadata of one topic by name.
 pub fn metadata_request(name: &str) -> MetadataRequest {
-    let asked = MetadataRequestTopic {
-        name: Some(name.to_owned()),
-        ..Default::default()
-    };
-    MetadataRequest {
-        topics: Some(vec![asked]),
-        ..Default::default()
-    }
+    let asked = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
+    MetadataRequest { topics: Some(vec![asked]), ..Default::default() }
 }
 
 /// A request for one offset by its time, or -1 for the latest and -2 for the earliest.
 pub fn list_offset_request(name: &str, partition: i32, timestamp: i64) -> ListOffsetsRequest {
-    let partition = ListOffsetsPartition {
-        partition_index: partition,
-        timestamp,
-        ..Default::default()
-    };
+    let partition =
+        ListOffsetsPartition { partition_index: partition, timestamp, ..Default::default() };
     let topic = ListOffsetsTopic {
         name: name.to_owned(),
         partitions: vec![partition],
         ..Default::default()
     };
-    ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![topic],
-        ..Default::default()
-    }
+    ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
 }
 
 /// Waits until the metadata names a leader for every partition, and it serves reads.
@@ -331,41 +293,22 @@ async fn serves(connection: &mut RawConnection, name: &str, partitions: usize) -
         ..Default::default()
     });
     let partitions = partitions.collect();
-    let topic = ListOffsetsTopic {
-        name: name.to_owned(),
-        partitions,
-        ..Default::default()
-    };
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let topic = ListOffsetsTopic { name: name.to_owned(), partitions, ..Default::default() };
+    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     let answer = connection.call(7, &request).await;
-    answer.topics[0]
-        .partitions
-        .iter()
-        .all(|partition| partition.error_code == 0)
+    answer.topics[0].partitions.iter().all(|partition| partition.error_code == 0)
 }
 
 /// A request to produce one batch by topic name, acknowledged by all replicas.
 pub fn produce_request(topic: &str, partition: i32, batch: Bytes) -> ProduceRequest {
-    let data = PartitionProduceData {
-        index: partition,
-        records: Some(batch),
-        ..Default::default()
-    };
+    let data =
+        PartitionProduceData { index: partition, records: Some(batch), ..Default::default() };
     let topic = TopicProduceData {
         name: topic.to_owned(),
         partition_data: vec![data],
         ..Default::default()
     };
-    ProduceRequest {
-        acks: -1,
-        timeout_ms: 10_000,
-        topic_data: vec![topic],
-        ..Default::default()
-    }
+    ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
 }
 
 /// Produces one batch by topic name; what became of it.
@@ -375,9 +318,7 @@ pub async fn produce(
     partition: i32,
     batch: Bytes,
 ) -> PartitionProduceResponse {
-    let mut answer = connection
-        .call(12, &produce_request(topic, partition, batch))
-        .await;
+    let mut answer = connection.call(12, &produce_request(topic, partition, batch)).await;
     answer.responses.remove(0).partition_responses.remove(0)
 }
 
@@ -387,14 +328,8 @@ pub async fn produce(
 /// It takes too long.
 pub async fn find_coordinator(connection: &mut RawConnection, group: &str) {
     use odeon_protocol::messages::HeartbeatRequest;
-    let request = FindCoordinatorRequest {
-        key: group.to_owned(),
-        ..Default::default()
-    };
-    let heartbeat = HeartbeatRequest {
-        group_id: group.to_owned(),
-        ..Default::default()
-    };
+    let request = FindCoordinatorRequest { key: group.to_owned(), ..Default::default() };
+    let heartbeat = HeartbeatRequest { group_id: group.to_owned(), ..Default::default() };
     for _ in 0..2_000 {
         if connection.call(3, &request).await.error_code == 0 {
             let code = ErrorCode::from_code(connection.call(3, &heartbeat).await.error_code);
@@ -412,11 +347,7 @@ pub async fn find_coordinator(connection: &mut RawConnection, group: &str) {
 /// # Panics
 /// It takes too long.
 pub async fn find_transaction_coordinator(connection: &mut RawConnection, id: &str) {
-    let request = FindCoordinatorRequest {
-        key: id.to_owned(),
-        key_type: 1,
-        ..Default::default()
-    };
+    let request = FindCoordinatorRequest { key: id.to_owned(), key_type: 1, ..Default::default() };
     let describe = DescribeTransactionsRequest {
         transactional_ids: vec![id.to_owned()],
         ..Default::default()

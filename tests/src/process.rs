@@ -60,10 +60,7 @@ struct Place {
 }
 
 impl Place {
-    const LOOPBACK: Self = Self {
-        host: Ipv4Addr::LOCALHOST,
-        namespace: None,
-    };
+    const LOOPBACK: Self = Self { host: Ipv4Addr::LOCALHOST, namespace: None };
 }
 
 /// What a command of the binary says as JSON, or why it fails. It has two minutes.
@@ -117,11 +114,7 @@ impl NodeProcess {
     /// A broker without a controller that does not run yet. It finds the voters by asking `controllers`.
     pub fn prepare_broker(id: i32, controllers: &[Self]) -> Self {
         let address = |node: &Self| format!("{}:{}", node.place.host, node.ports[1]);
-        let servers = controllers
-            .iter()
-            .map(address)
-            .collect::<Vec<_>>()
-            .join(",");
+        let servers = controllers.iter().map(address).collect::<Vec<_>>().join(",");
         let ports = free_ports();
         let listeners = format!("PLAINTEXT://127.0.0.1:{}", ports[0]);
         let settings = [
@@ -188,10 +181,7 @@ impl NodeProcess {
     /// # Panics
     /// Never.
     pub fn home(&self) -> &Path {
-        self.home
-            .as_ref()
-            .expect("there until it is dropped")
-            .path()
+        self.home.as_ref().expect("there until it is dropped").path()
     }
 
     /// The log directory.
@@ -243,10 +233,8 @@ impl NodeProcess {
     /// It runs already, or cannot be started.
     pub fn launch(&mut self) {
         assert!(self.child.is_none(), "the node runs already");
-        let child = Process::start(
-            &mut self.command(self.ports, &[]),
-            &self.home().join("node.log"),
-        );
+        let child =
+            Process::start(&mut self.command(self.ports, &[]), &self.home().join("node.log"));
         self.child = Some(child.expect("the binary starts"));
     }
 
@@ -266,17 +254,12 @@ impl NodeProcess {
     pub fn rival(&self, same_ports: bool, settings: &[(&str, &str)]) -> Output {
         let ports = if same_ports { self.ports } else { free_ports() };
         let mut command = self.command(ports, settings);
-        let mut child = command
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary starts");
+        let mut child = command.stderr(Stdio::piped()).spawn().expect("the binary starts");
         if odeon_launcher::poll(READY_LIMIT, || child.try_wait().transpose().ok_or(())).is_err() {
             let _ = child.kill();
             panic!("the second node runs: {:?}", child.wait_with_output());
         }
-        child
-            .wait_with_output()
-            .expect("an ended process has an output")
+        child.wait_with_output().expect("an ended process has an output")
     }
 
     fn command(&self, ports: [u16; 2], more: &[(&str, &str)]) -> Command {
@@ -307,10 +290,8 @@ impl NodeProcess {
             (None, None) => Command::new(&self.program),
             (None, Some(bytes)) => {
                 // The limit must be there from the start, or the allocator reserves all of it at once.
-                let script = format!(
-                    r#"ulimit -d {} && ulimit -c 0 && exec "$0" "$@""#,
-                    bytes / 1024
-                );
+                let script =
+                    format!(r#"ulimit -d {} && ulimit -c 0 && exec "$0" "$@""#, bytes / 1024);
                 let mut shell = Command::new("/bin/sh");
                 shell.args(["-c", &script]).arg(&self.program);
                 shell
@@ -353,11 +334,8 @@ impl Drop for NodeProcess {
         if thread::panicking()
             && let Some(home) = self.home.take()
         {
-            let _ = writeln!(
-                io::stderr(),
-                "the node's directory is kept: {}",
-                home.keep().display()
-            );
+            let _ =
+                writeln!(io::stderr(), "the node's directory is kept: {}", home.keep().display());
         }
     }
 }

@@ -42,12 +42,7 @@ impl Proxy {
         let address = listener.local_addr().expect("it is bound");
         let (node, cuts) = (Arc::new(OnceLock::new()), Arc::new(AtomicUsize::new(0)));
         let serving = serve(listener, Rng::from_seed(seed), node.clone(), cuts.clone());
-        Self {
-            address,
-            node,
-            cuts,
-            _task: TaskGuard::spawn(serving),
-        }
+        Self { address, node, cuts, _task: TaskGuard::spawn(serving) }
     }
 
     /// Where it listens.

@@ -52,10 +52,7 @@ impl RawConnection {
     pub async fn open(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).await.expect("the node listens");
         stream.set_nodelay(true).expect("a socket has options");
-        Self {
-            stream,
-            correlation_id: 0,
-        }
+        Self { stream, correlation_id: 0 }
     }
 
     /// Sends bytes as they are. A connection that the node closed swallows them.
@@ -81,9 +78,7 @@ impl RawConnection {
 
     /// The next frame, the end, or silence.
     pub async fn receive(&mut self, limit: Duration) -> Reply {
-        timeout(limit, self.read_frame())
-            .await
-            .unwrap_or(Reply::Silence)
+        timeout(limit, self.read_frame()).await.unwrap_or(Reply::Silence)
     }
 
     async fn read_frame(&mut self) -> Reply {
@@ -118,9 +113,7 @@ impl RawConnection {
     /// # Panics
     /// Something else came.
     pub async fn answer<R: Request>(&mut self, version: i16) -> (i32, R::Response) {
-        self.try_answer::<R>(version)
-            .await
-            .unwrap_or_else(|error| panic!("{error}"))
+        self.try_answer::<R>(version).await.unwrap_or_else(|error| panic!("{error}"))
     }
 
     /// Sends a request and awaits its answer.

@@ -20,11 +20,7 @@ pub fn batch(timestamp_ms: i64, values: &[&str]) -> Bytes {
 /// No values.
 pub fn batch_of(producer: (i64, i16, i32), values: &[&str]) -> Bytes {
     let (id, epoch, sequence) = producer;
-    batch_from(
-        BatchBuilder::new().producer(id, epoch, sequence),
-        1_000,
-        values,
-    )
+    batch_from(BatchBuilder::new().producer(id, epoch, sequence), 1_000, values)
 }
 
 /// As [`batch`], from a builder with settings of its own.
@@ -34,9 +30,7 @@ pub fn batch_of(producer: (i64, i16, i32), values: &[&str]) -> Bytes {
 pub fn batch_from(mut builder: BatchBuilder, timestamp_ms: i64, values: &[&str]) -> Bytes {
     for (index, value) in values.iter().enumerate() {
         let (key, at) = (format!("k{index}"), timestamp_ms + index as i64);
-        builder
-            .push(at, Some(key.as_bytes()), Some(value.as_bytes()), &[])
-            .expect("it is small");
+        builder.push(at, Some(key.as_bytes()), Some(value.as_bytes()), &[]).expect("it is small");
     }
     builder.build().expect("a batch has records").into()
 }
@@ -47,9 +41,7 @@ pub fn batch_from(mut builder: BatchBuilder, timestamp_ms: i64, values: &[&str])
 /// Never.
 pub fn transactional(producer: (i64, i16, i32), value: &str) -> PreparedBatch {
     let (id, epoch, sequence) = producer;
-    let builder = BatchBuilder::new()
-        .producer(id, epoch, sequence)
-        .transactional(true);
+    let builder = BatchBuilder::new().producer(id, epoch, sequence).transactional(true);
     PreparedBatch::from_trusted(batch_from(builder, 1_000, &[value])).expect("it is sound")
 }
 
@@ -95,7 +87,5 @@ pub fn is_intact(set: &Bytes) -> bool {
 /// # Panics
 /// The record set is broken.
 pub fn headers(set: &Bytes) -> Vec<BatchHeader> {
-    split_batches(set.clone())
-        .map(|batch| batch.expect("whole batches").0)
-        .collect()
+    split_batches(set.clone()).map(|batch| batch.expect("whole batches").0).collect()
 }

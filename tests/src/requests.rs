@@ -27,11 +27,8 @@ pub fn fetch_request(
         partition_max_bytes: max_bytes,
         ..Default::default()
     };
-    let topic = FetchTopic {
-        topic: topic.to_owned(),
-        partitions: vec![asked],
-        ..Default::default()
-    };
+    let topic =
+        FetchTopic { topic: topic.to_owned(), partitions: vec![asked], ..Default::default() };
     FetchRequest {
         replica_id: -1,
         max_wait_ms,
@@ -139,13 +136,6 @@ pub fn heartbeat_request(group: &str, (member_id, generation): (&str, i32)) -> H
 
 /// A member's farewell.
 pub fn leave_request(group: &str, member_id: &str) -> LeaveGroupRequest {
-    let member = MemberIdentity {
-        member_id: member_id.to_owned(),
-        ..Default::default()
-    };
-    LeaveGroupRequest {
-        group_id: group.to_owned(),
-        members: vec![member],
-        ..Default::default()
-    }
+    let member = MemberIdentity { member_id: member_id.to_owned(), ..Default::default() };
+    LeaveGroupRequest { group_id: group.to_owned(), members: vec![member], ..Default::default() }
 }

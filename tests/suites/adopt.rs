@@ -12,10 +12,7 @@ use crate::cli::odeon;
 
 /// Runs a command that must succeed; its output.
 fn ok(line: &str, more: &[&str], input: &str) -> String {
-    let arguments: Vec<_> = line
-        .split_whitespace()
-        .chain(more.iter().copied())
-        .collect();
+    let arguments: Vec<_> = line.split_whitespace().chain(more.iter().copied()).collect();
     let output = odeon(&arguments, input);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{line}: {errors}");
@@ -24,10 +21,7 @@ fn ok(line: &str, more: &[&str], input: &str) -> String {
 
 /// Runs a command that must fail; what it says.
 fn fails(line: &str, more: &[&str]) -> String {
-    let arguments: Vec<_> = line
-        .split_whitespace()
-        .chain(more.iter().copied())
-        .collect();
+    let arguments: Vec<_> = line.split_whitespace().chain(more.iter().copied()).collect();
     let output = odeon(&arguments, "");
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{line}: {errors}");
@@ -61,10 +55,8 @@ fn offsets(node: &NodeProcess) -> serde_json::Value {
 #[test]
 fn a_topic_of_another_log_directory_is_served_with_its_records_and_its_groups() {
     // Like a Kafka broker, this node leaves no journal when it is killed.
-    let mut old = NodeProcess::start(&[
-        ("log.segment.bytes", "1048576"),
-        ("odeon.log.journal.bytes", "0"),
-    ]);
+    let mut old =
+        NodeProcess::start(&[("log.segment.bytes", "1048576"), ("odeon.log.journal.bytes", "0")]);
     let at = old.address().to_string();
     ok("topic create orders --partitions 2", &["-b", &at], "");
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
@@ -84,15 +76,9 @@ fn a_topic_of_another_log_directory_is_served_with_its_records_and_its_groups() 
     assert!(running.contains("in use by another process"), "{running}");
     old.kill();
     let checked = ok(&format!("{adopt} --validate-only"), &arguments, "");
-    assert!(
-        checked.contains("orders: could be adopted, 2 partitions"),
-        "{checked}"
-    );
+    assert!(checked.contains("orders: could be adopted, 2 partitions"), "{checked}");
     let adopted = ok(adopt, &arguments, "");
-    assert!(
-        adopted.contains("orders: adopted, 2 partitions"),
-        "{adopted}"
-    );
+    assert!(adopted.contains("orders: adopted, 2 partitions"), "{adopted}");
     let again = fails(adopt, &arguments);
     assert!(again.contains("TOPIC_ALREADY_EXISTS"), "{again}");
 
@@ -154,10 +140,7 @@ fn logs_that_no_topic_claims_are_set_aside_and_kept_until_they_are_taken_back() 
     ok("topic adopt --move", &[ghost, "--data", path(&data)], "");
     assert_eq!(folders(&data, "-stray").len(), 1);
     node.start_again();
-    let ghost: Vec<_> = before
-        .iter()
-        .map(|line| line.replace("\"orders\"", "\"ghost\""))
-        .collect();
+    let ghost: Vec<_> = before.iter().map(|line| line.replace("\"orders\"", "\"ghost\"")).collect();
     assert_eq!(records(&node, "ghost"), ghost);
 }
 
@@ -166,16 +149,8 @@ fn files_are_shown_as_they_are_and_damage_ends_with_an_error() {
     let mut node = NodeProcess::start(&[]);
     let at = node.address().to_string();
     ok("topic create orders --partitions 1", &["-b", &at], "");
-    ok(
-        "produce orders -K : -z zstd",
-        &["-b", &at],
-        "k:first\nk:second\n",
-    );
-    ok(
-        "consume orders -g readers --from beginning -n 2",
-        &["-b", &at],
-        "",
-    );
+    ok("produce orders -K : -z zstd", &["-b", &at], "k:first\nk:second\n");
+    ok("consume orders -g readers --from beginning -n 2", &["-b", &at], "");
     node.stop("TERM");
     let folder = node.data().join("orders-0");
     let text = ok("dump-log --deep", &[path(&folder)], "");
@@ -183,12 +158,9 @@ fn files_are_shown_as_they_are_and_damage_ends_with_an_error() {
     assert!(text.contains("key: k payload: second"), "{text}");
     assert!(text.contains("topicId: "), "{text}");
     let groups = folders(&node.data(), "");
-    let groups = groups
-        .iter()
-        .filter(|folder| path(folder).contains("__consumer_offsets-"));
-    let said: String = groups
-        .map(|folder| ok("dump-log --offsets-decoder", &[path(folder)], ""))
-        .collect();
+    let groups = groups.iter().filter(|folder| path(folder).contains("__consumer_offsets-"));
+    let said: String =
+        groups.map(|folder| ok("dump-log --offsets-decoder", &[path(folder)], "")).collect();
     assert!(said.contains("group=readers orders-0: offset=2"), "{said}");
 
     let segment = folder.join("00000000000000000000.log");
@@ -198,8 +170,5 @@ fn files_are_shown_as_they_are_and_damage_ends_with_an_error() {
     let damaged = fails("dump-log", &[path(&folder)]);
     assert!(damaged.contains("1 fault in"), "{damaged}");
     let unknown = fails("dump-log", &[path(&node.home().join("node.log"))]);
-    assert!(
-        unknown.contains("is not a known type of log file"),
-        "{unknown}"
-    );
+    assert!(unknown.contains("is not a known type of log file"), "{unknown}");
 }

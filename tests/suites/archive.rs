@@ -40,18 +40,11 @@ where
     }
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
     let builder = builder.simulated(&clock, &rng).tiered();
-    sim::run(
-        &clock,
-        &rng,
-        Box::pin(async move { Box::pin(test(builder.start().await)).await }),
-    );
+    sim::run(&clock, &rng, Box::pin(async move { Box::pin(test(builder.start().await)).await }));
 }
 
 fn down() -> StoreFaults {
-    StoreFaults {
-        failure_percent: 100,
-        ..StoreFaults::default()
-    }
+    StoreFaults { failure_percent: 100, ..StoreFaults::default() }
 }
 
 /// Returns the value of the record at `offset`. A segment holds three of them.
@@ -78,16 +71,10 @@ impl Tiered {
         configs.retain(|(key, _)| overrides.iter().all(|(other, _)| other != key));
         configs.extend(overrides);
         let replicas = cluster.ids().count() as i16;
-        let topic = cluster
-            .create_topic_with(TOPIC, partitions, replicas, &configs)
-            .await;
+        let topic = cluster.create_topic_with(TOPIC, partitions, replicas, &configs).await;
         let leader = topic.leader(0).await;
         let id = cluster.image(leader).unwrap().topic(TOPIC).unwrap().id;
-        Self {
-            cluster: cluster.clone(),
-            topic,
-            id,
-        }
+        Self { cluster: cluster.clone(), topic, id }
     }
 
     async fn produce(&self, offsets: Range<i64>) {
@@ -113,9 +100,7 @@ impl Tiered {
     }
 
     fn set_faults(&self, faults: StoreFaults) {
-        self.cluster
-            .ids()
-            .for_each(|id| self.cluster.store(id).set_faults(faults));
+        self.cluster.ids().for_each(|id| self.cluster.store(id).set_faults(faults));
     }
 
     fn leader(&self) -> NodeId {
@@ -124,26 +109,17 @@ impl Tiered {
 
     fn log(&self, id: NodeId) -> Log {
         let partition = TopicPartition::new(TOPIC, 0);
-        self.cluster
-            .with_node(id, |node| node.handle().logs.get(&partition))
-            .flatten()
-            .unwrap()
+        self.cluster.with_node(id, |node| node.handle().logs.get(&partition)).flatten().unwrap()
     }
 
     fn status(&self) -> Option<TieredStats> {
         let leader = Some(self.leader()).filter(|leader| *leader > 0)?;
-        let node = self
-            .cluster
-            .with_node(leader, |node| node.handle().clone())?;
-        node.tiering
-            .as_ref()?
-            .stats(&node.routing.get(self.id, 0)?.view)
+        let node = self.cluster.with_node(leader, |node| node.handle().clone())?;
+        node.tiering.as_ref()?.stats(&node.routing.get(self.id, 0)?.view)
     }
 
     fn has_error(&self, text: &str) -> bool {
-        self.status()
-            .and_then(|status| status.error)
-            .is_some_and(|error| error.contains(text))
+        self.status().and_then(|status| status.error).is_some_and(|error| error.contains(text))
     }
 
     fn remote(&self) -> RemotePartition {
@@ -153,11 +129,7 @@ impl Tiered {
     /// Returns the keys of the topic's objects that contain `text`, in order.
     fn keys(&self, text: &str) -> Vec<String> {
         let (objects, id) = (self.cluster.store(1).objects(), self.id.to_string());
-        objects
-            .keys()
-            .filter(|key| key.starts_with(&id) && key.contains(text))
-            .cloned()
-            .collect()
+        objects.keys().filter(|key| key.starts_with(&id) && key.contains(text)).cloned().collect()
     }
 
     /// Replaces or deletes an object, and returns its contents.
@@ -215,18 +187,10 @@ impl Tiered {
     async fn fail_over(&self) {
         let old = self.leader();
         self.cluster.kill(old);
-        self.until("another node leads", || self.status().is_some())
-            .await;
+        self.until("another node leads", || self.status().is_some()).await;
         self.cluster.restart(old).await;
-        let isr = || {
-            self.cluster
-                .image(self.leader())
-                .unwrap()
-                .partition(TOPIC, 0)
-                .unwrap()
-                .isr
-                .len()
-        };
+        let isr =
+            || self.cluster.image(self.leader()).unwrap().partition(TOPIC, 0).unwrap().isr.len();
         self.until("the ISR is complete", || isr() == 3).await;
     }
 }

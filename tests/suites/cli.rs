@@ -90,10 +90,7 @@ impl Shell {
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let started = Instant::now();
     while !holds() {
-        assert!(
-            started.elapsed() < Duration::from_secs(60),
-            "timed out waiting until {what}"
-        );
+        assert!(started.elapsed() < Duration::from_secs(60), "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -111,20 +108,10 @@ fn sorted(text: &str) -> Vec<usize> {
 #[test]
 fn topics_records_and_groups_from_the_command_line() {
     let shell = Shell::new();
-    shell.ok(
-        "topic create a b --partitions 3 --config retention.ms=1000000",
-        "",
-    );
-    assert!(
-        shell
-            .fails("topic create a", 1)
-            .contains("TOPIC_ALREADY_EXISTS")
-    );
+    shell.ok("topic create a b --partitions 3 --config retention.ms=1000000", "");
+    assert!(shell.fails("topic create a", 1).contains("TOPIC_ALREADY_EXISTS"));
     shell.ok("topic create a --if-not-exists", "");
-    shell.ok(
-        "topic alter a --partitions 4 --set cleanup.policy=compact --unset retention.ms",
-        "",
-    );
+    shell.ok("topic alter a --partitions 4 --set cleanup.policy=compact --unset retention.ms", "");
     let described = shell.json("topic describe a --json");
     assert_eq!(described[0]["partitions"].as_array().unwrap().len(), 4);
     assert_eq!(
@@ -132,12 +119,7 @@ fn topics_records_and_groups_from_the_command_line() {
         serde_json::json!({"cleanup.policy": "compact", "odeon.acks.durability": "fsync"})
     );
     let listed = shell.json("topic list --json");
-    let names: Vec<_> = listed
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|one| &one["topic"])
-        .collect();
+    let names: Vec<_> = listed.as_array().unwrap().iter().map(|one| &one["topic"]).collect();
     assert_eq!(names, ["a", "b"]);
 
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
@@ -149,11 +131,7 @@ fn topics_records_and_groups_from_the_command_line() {
 
     let first = shell.ok("consume b -g readers --from beginning -n 1234", "");
     let rest = shell.ok("consume b -g readers --from beginning --until-end", "");
-    assert_eq!(
-        sorted(&(first + &rest)),
-        expected,
-        "a group goes on where it was"
-    );
+    assert_eq!(sorted(&(first + &rest)), expected, "a group goes on where it was");
     let group = shell.json("group describe readers --json");
     let offsets = group["offsets"].as_array().unwrap();
     assert!(offsets.iter().all(|one| one["lag"] == 0), "{group}");
@@ -163,11 +141,7 @@ fn topics_records_and_groups_from_the_command_line() {
     let filled = offsets.iter().filter(|one| one["end"] != 0).count();
     assert_eq!(again.lines().count(), filled);
     shell.ok("group delete readers", "");
-    assert!(
-        shell
-            .fails("group describe readers", 1)
-            .contains("GROUP_ID_NOT_FOUND")
-    );
+    assert!(shell.fails("group describe readers", 1).contains("GROUP_ID_NOT_FOUND"));
     shell.ok("topic delete a b", "");
     assert!(shell.fails("topic delete a", 1).contains("UNKNOWN_TOPIC"));
 }
@@ -176,25 +150,16 @@ fn topics_records_and_groups_from_the_command_line() {
 fn keys_headers_and_formats_come_back() {
     let shell = Shell::new();
     shell.ok("topic create t --partitions 1", "");
-    shell.ok(
-        "produce t -K : --header h=1 --null-value -",
-        "k:v\nno key\nk:-\n",
-    );
+    shell.ok("produce t -K : --header h=1 --null-value -", "k:v\nno key\nk:-\n");
     let format = "consume t --from 0 -n 3 --format";
     let mut arguments: Vec<_> = format.split_whitespace().collect();
     arguments.extend([r"%t/%p@%o[%k]=%s (%S) %h\n", "-b", &shell.bootstrap]);
     let output = odeon(&arguments, "");
     let text = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(
-        text,
-        "t/0@0[k]=v (1) h=1\nt/0@1[]=no key (6) h=1\nt/0@2[k]= (-1) h=1\n"
-    );
+    assert_eq!(text, "t/0@0[k]=v (1) h=1\nt/0@1[]=no key (6) h=1\nt/0@2[k]= (-1) h=1\n");
     let json = shell.ok("consume t --from -1 --until-end --json", "");
     let record: Value = serde_json::from_str(&json).unwrap();
-    assert_eq!(
-        (&record["offset"], &record["value"]),
-        (&Value::from(2), &Value::Null)
-    );
+    assert_eq!((&record["offset"], &record["value"]), (&Value::from(2), &Value::Null));
     let late = shell.ok("consume t --from 2200-01-01 --until-end", "");
     assert_eq!(late, "");
 }
@@ -204,17 +169,10 @@ fn errors_are_clear_and_have_their_exit_codes() {
     let shell = Shell::new();
     shell.fails("topic create t --partitions 0", 2);
     shell.fails("consume t --group g --from 7", 2);
-    assert!(
-        shell
-            .fails("consume missing --timeout 1", 1)
-            .contains("UNKNOWN_TOPIC")
-    );
+    assert!(shell.fails("consume missing --timeout 1", 1).contains("UNKNOWN_TOPIC"));
     shell.ok("topic create t --partitions 2", "");
     assert!(shell.fails("consume t -p 5", 2).contains("no partition 5"));
-    let long = shell.run(
-        "produce t --max-record-bytes 10",
-        "0123456789\n0123456789a\n",
-    );
+    let long = shell.run("produce t --max-record-bytes 10", "0123456789\n0123456789a\n");
     assert_eq!(long.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&long.stderr).contains("line 2"));
     let nobody = odeon(&["topic", "list", "-b", "127.0.0.1:1"], "");
@@ -262,14 +220,7 @@ fn signal(child: &Child, name: &str) {
 fn a_bare_node_sets_itself_up_says_where_it_is_and_stops_when_told() {
     let home = tempfile::tempdir().unwrap();
     let (mut child, text) = bare_node(home.path(), &[]);
-    for part in [
-        "listening",
-        "(PLAINTEXT)",
-        "console",
-        "odeon-data",
-        "fsync",
-        "Try:",
-    ] {
+    for part in ["listening", "(PLAINTEXT)", "console", "odeon-data", "fsync", "Try:"] {
         assert!(text.contains(part), "{part}: {text}");
     }
     signal(&child, "TERM");
@@ -278,17 +229,10 @@ fn a_bare_node_sets_itself_up_says_where_it_is_and_stops_when_told() {
 
     let (mut child, text) = bare_node(home.path(), &["--json", "--console", "off"]);
     let ready: Value = serde_json::from_str(&text).unwrap();
-    assert!(
-        ready["console"].is_null() && ready["pid"] == child.id(),
-        "{ready}"
-    );
+    assert!(ready["console"].is_null() && ready["pid"] == child.id(), "{ready}");
     let bootstrap = ready["listeners"]["PLAINTEXT"].as_str().unwrap();
     let output = odeon(&["produce", "auto", "-b", bootstrap, "--json"], "hello\n");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     signal(&child, "INT");
     assert!(child.wait().unwrap().success());
 }
@@ -311,11 +255,7 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
         let (child, text) = bare_node(home.path(), &[&["--json"], settings].concat());
         let ready: Value = serde_json::from_str(&text).unwrap();
         let text = |value: &Value| value.as_str().unwrap().to_owned();
-        (
-            child,
-            text(&ready["console"]),
-            text(&ready["listeners"]["PLAINTEXT"]),
-        )
+        (child, text(&ready["console"]), text(&ready["listeners"]["PLAINTEXT"]))
     };
     let kill = |console: &str, path: &str| {
         let output = odeon(&["node", "kill-actor", path, "--console", console], "");
@@ -340,20 +280,14 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     };
     let restarts = || {
         let status: Value = serde_json::from_str(&run("cluster status --json")).unwrap();
-        assert_eq!(
-            status["actor_restarts"],
-            status["nodes"][0]["actor_restarts"]
-        );
+        assert_eq!(status["actor_restarts"], status["nodes"][0]["actor_restarts"]);
         status["actor_restarts"].as_u64().unwrap()
     };
     run("topic create t --partitions 1");
     let before = restarts();
     let (code, told) = kill(&console, "Roles/Broker/Replicas/t-1");
     assert_eq!(code, Some(1), "{told}");
-    assert!(
-        told.contains("no actor 't-1' in Replicas; its children: t-0"),
-        "{told}"
-    );
+    assert!(told.contains("no actor 't-1' in Replicas; its children: t-0"), "{told}");
     assert_eq!(restarts(), before);
     for path in ["Roles/Broker/Replicas/t-0", "Roles/ClusterController"] {
         let (code, told) = kill(&console, path);
@@ -362,10 +296,7 @@ fn an_actor_is_killed_by_its_path_where_the_node_allows_it() {
     run("produce t");
     assert_eq!(restarts(), before + 2);
     let text = run("cluster status");
-    assert!(
-        text.contains(&format!("{} restarted", before + 2)),
-        "{text}"
-    );
+    assert!(text.contains(&format!("{} restarted", before + 2)), "{text}");
     signal(&child, "TERM");
     assert!(child.wait().unwrap().success());
 }
@@ -376,16 +307,7 @@ fn a_consumer_stops_at_ctrl_c_with_all_it_read_committed() {
     shell.ok("topic create t --partitions 1", "");
     shell.ok("produce t", &lines(100));
     let mut consumer = Command::new(binary())
-        .args([
-            "consume",
-            "t",
-            "-g",
-            "g",
-            "--from",
-            "beginning",
-            "-b",
-            &shell.bootstrap,
-        ])
+        .args(["consume", "t", "-g", "g", "--from", "beginning", "-b", &shell.bootstrap])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()

@@ -41,20 +41,10 @@ fn variables_take_effect_and_foreign_ones_do_not_stop_the_start() {
         .spawn()
         .unwrap();
     let mut ready = String::new();
-    BufReader::new(node.stdout.take().unwrap())
-        .read_line(&mut ready)
-        .unwrap();
+    BufReader::new(node.stdout.take().unwrap()).read_line(&mut ready).unwrap();
     let ready: Value = serde_json::from_str(&ready).unwrap();
-    let created = stdout(
-        &[
-            "topic",
-            "create",
-            "t",
-            "-b",
-            ready["bootstrap"].as_str().unwrap(),
-        ],
-        b"",
-    );
+    let created =
+        stdout(&["topic", "create", "t", "-b", ready["bootstrap"].as_str().unwrap()], b"");
     node.kill().unwrap();
     node.wait().unwrap();
     assert!(created.contains("5 partitions"), "{created}");
@@ -62,10 +52,8 @@ fn variables_take_effect_and_foreign_ones_do_not_stop_the_start() {
 
 #[test]
 fn a_configuration_may_be_latin_1_in_a_pipe() {
-    let output = run(
-        &["--config", "/dev/stdin"],
-        b"# caf\xe9\r\nzookeeper.connect=z\\u006f:2181\r\n",
-    );
+    let output =
+        run(&["--config", "/dev/stdin"], b"# caf\xe9\r\nzookeeper.connect=z\\u006f:2181\r\n");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(error.contains("uses ZooKeeper"), "{error}");
 }
@@ -80,19 +68,7 @@ fn piped_records_and_segments_are_read_and_ids_stay_on_their_line() {
     client(&["produce", "t", "-f", "/dev/stdin"], b"\xef\xbb\xbfa\r\n");
     client(&["produce", "t", "--raw"], b"b\r\n");
     let group = "g\nFORGED\u{1b}[2J\u{202e}";
-    let records = client(
-        &[
-            "consume",
-            "t",
-            "-g",
-            group,
-            "--from",
-            "beginning",
-            "-n",
-            "2",
-        ],
-        b"",
-    );
+    let records = client(&["consume", "t", "-g", group, "--from", "beginning", "-n", "2"], b"");
     assert_eq!(records, "a\nb\r\n");
 
     let segment = std::fs::read(node.data().join("t-0/00000000000000000000.log")).unwrap();
@@ -110,10 +86,7 @@ fn piped_records_and_segments_are_read_and_ids_stay_on_their_line() {
         assert!(text.contains(r"g\nFORGED\u{1b}[2J\u{202e}"), "{text}");
     }
     let log = node.log();
-    assert!(
-        !log.contains("\nFORGED") && !log.contains(['\u{1b}', '\u{202e}']),
-        "{log}"
-    );
+    assert!(!log.contains("\nFORGED") && !log.contains(['\u{1b}', '\u{202e}']), "{log}");
 }
 
 #[test]
@@ -138,20 +111,14 @@ fn a_consumer_with_an_end_fails_when_its_broker_is_gone() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let (mut records, mut first) = (
-        BufReader::new(consumer.stdout.take().unwrap()),
-        String::new(),
-    );
+    let (mut records, mut first) = (BufReader::new(consumer.stdout.take().unwrap()), String::new());
     records.read_line(&mut first).unwrap();
     assert_eq!(first, "a\n");
     drop(node);
     let output = consumer.wait_with_output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(
-        error.contains("cannot read records") && error.contains(&bootstrap),
-        "{error}"
-    );
+    assert!(error.contains("cannot read records") && error.contains(&bootstrap), "{error}");
 }
 
 #[test]

@@ -25,11 +25,8 @@ mod transactions;
 
 /// How long anything may take.
 const PATIENCE: Duration = Duration::from_secs(30);
-const PROTOCOLS: [GroupProtocol; 3] = [
-    GroupProtocol::Classic,
-    GroupProtocol::Cooperative,
-    GroupProtocol::Consumer,
-];
+const PROTOCOLS: [GroupProtocol; 3] =
+    [GroupProtocol::Classic, GroupProtocol::Cooperative, GroupProtocol::Consumer];
 
 /// The cluster under test.
 struct Cluster {
@@ -42,30 +39,18 @@ struct Cluster {
 impl Cluster {
     async fn start() -> Self {
         if let Ok(bootstrap) = std::env::var("ODEON_BOOTSTRAP") {
-            return Self {
-                bootstrap,
-                own: None,
-                proxy: None,
-            };
+            return Self { bootstrap, own: None, proxy: None };
         }
         let Ok(seed) = std::env::var("ODEON_CUTS") else {
             let node = Node::builder().start().await.unwrap();
-            return Self {
-                bootstrap: node.bootstrap(),
-                own: Some(node),
-                proxy: None,
-            };
+            return Self { bootstrap: node.bootstrap(), own: Some(node), proxy: None };
         };
         let proxy = Proxy::start(seed.parse().unwrap()).await;
         let way = format!("PLAINTEXT://{}", proxy.address());
         let node = Node::builder().set("advertised.listeners", way);
         let node = node.start().await.unwrap();
         proxy.lead_to(node.bootstrap().parse().unwrap());
-        Self {
-            bootstrap: proxy.address().to_string(),
-            own: Some(node),
-            proxy: Some(proxy),
-        }
+        Self { bootstrap: proxy.address().to_string(), own: Some(node), proxy: Some(proxy) }
     }
 
     /// Whether the test may change what is not its own.
@@ -155,9 +140,7 @@ async fn create(client: &Client, name: &str, partitions: i32, configs: &[(&str, 
     let configs = configs.iter();
     let topic = NewTopic {
         partitions: Some(partitions),
-        configs: configs
-            .map(|(key, value)| (key.to_string(), value.to_string()))
-            .collect(),
+        configs: configs.map(|(key, value)| (key.to_string(), value.to_string())).collect(),
         ..NewTopic::named(name)
     };
     let admin = client.admin();
@@ -219,18 +202,14 @@ async fn the_users_partitioner_is_asked_for_records_that_name_no_partition() {
         let key = record.key.as_deref()?;
         std::str::from_utf8(key).ok()?.parse().ok()
     };
-    let config = ProducerConfig {
-        partitioner: Some(Partitioner::new(by_key)),
-        ..Default::default()
-    };
+    let config =
+        ProducerConfig { partitioner: Some(Partitioner::new(by_key)), ..Default::default() };
     let producer = client.producer(config).unwrap();
     let record = |key: &'static str| Record::to(topic.as_str()).key(key);
     let of_hash = partition_for_key(b"x", 5);
-    for (record, expected) in [
-        (record("3"), 3),
-        (record("3").partition(1), 1),
-        (record("x"), of_hash),
-    ] {
+    for (record, expected) in
+        [(record("3"), 3), (record("3").partition(1), 1), (record("x"), of_hash)]
+    {
         assert_eq!(producer.send(record).await.unwrap().partition, expected);
     }
     let refused = producer.send(record("5")).await.unwrap_err();

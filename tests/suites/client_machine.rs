@@ -48,10 +48,8 @@ impl Machine {
     }
 
     pub fn client_config(&self) -> ClientConfig {
-        let bootstrap = self.cluster.ids().map(|id| HostPort {
-            host: format!("node{id}"),
-            port: 9092,
-        });
+        let bootstrap =
+            self.cluster.ids().map(|id| HostPort { host: format!("node{id}"), port: 9092 });
         ClientConfig {
             transport: Some(Arc::new(self.clone())),
             clock: self.cluster.clock(),
@@ -96,9 +94,9 @@ impl Clock for Machine {
 impl Transport for Machine {
     fn open(&self, address: &HostPort, client_id: &Arc<str>) -> Option<Box<dyn Session>> {
         let id = address.host.trim_start_matches("node").parse().unwrap();
-        let session = self.cluster.with_node(id, |node| {
-            node.client_config().transport?.open(address, client_id)
-        });
+        let session = self
+            .cluster
+            .with_node(id, |node| node.client_config().transport?.open(address, client_id));
         let (requests, queue) = mpsc::unbounded_channel();
         let session: Option<Arc<dyn Session>> = session.flatten().map(Arc::from);
         if let Some(session) = session.clone() {
@@ -120,9 +118,7 @@ impl Session for Link {
     }
 
     fn is_closed(&self) -> bool {
-        self.session
-            .as_ref()
-            .is_none_or(|session| session.is_closed())
+        self.session.as_ref().is_none_or(|session| session.is_closed())
     }
 }
 
@@ -138,9 +134,7 @@ async fn forward(
     while let Some(mut request) = queue.recv().await {
         let (mode, is_control) = (&machine.mode, (machine.is_control)(&client_id, request.api));
         (machine.tamper)(&mut request);
-        clock
-            .sleep(Duration::from_micros(500 + rng.below(3_000)))
-            .await;
+        clock.sleep(Duration::from_micros(500 + rng.below(3_000))).await;
         pass(mode.clone(), is_control).await;
         let ((answer, response), mode) = (oneshot::channel(), mode.clone());
         let client = request.answer;

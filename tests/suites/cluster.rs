@@ -30,11 +30,8 @@ pub(crate) fn threads(test: impl Future<Output = ()> + Send + 'static) {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).try_init();
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async { spawn(Box::pin(test)).await.unwrap() });
     runtime.shutdown_background();
 }
@@ -103,9 +100,7 @@ fn an_acknowledged_record_survives_its_leader() {
         cluster.restart(leader).await;
         cluster
             .until("all replicas are in sync", |image| {
-                image
-                    .partition("orders", 0)
-                    .is_some_and(|p| p.isr.len() == 3)
+                image.partition("orders", 0).is_some_and(|p| p.isr.len() == 3)
             })
             .await;
         cluster.shutdown().await;
@@ -158,27 +153,21 @@ fn a_cut_off_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
         let first = orders.produce(0, "a").await;
         let leader = orders.leader(0).await;
         cluster.isolate(leader);
-        let mut cut = cluster
-            .client("cut off")
-            .answers_within(Duration::from_secs(4));
+        let mut cut = cluster.client("cut off").answers_within(Duration::from_secs(4));
         let batch = odeon_tests::records::batch(1_000, &["lost"]);
         let lost = spawn(async move { cut.produce(leader, "orders", 0, batch).await });
         let clock = cluster.clock();
         let since = clock.monotonic();
         cluster
             .until("another leads", |image| {
-                image
-                    .partition("orders", 0)
-                    .is_some_and(|p| p.leader != leader)
+                image.partition("orders", 0).is_some_and(|p| p.leader != leader)
             })
             .await;
         let took = clock.monotonic() - since;
         assert!(took < Duration::from_secs(4), "{took:?}");
         let end = loop {
             // The one that is cut off still believes that it leads.
-            let mut client = cluster
-                .client("writer")
-                .answers_within(Duration::from_secs(1));
+            let mut client = cluster.client("writer").answers_within(Duration::from_secs(1));
             let (now, _) = cluster.leader_of("orders", 0).unwrap();
             let batch = odeon_tests::records::batch(1_000, &["b"]);
             if let Ok(offset) = client.produce(now, "orders", 0, batch).await {
@@ -238,11 +227,7 @@ async fn commit(client: &mut ClusterClient, offset: i64) -> i32 {
                 continue;
             };
             let place = ("orders", 0, offset);
-            if client
-                .commit(coordinator, "readers", None, place)
-                .await
-                .is_ok()
-            {
+            if client.commit(coordinator, "readers", None, place).await.is_ok() {
                 return coordinator;
             }
         }

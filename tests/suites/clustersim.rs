@@ -113,11 +113,7 @@ fn run(seed: u64, record: bool, planted: Option<Plant>, suite: Suite) -> Outcome
         let (clock, rng, history) = parts;
         let task = match suite {
             Suite::Swarm => {
-                return swarm(
-                    World::new(Setup::new(seed), &clock, &rng, &history),
-                    planted,
-                )
-                .await;
+                return swarm(World::new(Setup::new(seed), &clock, &rng, &history), planted).await;
             }
             Suite::Copies => spawn(Box::pin(tiering::copies::run(clock, rng, history))),
             Suite::Standby => spawn(Box::pin(mirror::standby::run(clock, rng, history))),
@@ -142,10 +138,7 @@ async fn swarm(world: World, planted: Option<Plant>) -> Outcome {
     if matches!(planted, Some(Plant::IgnoredSyncs)) {
         for id in world.cluster.ids() {
             let records = |path: &Path| path.to_string_lossy().contains("orders-");
-            world
-                .cluster
-                .disk(id)
-                .ignore_sync_of(IgnoredSync::Files, Arc::new(records));
+            world.cluster.disk(id).ignore_sync_of(IgnoredSync::Files, Arc::new(records));
         }
     }
     let failure = rounds::supervise(world.clone()).await.err();

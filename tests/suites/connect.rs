@@ -56,9 +56,7 @@ impl Api {
             .unwrap()
             .entry("value.converter")
             .or_insert(json!("StringConverter"));
-        let response = self
-            .send("PUT", &format!("/connectors/{name}/config"), config)
-            .await;
+        let response = self.send("PUT", &format!("/connectors/{name}/config"), config).await;
         assert!(response.status < 300, "{}", response.body);
     }
 
@@ -66,20 +64,14 @@ impl Api {
     async fn until(&self, name: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         until(async || {
             let details = self.get(&format!("/odeon/connectors/{name}")).await;
-            if wanted(&details) {
-                Ok(details)
-            } else {
-                Err(details)
-            }
+            if wanted(&details) { Ok(details) } else { Err(details) }
         })
         .await
     }
 
     /// The same for its first task.
     async fn until_task(&self, name: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        self.until(name, |details| wanted(&details["tasks"][0]))
-            .await["tasks"][0]
-            .take()
+        self.until(name, |details| wanted(&details["tasks"][0])).await["tasks"][0].take()
     }
 }
 
@@ -115,10 +107,7 @@ impl Bench {
     async fn produce(&self, topic: &str, values: &[&str]) {
         let producer = self.client.producer(Default::default()).unwrap();
         for value in values {
-            producer
-                .send(Record::to(topic).value(value.to_string()))
-                .await
-                .unwrap();
+            producer.send(Record::to(topic).value(value.to_string())).await.unwrap();
         }
     }
 }
@@ -141,11 +130,7 @@ async fn consume(client: &Client, topic: &str, count: usize) -> Vec<ConsumedReco
     let mut records = Vec::new();
     until(async || {
         records.extend(consumer.poll(Duration::from_millis(200)).await.unwrap());
-        if records.len() >= count {
-            Ok(())
-        } else {
-            Err(records.len())
-        }
+        if records.len() >= count { Ok(()) } else { Err(records.len()) }
     })
     .await;
     records
@@ -156,10 +141,7 @@ fn text(bytes: Option<&bytes::Bytes>) -> String {
 }
 
 fn values(records: &[ConsumedRecord]) -> Vec<String> {
-    records
-        .iter()
-        .map(|record| text(record.value.as_ref()))
-        .collect()
+    records.iter().map(|record| text(record.value.as_ref())).collect()
 }
 
 /// A source whose task `i` writes `0`, `1`, ... to the topic `NAME-i`, one number every few milliseconds.
@@ -181,9 +163,7 @@ impl odeon_connect::Source for Counter {
         let partition = json!({"task": task.index()});
         Ok(Self {
             topic: format!("{}-{}", task.connector(), task.index()),
-            next: task
-                .position(&partition)
-                .map_or(0, |at| at["next"].as_u64().unwrap()),
+            next: task.position(&partition).map_or(0, |at| at["next"].as_u64().unwrap()),
             partition,
         })
     }
@@ -205,11 +185,6 @@ fn counter() -> Plugin {
 /// Waits for at least `count` records of a [`Counter`], checks that each number is there once, and returns how many.
 async fn assert_counts(client: &Client, topic: &str, count: usize) -> usize {
     let values = values(&consume(client, topic, count).await);
-    assert_eq!(
-        values,
-        (0..values.len())
-            .map(|number| number.to_string())
-            .collect::<Vec<_>>()
-    );
+    assert_eq!(values, (0..values.len()).map(|number| number.to_string()).collect::<Vec<_>>());
     values.len()
 }

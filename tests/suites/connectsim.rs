@@ -38,24 +38,14 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send>(
     seed: u64,
     scenario: impl FnOnce(Simulation) -> F + Send + 'static,
 ) -> T {
-    let (clock, rng) = (
-        SimClock::new(1_800_000_000_000),
-        Arc::new(Rng::from_seed(seed)),
-    );
-    let builder = ClusterBuilder::new(3)
-        .simulated(&clock, &rng)
-        .latency(Duration::from_millis(2));
-    let builder = builder
-        .set("default.replication.factor", "3")
-        .set("min.insync.replicas", "2");
+    let (clock, rng) = (SimClock::new(1_800_000_000_000), Arc::new(Rng::from_seed(seed)));
+    let builder = ClusterBuilder::new(3).simulated(&clock, &rng).latency(Duration::from_millis(2));
+    let builder = builder.set("default.replication.factor", "3").set("min.insync.replicas", "2");
     let shared_rng = Arc::clone(&rng);
     sim::run(&clock, &rng, async move {
         let cluster = builder.start().await;
         let client = Client::with_config(observer(&cluster)).await.unwrap();
-        let topic = NewTopic {
-            partitions: Some(INPUTS as i32),
-            ..NewTopic::named(TOPIC)
-        };
+        let topic = NewTopic { partitions: Some(INPUTS as i32), ..NewTopic::named(TOPIC) };
         client.admin().create_topics(&[topic], false).await.unwrap();
         let mut simulation = Simulation {
             clock: cluster.clock(),
@@ -80,36 +70,25 @@ impl Simulation {
     async fn start_worker(&mut self) {
         self.started += 1;
         let name = format!("w{}", self.started);
-        self.workers
-            .push(Process::start(&name, &self.cluster, &self.world).await);
+        self.workers.push(Process::start(&name, &self.cluster, &self.world).await);
     }
 
     async fn sleep_ms(&self, at_least: u64, at_most: u64) {
         self.clock
-            .sleep(Duration::from_millis(
-                at_least + self.rng.below(at_most - at_least + 1),
-            ))
+            .sleep(Duration::from_millis(at_least + self.rng.below(at_most - at_least + 1)))
             .await;
     }
 
     /// Sends a request to a worker that is up. It may fail while the cluster has faults.
     async fn request(&self, method: &str, path: &str, body: Value) -> Value {
-        let up = self
-            .workers
-            .iter()
-            .find(|one| one.mode() == Mode::Up)
-            .unwrap();
-        up.worker
-            .request(Request::new(method, path).json(&body))
-            .await
-            .body
+        let up = self.workers.iter().find(|one| one.mode() == Mode::Up).unwrap();
+        up.worker.request(Request::new(method, path).json(&body)).await.body
     }
 
     async fn configure(&self, source_tasks: u64, sink_tasks: u64) {
         let source = json!({"connector.class": "Numbers", "tasks.max": source_tasks});
         let sink = json!({"connector.class": "Store", "tasks.max": sink_tasks, "topics": TOPIC, "odeon.flush.interval.ms": 300});
-        self.request("PUT", "/connectors/numbers/config", source)
-            .await;
+        self.request("PUT", "/connectors/numbers/config", source).await;
         self.request("PUT", "/connectors/store/config", sink).await;
     }
 
@@ -117,9 +96,7 @@ impl Simulation {
     async fn until_all_run(&self) -> BTreeMap<String, String> {
         let deadline = self.clock.monotonic() + RECOVERY;
         loop {
-            let all = self
-                .request("GET", "/connectors?expand=status", Value::Null)
-                .await;
+            let all = self.request("GET", "/connectors?expand=status", Value::Null).await;
             let tasks = |name: &'static str| {
                 all[name]["status"]["tasks"]
                     .as_array()
@@ -128,9 +105,7 @@ impl Simulation {
                     .map(move |task| (name, task))
             };
             let is_up = |name: &Value| {
-                self.workers
-                    .iter()
-                    .any(|one| one.name == *name && one.mode() == Mode::Up)
+                self.workers.iter().any(|one| one.name == *name && one.mode() == Mode::Up)
             };
             let runs = |name| {
                 tasks(name).count() > 0
@@ -146,10 +121,7 @@ impl Simulation {
                 };
                 return tasks("numbers").chain(tasks("store")).map(placed).collect();
             }
-            assert!(
-                self.clock.monotonic() < deadline,
-                "the tasks do not run: {all}"
-            );
+            assert!(self.clock.monotonic() < deadline, "the tasks do not run: {all}");
             self.sleep_ms(50, 50).await;
         }
     }
@@ -157,20 +129,13 @@ impl Simulation {
     /// One partition's records: each one's number, and the worker that wrote it.
     async fn read(&self, input: u64, isolation: Isolation) -> Vec<(u64, String)> {
         let partition = TopicPartition::new(TOPIC, input as i32);
-        let mut consumer = self.client.consumer(ConsumerConfig {
-            isolation,
-            ..ConsumerConfig::default()
-        });
+        let mut consumer =
+            self.client.consumer(ConsumerConfig { isolation, ..ConsumerConfig::default() });
         consumer.assign([(partition.clone(), Start::At(0))]);
-        let (end, mut records) = (
-            consumer.end_offsets().await.unwrap()[&partition],
-            Vec::new(),
-        );
+        let (end, mut records) = (consumer.end_offsets().await.unwrap()[&partition], Vec::new());
         while consumer.position(&partition) < Some(end) {
             for record in consumer.poll(Duration::from_millis(100)).await.unwrap() {
-                records.push(connectors::parse(
-                    str::from_utf8(&record.value.unwrap()).unwrap(),
-                ));
+                records.push(connectors::parse(str::from_utf8(&record.value.unwrap()).unwrap()));
             }
         }
         records
@@ -204,15 +169,8 @@ impl Simulation {
                 self.sleep_ms(500, 500).await;
             }
         }
-        while self
-            .request("GET", "/odeon/connectors/store", Value::Null)
-            .await["lag"]
-            != 0
-        {
-            assert!(
-                self.clock.monotonic() < deadline,
-                "the sink does not catch up"
-            );
+        while self.request("GET", "/odeon/connectors/store", Value::Null).await["lag"] != 0 {
+            assert!(self.clock.monotonic() < deadline, "the sink does not catch up");
             self.sleep_ms(500, 500).await;
         }
         match INPUTS * total - self.world.stored() {
@@ -262,10 +220,7 @@ impl Simulation {
                 self.sleep_ms(2_000, 6_000).await;
                 self.cluster.heal();
             }
-            _ => {
-                self.configure(1 + self.rng.below(3), 1 + self.rng.below(3))
-                    .await
-            }
+            _ => self.configure(1 + self.rng.below(3), 1 + self.rng.below(3)).await,
         }
         self.sleep_ms(0, 1_500).await;
     }
@@ -304,16 +259,8 @@ fn the_same_seed_gives_the_same_history() {
 fn run_zombie(seed: u64) -> Result<(), String> {
     simulate(seed, async |simulation| {
         for _ in 0..3 {
-            let name = simulation
-                .until_all_run()
-                .await
-                .remove("numbers-0")
-                .unwrap();
-            let zombie = simulation
-                .workers
-                .iter()
-                .find(|one| one.name == name)
-                .unwrap();
+            let name = simulation.until_all_run().await.remove("numbers-0").unwrap();
+            let zombie = simulation.workers.iter().find(|one| one.name == name).unwrap();
             zombie.set(Mode::CutOffFromControl);
             simulation.until_all_run().await;
             zombie.set(Mode::Up);
@@ -327,9 +274,8 @@ fn run_zombie(seed: u64) -> Result<(), String> {
 #[track_caller]
 fn find(bug: Bug, symptom: &str, run: fn(u64) -> Result<(), String>) {
     let planted = plant(bug);
-    let (seed, found) = (0..20)
-        .find_map(|seed| Some((seed, run(seed).err()?)))
-        .expect("no seed finds the bug");
+    let (seed, found) =
+        (0..20).find_map(|seed| Some((seed, run(seed).err()?))).expect("no seed finds the bug");
     println!("{bug:?}, seed {seed}: {found}");
     assert!(found.contains(symptom), "{found}");
     drop(planted);
@@ -345,18 +291,13 @@ fn a_source_that_reads_its_positions_before_fencing_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_sink_that_commits_unflushed_offsets_is_found() {
-    find(Bug::CommitUnflushed, "the sink lost", |seed| {
-        run_seed(seed).0
-    });
+    find(Bug::CommitUnflushed, "the sink lost", |seed| run_seed(seed).0);
 }
 
 #[test]
 fn a_killed_workers_tasks_move_within_two_seconds_and_the_others_do_not_restart() {
     simulate(1, async |mut simulation| {
-        let (before, opened) = (
-            simulation.until_all_run().await,
-            simulation.world.opened().len(),
-        );
+        let (before, opened) = (simulation.until_all_run().await, simulation.world.opened().len());
         let victim = simulation.workers.remove(0);
         let (lost, killed_at) = (
             before.iter().filter(|(_, worker)| **worker == victim.name),
@@ -367,18 +308,10 @@ fn a_killed_workers_tasks_move_within_two_seconds_and_the_others_do_not_restart(
         simulation.until_all_run().await;
         assert_eq!(simulation.check().await, Ok(()));
         let reopened = simulation.world.opened().split_off(opened);
-        assert_eq!(
-            reopened
-                .iter()
-                .map(|one| one.task.clone())
-                .collect::<BTreeSet<_>>(),
-            lost
-        );
+        assert_eq!(reopened.iter().map(|one| one.task.clone()).collect::<BTreeSet<_>>(), lost);
         assert!(
             !lost.is_empty()
-                && reopened
-                    .iter()
-                    .all(|one| one.at < killed_at + Duration::from_secs(2)),
+                && reopened.iter().all(|one| one.at < killed_at + Duration::from_secs(2)),
             "{reopened:?}"
         );
     });
@@ -388,23 +321,11 @@ fn a_killed_workers_tasks_move_within_two_seconds_and_the_others_do_not_restart(
 fn a_frozen_worker_writes_nothing_after_its_successor() {
     for seed in 0..2 {
         simulate(seed, async |simulation| {
-            let zombie = simulation
-                .until_all_run()
-                .await
-                .remove("numbers-0")
-                .unwrap();
-            let frozen = simulation
-                .workers
-                .iter()
-                .find(|one| one.name == zombie)
-                .unwrap();
+            let zombie = simulation.until_all_run().await.remove("numbers-0").unwrap();
+            let frozen = simulation.workers.iter().find(|one| one.name == zombie).unwrap();
             simulation.sleep_ms(500, 1_000).await;
             frozen.set(Mode::Frozen);
-            let successor = simulation
-                .until_all_run()
-                .await
-                .remove("numbers-0")
-                .unwrap();
+            let successor = simulation.until_all_run().await.remove("numbers-0").unwrap();
             simulation.sleep_ms(500, 500).await;
             frozen.set(Mode::Up);
             assert_eq!(simulation.check().await, Ok(()));

@@ -48,35 +48,11 @@ const PAGE_CACHE: Path = Path {
 
 const PATHS: [Path; 6] = [
     PAGE_CACHE,
-    Path {
-        name: "produce-100B-on-disk",
-        durable: true,
-        ..PAGE_CACHE
-    },
-    Path {
-        name: "produce-64KiB",
-        records: 64,
-        record_bytes: 1024,
-        ..PAGE_CACHE
-    },
-    Path {
-        name: "produce-12-partitions",
-        partitions: 12,
-        ..PAGE_CACHE
-    },
-    Path {
-        name: "fetch-64KiB",
-        records: 64,
-        record_bytes: 1024,
-        kind: Kind::Fetch,
-        ..PAGE_CACHE
-    },
-    Path {
-        name: "fetch-12-partitions",
-        partitions: 12,
-        kind: Kind::Fetch,
-        ..PAGE_CACHE
-    },
+    Path { name: "produce-100B-on-disk", durable: true, ..PAGE_CACHE },
+    Path { name: "produce-64KiB", records: 64, record_bytes: 1024, ..PAGE_CACHE },
+    Path { name: "produce-12-partitions", partitions: 12, ..PAGE_CACHE },
+    Path { name: "fetch-64KiB", records: 64, record_bytes: 1024, kind: Kind::Fetch, ..PAGE_CACHE },
+    Path { name: "fetch-12-partitions", partitions: 12, kind: Kind::Fetch, ..PAGE_CACHE },
 ];
 
 #[test]
@@ -120,10 +96,7 @@ fn request(path: Path) -> Vec<u8> {
             let mut fetch = fetch_request((TOPIC, 0), 0, 0, 64 << 10);
             let first = fetch.topics[0].partitions[0].clone();
             fetch.topics[0].partitions = (0..path.partitions)
-                .map(|partition| FetchPartition {
-                    partition,
-                    ..first.clone()
-                })
+                .map(|partition| FetchPartition { partition, ..first.clone() })
                 .collect();
             frame_of(1, 12, &fetch)
         }
@@ -141,12 +114,8 @@ fn produced(path: Path) -> ProduceRequest {
     let batch: Bytes = builder.build().expect("it has records").into();
     let mut request = produce_request(TOPIC, 0, batch);
     let first = request.topic_data[0].partition_data[0].clone();
-    request.topic_data[0].partition_data = (0..path.partitions)
-        .map(|index| PartitionProduceData {
-            index,
-            ..first.clone()
-        })
-        .collect();
+    request.topic_data[0].partition_data =
+        (0..path.partitions).map(|index| PartitionProduceData { index, ..first.clone() }).collect();
     request
 }
 

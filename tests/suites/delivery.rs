@@ -61,10 +61,7 @@ async fn write(client: &Client, numbers: std::ops::Range<i64>) {
 }
 
 async fn create(client: &Client, partitions: i32) {
-    let topic = NewTopic {
-        partitions: Some(partitions),
-        ..NewTopic::named(TOPIC)
-    };
+    let topic = NewTopic { partitions: Some(partitions), ..NewTopic::named(TOPIC) };
     client.admin().create_topics(&[topic], false).await.unwrap();
 }
 
@@ -80,9 +77,7 @@ async fn send_all(client: &Client, records: impl IntoIterator<Item = Record>) {
 }
 
 fn number(partition: i32, value: i64) -> Record {
-    Record::to(TOPIC)
-        .partition(partition)
-        .value(value.to_string())
+    Record::to(TOPIC).partition(partition).value(value.to_string())
 }
 
 async fn until(condition: impl AsyncFn() -> bool) {
@@ -153,19 +148,13 @@ async fn an_actors_next_life_begins_where_the_last_one_stopped_answering() {
     let (_node, client) = start().await;
     write(&client, 0..20).await;
     let (told, mut seen) = mpsc::unbounded_channel();
-    let first = Counter {
-        seen: told.clone(),
-        poison: 7,
-    };
+    let first = Counter { seen: told.clone(), poison: 7 };
     let (_, life) = Actor::spawn(None, first, client.clone()).await.unwrap();
     for expected in 0..7 {
         assert_eq!(next(&mut seen).await, expected);
     }
     life.await.unwrap();
-    let second = Counter {
-        seen: told,
-        poison: -1,
-    };
+    let second = Counter { seen: told, poison: -1 };
     let (actor, life) = Actor::spawn(None, second, client.clone()).await.unwrap();
     for expected in 7..20 {
         assert_eq!(next(&mut seen).await, expected);
@@ -233,10 +222,7 @@ async fn an_actor_that_does_not_answer_is_given_no_more_than_it_may_have() {
     write(&client, 0..20).await;
     let (told, mut seen) = mpsc::unbounded_channel();
     let may_go_on = Arc::new(tokio::sync::Notify::new());
-    let slow = Slow {
-        seen: told,
-        may_go_on: may_go_on.clone(),
-    };
+    let slow = Slow { seen: told, may_go_on: may_go_on.clone() };
     let delivery = client.deliver(config("slow"), slow);
     for expected in 0..4 {
         assert_eq!(next(&mut seen).await, expected);
@@ -280,13 +266,7 @@ async fn what_was_not_answered_comes_again_also_in_a_group_that_began_at_the_end
     let refused = tokio::time::timeout(TIMEOUT, refused).await.unwrap();
     refusing.stop().await;
     let (told, mut seen) = mpsc::unbounded_channel();
-    let quick = client.deliver(
-        config,
-        Quick {
-            name: 0,
-            seen: told,
-        },
-    );
+    let quick = client.deliver(config, Quick { name: 0, seen: told });
     assert_eq!(next(&mut seen).await.2, refused);
     quick.stop().await;
 }
@@ -304,29 +284,17 @@ impl odeon_client::Recipient for Measuring {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_batch_has_more_records_than_the_actor_wants() {
     let (_node, client) = start().await;
-    let producer = client.producer(ProducerConfig {
-        linger: Duration::from_secs(60),
-        ..Default::default()
-    });
+    let producer =
+        client.producer(ProducerConfig { linger: Duration::from_secs(60), ..Default::default() });
     let producer = producer.unwrap();
     for _ in 0..10 {
-        producer
-            .enqueue(Record::to(TOPIC).value("x"))
-            .await
-            .unwrap();
+        producer.enqueue(Record::to(TOPIC).value("x")).await.unwrap();
     }
     producer.close().await;
     let (told, mut seen) = mpsc::unbounded_channel();
-    let config = DeliveryConfig {
-        max_records: 4,
-        ..config("few")
-    };
+    let config = DeliveryConfig { max_records: 4, ..config("few") };
     let delivery = client.deliver(config, Measuring(told));
-    let sizes = [
-        next(&mut seen).await,
-        next(&mut seen).await,
-        next(&mut seen).await,
-    ];
+    let sizes = [next(&mut seen).await, next(&mut seen).await, next(&mut seen).await];
     assert_eq!(sizes, [4, 4, 2]);
     delivery.stop().await;
     assert_eq!(committed(&client, "few").await, 10);
@@ -350,16 +318,9 @@ impl odeon_client::Recipient for Quick {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_delivered_twice_when_another_takes_its_share() {
-    for protocol in [
-        GroupProtocol::Classic,
-        GroupProtocol::Cooperative,
-        GroupProtocol::Consumer,
-    ] {
+    for protocol in [GroupProtocol::Classic, GroupProtocol::Cooperative, GroupProtocol::Consumer] {
         let (_node, client) = start().await;
-        let topic = NewTopic {
-            partitions: Some(2),
-            ..NewTopic::named(TOPIC)
-        };
+        let topic = NewTopic { partitions: Some(2), ..NewTopic::named(TOPIC) };
         client.admin().create_topics(&[topic], false).await.unwrap();
         let (told, mut seen) = mpsc::unbounded_channel();
         let start = |name| {

@@ -44,9 +44,7 @@ pub(crate) fn simulate<F>(
 async fn orders_on(cluster: &TestCluster, replicas: &[NodeId]) -> TestTopic {
     let mut topic = NewTopic::automatic("orders", None);
     topic.assignments = vec![(0, replicas.to_vec())];
-    let controller = cluster
-        .with_node(1, |node| node.handle().controller.clone())
-        .unwrap();
+    let controller = cluster.with_node(1, |node| node.handle().controller.clone()).unwrap();
     controller.create_topics(vec![topic], false).await.unwrap();
     cluster.topic("orders")
 }
@@ -58,17 +56,12 @@ async fn pass(cluster: &TestCluster, seconds: u64) {
 
 /// Cuts the power of all nodes, which lose everything that was not synced, and starts them again.
 async fn power_cycle(cluster: &TestCluster) {
-    cluster
-        .ids()
-        .for_each(|id| cluster.power_cut_losing_all(id));
+    cluster.ids().for_each(|id| cluster.power_cut_losing_all(id));
     boot_all(cluster).await;
 }
 
 async fn boot_all(cluster: &TestCluster) {
-    let boots: Vec<_> = cluster
-        .ids()
-        .map(|id| spawn(cluster.clone().boot(id)))
-        .collect();
+    let boots: Vec<_> = cluster.ids().map(|id| spawn(cluster.clone().boot(id))).collect();
     for boot in boots {
         boot.await.unwrap().unwrap();
     }
@@ -104,20 +97,13 @@ async fn delete_records_within(
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: "orders".to_owned(),
-            partitions: vec![DeleteRecordsPartition {
-                offset,
-                ..Default::default()
-            }],
+            partitions: vec![DeleteRecordsPartition { offset, ..Default::default() }],
             ..Default::default()
         }],
         timeout_ms,
         ..Default::default()
     };
-    let response = cluster
-        .client("admin")
-        .call(leader, 2, &request)
-        .await
-        .unwrap();
+    let response = cluster.client("admin").call(leader, 2, &request).await.unwrap();
     response.topics[0].partitions[0].error_code
 }
 

@@ -31,20 +31,15 @@ async fn write_and_read(bootstrap: &str, text: &str) {
 
 async fn write_and_read_by(client: &Client, text: &str) {
     let producer = client.producer(Default::default()).unwrap();
-    producer
-        .send(Record::to("orders").value(text.to_owned()))
-        .await
-        .unwrap();
+    producer.send(Record::to("orders").value(text.to_owned())).await.unwrap();
     producer.close().await;
     assert_eq!(read(client, "orders").await, text.as_bytes());
 }
 
 /// Reads in a group, and commits; the first value.
 async fn read(client: &Client, topic: &str) -> Vec<u8> {
-    let mut consumer = client.consumer(ConsumerConfig {
-        reset: OffsetReset::Earliest,
-        ..ConsumerConfig::default()
-    });
+    let mut consumer = client
+        .consumer(ConsumerConfig { reset: OffsetReset::Earliest, ..ConsumerConfig::default() });
     consumer.subscribe(GroupConfig::new("readers", vec![topic.to_owned()]));
     let records = loop {
         let records = consumer.poll(Duration::from_secs(10)).await.unwrap();
@@ -91,10 +86,8 @@ async fn a_client_in_the_nodes_process_may_do_no_more_than_others() {
     let builder = Node::builder().authorizer(Arc::new(ReadOnly));
     let builder = builder.set("socket.request.max.bytes", "2000");
     let node = builder.start().await.unwrap();
-    for client in [
-        Client::connect(&node.bootstrap()).await.unwrap(),
-        node.client().await.unwrap(),
-    ] {
+    for client in [Client::connect(&node.bootstrap()).await.unwrap(), node.client().await.unwrap()]
+    {
         let producer = client.producer(ProducerConfig {
             delivery_timeout: Duration::from_secs(1),
             idempotence: Some(false),
@@ -119,9 +112,7 @@ async fn a_node_keeps_in_a_directory_what_it_was_given() {
         let node = Node::builder().data(home.path()).start().await.unwrap();
         let client = Client::connect(&node.bootstrap()).await.unwrap();
         let producer = client.producer(Default::default()).unwrap();
-        let written = producer
-            .send(Record::to("kept").value(round.to_owned()))
-            .await;
+        let written = producer.send(Record::to("kept").value(round.to_owned())).await;
         assert_eq!(written.unwrap().offset, i64::from(round == "second"));
         producer.close().await;
         node.stop().await;
@@ -135,10 +126,7 @@ async fn a_cluster_in_this_process_goes_on_without_one_of_its_nodes() {
     let client = Client::connect(&bootstrap.join(",")).await.unwrap();
     let producer = client.producer(Default::default()).unwrap();
     let send = async |offset| {
-        let written = producer
-            .send(Record::to("orders").value("x"))
-            .await
-            .unwrap();
+        let written = producer.send(Record::to("orders").value("x")).await.unwrap();
         assert_eq!(written.offset, offset);
     };
     send(0).await;
@@ -198,9 +186,7 @@ async fn a_node_without_room_for_records_goes_on_and_takes_them_again_once_there
     // Groups commit, topics come and go.
     assert_eq!(read(&client, "large").await, [b'x'; 500_000]);
     let admin = client.admin();
-    let created = admin
-        .create_topics(&[NewTopic::named("small")], false)
-        .await;
+    let created = admin.create_topics(&[NewTopic::named("small")], false).await;
     assert!(matches!(&created.unwrap()[..], [(_, Ok(_))]));
     let deleted = admin.delete_topics(&["large"]).await;
     assert!(matches!(&deleted.unwrap()[..], [(_, Ok(()))]));
@@ -222,11 +208,7 @@ fn held() -> (usize, usize, usize) {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let resident = resident.unwrap().trim().trim_end_matches(" kB");
-    (
-        count("/proc/self/fd"),
-        count("/proc/self/task"),
-        resident.parse().unwrap(),
-    )
+    (count("/proc/self/fd"), count("/proc/self/task"), resident.parse().unwrap())
 }
 
 /// The other half of the next test, in a process where nothing else runs.
@@ -259,10 +241,7 @@ fn nodes_come_and_go() {
     };
     let end = (0..1_000).find(is_clean);
     let now = held();
-    println!(
-        "{before_kib} KiB after half of the nodes, {} KiB after all",
-        now.2
-    );
+    println!("{before_kib} KiB after half of the nodes, {} KiB after all", now.2);
     assert!(end.is_some(), "{now:?} after ({descriptors}, {threads})");
     let grown_kib = now.2.saturating_sub(before_kib);
     assert!(grown_kib < LEFT_KIB, "{grown_kib} KiB are left behind");
@@ -271,12 +250,7 @@ fn nodes_come_and_go() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
 fn nodes_that_were_stopped_leave_nothing_behind() {
-    let inner = [
-        "embedded::nodes_come_and_go",
-        "--exact",
-        "--ignored",
-        "--nocapture",
-    ];
+    let inner = ["embedded::nodes_come_and_go", "--exact", "--ignored", "--nocapture"];
     let places = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let output = Command::new(std::env::current_exe().unwrap())
         .args(inner)
@@ -285,10 +259,7 @@ fn nodes_that_were_stopped_leave_nothing_behind() {
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
-    assert!(
-        output.status.success() && text.contains("1 passed"),
-        "{text}"
-    );
+    assert!(output.status.success() && text.contains("1 passed"), "{text}");
     for place in places {
         let left: Vec<_> = std::fs::read_dir(place.path()).unwrap().collect();
         assert!(left.is_empty(), "{left:?}");
@@ -298,10 +269,7 @@ fn nodes_that_were_stopped_leave_nothing_behind() {
 #[test]
 fn an_ephemeral_node_tells_where_it_is_and_ends_with_who_started_it() {
     let mut shell = Command::new("/bin/sh")
-        .args([
-            "-c",
-            r#""$0" --ephemeral --console off & exec >&-; read -r end"#,
-        ])
+        .args(["-c", r#""$0" --ephemeral --console off & exec >&-; read -r end"#])
         .arg(binary())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

@@ -16,9 +16,7 @@ fn promised(example: &str, command: &str) -> String {
     let source = std::fs::read_to_string(format!("{examples}/{example}.rs")).unwrap();
     let mut lines = source.lines().map_while(|line| line.strip_prefix("//!"));
     let command = format!(" $ {command}");
-    lines
-        .find(|line| *line == command)
-        .expect("the command is there");
+    lines.find(|line| *line == command).expect("the command is there");
     let is_output =
         |line: &&str| !line.is_empty() && !line.starts_with(" $") && !line.starts_with(" ```");
     let output = lines.take_while(is_output);
@@ -30,10 +28,7 @@ fn check(name: &str) {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
     let printed = String::from_utf8(output.stdout).unwrap();
-    assert_eq!(
-        printed,
-        promised(name, &format!("cargo run --example {name}"))
-    );
+    assert_eq!(printed, promised(name, &format!("cargo run --example {name}")));
 }
 
 #[test]
@@ -114,20 +109,11 @@ fn ask(address: &str, what: &str, body: &str) -> String {
 
 /// Starts a web service on a free port, and returns it with its address.
 fn serve(command: &mut Command) -> (Child, String) {
-    let mut service = command
-        .env("PORT", "0")
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut service = command.env("PORT", "0").stdout(Stdio::piped()).spawn().unwrap();
     let mut line = String::new();
     let mut output = BufReader::new(service.stdout.take().unwrap());
     output.read_line(&mut line).unwrap();
-    (
-        service,
-        line.trim()
-            .trim_start_matches("listening on http://")
-            .to_owned(),
-    )
+    (service, line.trim().trim_start_matches("listening on http://").to_owned())
 }
 
 #[test]
@@ -154,10 +140,7 @@ fn the_web_service_answers_as_it_says() {
     let address = &address;
     let shown = "http://127.0.0.1:8080";
     let command = format!("curl -d apples {shown}/orders");
-    assert_eq!(
-        ask(address, "POST /orders", "apples"),
-        promised("web_service", &command)
-    );
+    assert_eq!(ask(address, "POST /orders", "apples"), promised("web_service", &command));
     // The record comes back when it comes.
     let expected = promised("web_service", &format!("curl {shown}/count"));
     while ask(address, "GET /count", "") != expected {

@@ -57,9 +57,7 @@ async fn create(client: &Client, partitions: i32, spare: i32) {
     let mut replicas: Vec<i32> = (1..=3).filter(|id| *id != spare).collect();
     replicas.push(spare);
     let new = NewTopic {
-        assignment: (0..partitions)
-            .map(|index| (index, replicas.clone()))
-            .collect(),
+        assignment: (0..partitions).map(|index| (index, replicas.clone())).collect(),
         ..NewTopic::named(TOPIC)
     };
     let created = client.admin().create_topics(&[new], false).await;
@@ -77,19 +75,10 @@ async fn whole(client: &Client) -> i32 {
         loop {
             if let Ok(topics) = client.admin().describe_topics(&[TOPIC]).await
                 && let Some((_, Ok(topic))) = topics.into_iter().next()
-                && topic
-                    .partitions
-                    .iter()
-                    .all(|partition| partition.isr.len() == 3)
+                && topic.partitions.iter().all(|partition| partition.isr.len() == 3)
             {
-                let first = topic
-                    .partitions
-                    .first()
-                    .and_then(|partition| partition.leader);
-                let same = topic
-                    .partitions
-                    .iter()
-                    .all(|partition| partition.leader == first);
+                let first = topic.partitions.first().and_then(|partition| partition.leader);
+                let same = topic.partitions.iter().all(|partition| partition.leader == first);
                 if let Some(leader) = first.filter(|_| same) {
                     return leader;
                 }
@@ -97,9 +86,7 @@ async fn whole(client: &Client) -> i32 {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(LIMIT, all)
-        .await
-        .expect("all replicas come back in sync")
+    timeout(LIMIT, all).await.expect("all replicas come back in sync")
 }
 
 /// The node that leads the metadata quorum.
@@ -122,9 +109,7 @@ async fn controller(nodes: &Nodes) -> i32 {
 async fn send_all(producer: &Producer, partitions: std::ops::Range<i32>) -> Vec<Instant> {
     let mut waiting = JoinSet::new();
     for partition in partitions {
-        let record = Record::to(TOPIC)
-            .partition(partition)
-            .value(Bytes::from_static(b"x"));
+        let record = Record::to(TOPIC).partition(partition).value(Bytes::from_static(b"x"));
         let mut delivery = producer.enqueue(record).await.expect("there is room");
         waiting.spawn(async move {
             delivery.wait().await.expect("it is acknowledged");

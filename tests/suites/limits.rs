@@ -23,10 +23,7 @@ const EXISTING: &str = "existing";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const SETTINGS: [(&str, &str); 11] = [
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
     ("odeon.registry.listener", "127.0.0.1:0"),
     ("odeon.connect.listeners", "http://127.0.0.1:0"),
@@ -82,18 +79,11 @@ async fn set_limit(node: &NodeProcess, kind: Kind, max: u64) {
         configs: vec![config],
         ..Default::default()
     };
-    let request = m::IncrementalAlterConfigsRequest {
-        resources: vec![all_brokers],
-        ..Default::default()
-    };
-    let response = RawConnection::open(node.address())
-        .await
-        .call(1, &request)
-        .await;
+    let request =
+        m::IncrementalAlterConfigsRequest { resources: vec![all_brokers], ..Default::default() };
+    let response = RawConnection::open(node.address()).await.call(1, &request).await;
     assert_eq!(response.responses[0].error_code, 0);
-    until("the limit applies", || {
-        metric(node, "odeon_limit_max", kind) == max
-    });
+    until("the limit applies", || metric(node, "odeon_limit_max", kind) == max);
 }
 
 async fn prepare(node: &NodeProcess) {
@@ -107,12 +97,7 @@ async fn assert_serves(node: &NodeProcess) {
     until_led(connection, TOPIC).await;
     find_coordinator(connection, EXISTING).await;
     find_transaction_coordinator(connection, "unknown").await;
-    assert_eq!(
-        produce(connection, TOPIC, 0, batch(1, &["v"]))
-            .await
-            .error_code,
-        0
-    );
+    assert_eq!(produce(connection, TOPIC, 0, batch(1, &["v"])).await.error_code, 0);
     assert_eq!(kinds::commit(connection, EXISTING, 1, 0).await, 0);
     assert_eq!(kinds::init(connection, EXISTING.to_owned()).await, 0);
 }
@@ -124,9 +109,8 @@ async fn exhaust(node: &NodeProcess, kind: Kind, connections: usize, batch: usiz
         let mut connection = RawConnection::open(node.address()).await;
         let mut total = 0;
         for start in (first * batch..2_000_000).step_by(connections * batch) {
-            let (created, is_rejected) = kind
-                .create(node, &mut connection, start..start + batch)
-                .await;
+            let (created, is_rejected) =
+                kind.create(node, &mut connection, start..start + batch).await;
             total += created;
             if is_rejected {
                 return total;
@@ -134,20 +118,13 @@ async fn exhaust(node: &NodeProcess, kind: Kind, connections: usize, batch: usiz
         }
         panic!("{kind:?} have no limit");
     };
-    join_all((0..connections).map(flood))
-        .await
-        .into_iter()
-        .sum()
+    join_all((0..connections).map(flood)).await.into_iter().sum()
 }
 
 fn assert_warns(node: &NodeProcess, kind: Kind) {
     let problem = format!("the limit {}", kind.setting());
-    until("health names the limit", || {
-        run(node, &["cluster", "health"]).contains(&problem)
-    });
-    until("the log names the limit", || {
-        node.log().contains(&format!("Raise {}", kind.setting()))
-    });
+    until("health names the limit", || run(node, &["cluster", "health"]).contains(&problem));
+    until("the log names the limit", || node.log().contains(&format!("Raise {}", kind.setting())));
 }
 
 #[tokio::test]
@@ -172,24 +149,10 @@ async fn each_kind_is_rejected_at_a_low_limit_and_the_node_serves_and_restarts_a
             | Kind::Schemas => 200_000,
             _ => 30_000,
         };
-        set_limit(
-            &node,
-            kind,
-            metric(&node, "odeon_limit_used", kind) + headroom,
-        )
-        .await;
-        assert!(
-            exhaust(&node, kind, 1, PARTITIONS as usize).await > 0,
-            "{kind:?}"
-        );
+        set_limit(&node, kind, metric(&node, "odeon_limit_used", kind) + headroom).await;
+        assert!(exhaust(&node, kind, 1, PARTITIONS as usize).await > 0, "{kind:?}");
     }
-    for kind in [
-        Kind::Topics,
-        Kind::ShareGroups,
-        Kind::Producers,
-        Kind::Connectors,
-        Kind::Acls,
-    ] {
+    for kind in [Kind::Topics, Kind::ShareGroups, Kind::Producers, Kind::Connectors, Kind::Acls] {
         assert_warns(&node, kind);
     }
     for kind in Kind::ALL {
@@ -199,37 +162,18 @@ async fn each_kind_is_rejected_at_a_low_limit_and_the_node_serves_and_restarts_a
     node.start_again();
     assert_serves(&node).await;
     let connection = &mut RawConnection::open(node.address()).await;
-    for kind in Kind::ALL
-        .into_iter()
-        .filter(|kind| *kind != Kind::MembersOfOneGroup)
-    {
-        assert_eq!(
-            kind.create(&node, connection, 900_000..900_001).await,
-            (0, true),
-            "{kind:?}"
-        );
+    for kind in Kind::ALL.into_iter().filter(|kind| *kind != Kind::MembersOfOneGroup) {
+        assert_eq!(kind.create(&node, connection, 900_000..900_001).await, (0, true), "{kind:?}");
     }
     assert_eq!(http(&node, "registry", "GET /schemas/ids/1", "").0, 200);
-    says(
-        &node.address().to_string(),
-        &["topic", "delete", "Topics-0"],
-    )
-    .unwrap();
+    says(&node.address().to_string(), &["topic", "delete", "Topics-0"]).unwrap();
 }
 
 /// A line of the process's `/proc/PID/status`, in MiB.
 fn memory_mib(node: &NodeProcess, key: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix(key))
-        .unwrap();
-    line.split_whitespace()
-        .next()
-        .unwrap()
-        .parse::<u64>()
-        .unwrap()
-        >> 10
+    let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap();
+    line.split_whitespace().next().unwrap().parse::<u64>().unwrap() >> 10
 }
 
 /// Exhausts the default limits of these kinds on one node with 1 GiB, and prints the counts and the memory.
@@ -254,10 +198,7 @@ async fn exhaust_a_gibibyte(kinds: &[Kind]) {
     node.kill();
     node.start_again();
     assert_serves(&node).await;
-    println!(
-        "restarted with {} MiB in use",
-        memory_mib(&node, "RssAnon:")
-    );
+    println!("restarted with {} MiB in use", memory_mib(&node, "RssAnon:"));
 }
 
 macro_rules! with_a_gibibyte {

@@ -1,9 +1,6 @@
 //! Processes that bootstrap a cluster, lose their state, move, lose their quorum and stop together.
 
-#![expect(
-    clippy::disallowed_methods,
-    reason = "real processes have real files and clocks"
-)]
+#![expect(clippy::disallowed_methods, reason = "real processes have real files and clocks")]
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -82,20 +79,10 @@ impl Cluster {
         fs::write(&file, text).unwrap();
         let console = format!("127.0.0.1:{}", self.ports[&id][1]);
         let mut command = Command::new(binary());
-        command
-            .args([
-                "start",
-                "--connect",
-                "off",
-                "--console",
-                &console,
-                "--config",
-            ])
-            .arg(file);
+        command.args(["start", "--connect", "off", "--console", &console, "--config"]).arg(file);
         let log = self.home.path().join(format!("{id}.log"));
         fs::write(&log, "").unwrap();
-        self.running
-            .insert(id, Process::start(&mut command, &log).unwrap());
+        self.running.insert(id, Process::start(&mut command, &log).unwrap());
     }
 
     fn kill(&mut self, id: i32) {
@@ -134,11 +121,7 @@ impl Cluster {
     }
 
     fn until_logged(&self, id: i32, text: &str) {
-        until(|| {
-            Some(self.log(id))
-                .filter(|log| !log.contains(text))
-                .map_or(Ok(()), Err)
-        });
+        until(|| Some(self.log(id)).filter(|log| !log.contains(text)).map_or(Ok(()), Err));
     }
 
     fn status(&self, id: i32) -> Value {
@@ -156,9 +139,7 @@ impl Cluster {
         let config = ClientConfig::new(parse_addresses(&self.address(id)).unwrap());
         let describe = async { Client::with_config(config).await?.admin().quorum().await };
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        runtime
-            .block_on(Box::pin(describe))
-            .map_err(|error| error.to_string())
+        runtime.block_on(Box::pin(describe)).map_err(|error| error.to_string())
     }
 }
 
@@ -186,14 +167,9 @@ fn nodes_that_list_each_other_form_one_cluster_and_report_a_missing_quorum() {
     cluster.until_logged(3, "cannot reach [1, 2]");
     // The diagnosis has a time limit, which a busy machine can exceed.
     until(|| {
-        let said = says(
-            &cluster.address(3),
-            &["topic", "create", "late", "--timeout", "1"],
-        )
-        .unwrap_err();
-        said.contains("metadata quorum has no leader")
-            .then_some(())
-            .ok_or(said)
+        let said =
+            says(&cluster.address(3), &["topic", "create", "late", "--timeout", "1"]).unwrap_err();
+        said.contains("metadata quorum has no leader").then_some(()).ok_or(said)
     });
     cluster.start(1, BOTH, &ALL);
     cluster.until_ready();
@@ -206,11 +182,7 @@ fn voters_that_lost_their_state_rejoin_and_all_nodes_stop_together_quickly() {
     cluster.until_ready();
     cluster.run(1, "topic create single -p 3 -r 1", "");
     for partition in 0..3 {
-        cluster.run(
-            1,
-            &format!("produce single --partition {partition}"),
-            "kept\n",
-        );
+        cluster.run(1, &format!("produce single --partition {partition}"), "kept\n");
     }
     cluster.kill(1);
     fs::remove_dir_all(cluster.data(1).join("__cluster_metadata-0")).unwrap();
@@ -221,10 +193,8 @@ fn voters_that_lost_their_state_rejoin_and_all_nodes_stop_together_quickly() {
     let until_all_vote = |cluster: &Cluster| {
         until(|| {
             let quorum = cluster.quorum(3)?;
-            let is_current = quorum
-                .voters
-                .iter()
-                .all(|one| one.log_end_offset == quorum.high_watermark);
+            let is_current =
+                quorum.voters.iter().all(|one| one.log_end_offset == quorum.high_watermark);
             let is_done = is_current && quorum.voters.len() == 3 && quorum.observers.is_empty();
             is_done.then_some(()).ok_or(format!("{quorum:?}"))
         });
@@ -243,10 +213,7 @@ fn voters_that_lost_their_state_rejoin_and_all_nodes_stop_together_quickly() {
     for id in ALL {
         assert!(cluster.exit(id));
         let log = cluster.log(id);
-        assert!(
-            !log.contains("stopping before partition leadership"),
-            "{log}"
-        );
+        assert!(!log.contains("stopping before partition leadership"), "{log}");
     }
 }
 
@@ -254,22 +221,15 @@ fn voters_that_lost_their_state_rejoin_and_all_nodes_stop_together_quickly() {
 fn controllers_that_moved_are_found_and_reported_at_their_new_addresses() {
     let mut cluster = Cluster::new(4);
     let start = |cluster: &mut Cluster| {
-        ALL.into_iter()
-            .for_each(|id| cluster.start(id, "controller", &ALL));
+        ALL.into_iter().for_each(|id| cluster.start(id, "controller", &ALL));
         cluster.start(4, "broker", &[2]);
         cluster.until_ready();
-        let expected: Vec<_> = ALL
-            .iter()
-            .map(|id| (*id, cluster.controller(*id)))
-            .collect();
+        let expected: Vec<_> = ALL.iter().map(|id| (*id, cluster.controller(*id))).collect();
         until(|| {
             let addresses = cluster.quorum(4)?.addresses.into_iter();
-            let addresses: Vec<_> = addresses
-                .map(|(id, address)| (id, address.to_string()))
-                .collect();
-            (addresses == expected)
-                .then_some(())
-                .ok_or(format!("{addresses:?}"))
+            let addresses: Vec<_> =
+                addresses.map(|(id, address)| (id, address.to_string())).collect();
+            (addresses == expected).then_some(()).ok_or(format!("{addresses:?}"))
         });
     };
     start(&mut cluster);
@@ -306,9 +266,7 @@ fn a_sole_controller_that_lost_its_disk_does_not_take_over_the_old_brokers() {
     cluster.start(2, "broker", &[1]);
     assert!(!cluster.exit(2));
     assert!(
-        cluster
-            .log(2)
-            .contains("the controllers have lost their metadata log"),
+        cluster.log(2).contains("the controllers have lost their metadata log"),
         "{}",
         cluster.log(2)
     );

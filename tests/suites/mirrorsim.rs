@@ -123,10 +123,7 @@ impl Pair {
                 ..machine.client_config()
             }
         };
-        let clients = Clients {
-            source: config(&self.source),
-            target: config(&self.target),
-        };
+        let clients = Clients { source: config(&self.source), target: config(&self.target) };
         let task = TaskGuard::spawn(Box::pin(work(clients)));
         Process { mode, task }
     }

@@ -94,12 +94,7 @@ impl Actor for Probe {
     ) -> Result<State, ActorProcessingErr> {
         self.log("started".to_owned());
         let (producer, held) = (context.take_producer(), Vec::new());
-        Ok(State {
-            context,
-            producer,
-            held,
-            has_written: false,
-        })
+        Ok(State { context, producer, held, has_written: false })
     }
 
     async fn handle(
@@ -189,9 +184,9 @@ async fn until_actor(
     loop {
         let root = node.supervisor().snapshot(100, TIMEOUT).await.unwrap();
         let mut names = std::iter::once("Edge").chain(path.split('/'));
-        match names.try_fold(root, |at, name| {
-            at.children.into_iter().find(|child| *child.name == *name)
-        }) {
+        match names
+            .try_fold(root, |at, name| at.children.into_iter().find(|child| *child.name == *name))
+        {
             Some(actor) if condition(&actor) => return actor,
             other => assert!(Instant::now() < deadline, "{other:?}"),
         }
@@ -200,10 +195,5 @@ async fn until_actor(
 }
 
 fn failed_with(text: &str) -> impl Fn(&ActorSnapshot) -> bool {
-    move |actor| {
-        actor
-            .last_exit
-            .as_ref()
-            .is_some_and(|exit| exit.contains(text))
-    }
+    move |actor| actor.last_exit.as_ref().is_some_and(|exit| exit.contains(text))
 }

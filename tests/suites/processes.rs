@@ -52,10 +52,7 @@ async fn create_with(client: &Client, topic: &str, partitions: i32, replicas: i1
     };
     let created = async {
         loop {
-            let created = client
-                .admin()
-                .create_topics(std::slice::from_ref(&new), false)
-                .await;
+            let created = client.admin().create_topics(std::slice::from_ref(&new), false).await;
             let (name, result) = created.expect("an answer").swap_remove(0);
             match result {
                 Ok(_) => return,
@@ -72,14 +69,9 @@ async fn create_with(client: &Client, topic: &str, partitions: i32, replicas: i1
 }
 
 async fn produce(client: &Client, topic: &str, partition: i32, value: &'static str) {
-    let config = ProducerConfig {
-        delivery_timeout: LIMIT,
-        ..ProducerConfig::default()
-    };
+    let config = ProducerConfig { delivery_timeout: LIMIT, ..ProducerConfig::default() };
     let producer = client.producer(config).expect("a producer");
-    let record = Record::to(topic)
-        .partition(partition)
-        .value(Bytes::from_static(value.as_bytes()));
+    let record = Record::to(topic).partition(partition).value(Bytes::from_static(value.as_bytes()));
     producer.send(record).await.expect("it is acknowledged");
     producer.close().await;
 }
@@ -120,10 +112,7 @@ fn a_node_grows_its_descriptor_table_before_it_needs_it() {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("a status");
     let size = status.lines().find_map(|line| line.strip_prefix("FDSize:"));
     let size: usize = size.expect("a size").trim().parse().expect("a number");
-    assert!(
-        size >= odeon_kernel::system::descriptor_limit().min(1 << 16),
-        "{size}"
-    );
+    assert!(size >= odeon_kernel::system::descriptor_limit().min(1 << 16), "{size}");
 }
 
 #[test]
@@ -141,11 +130,7 @@ fn routine_events_of_many_partitions_are_logged_as_summaries() {
     cluster.node(2).stop("TERM");
     std::fs::remove_file(cluster.node(2).data().join("odeon-removals-position")).unwrap();
     runtime.block_on(async {
-        let deleted = client(&cluster)
-            .await
-            .admin()
-            .delete_topics(&["wide"])
-            .await;
+        let deleted = client(&cluster).await.admin().delete_topics(&["wide"]).await;
         assert!(deleted.expect("a response")[0].1.is_ok());
     });
     cluster.node(2).start_again();
@@ -164,9 +149,7 @@ fn routine_events_of_many_partitions_are_logged_as_summaries() {
     let total = |message: &str| -> i32 {
         let lines = logs.lines().filter(|line| line.contains(message));
         let counts = lines.filter_map(|line| line.split_once(" count=")?.1.split_once(' '));
-        counts
-            .map(|(count, _)| count.parse::<i32>().expect("a count"))
-            .sum()
+        counts.map(|(count, _)| count.parse::<i32>().expect("a count")).sum()
     };
     assert!(total("ISR change to add replicas") >= PARTITIONS, "{logs}");
     assert_eq!(total("kept stray logs"), PARTITIONS, "{logs}");
@@ -191,10 +174,8 @@ fn a_cluster_that_was_killed_as_a_whole_comes_back() {
         let client = client(&cluster).await;
         produce(&client, "kept", 0, "y").await;
         let records = read_partition(&client, "kept", 0, Isolation::ReadUncommitted).await;
-        let records: Vec<_> = records
-            .into_iter()
-            .map(|record| (record.offset, record.value))
-            .collect();
+        let records: Vec<_> =
+            records.into_iter().map(|record| (record.offset, record.value)).collect();
         assert_eq!(records, [(0, Some("x".into())), (1, Some("y".into()))]);
     });
 }
@@ -203,10 +184,7 @@ fn a_cluster_that_was_killed_as_a_whole_comes_back() {
 fn a_node_with_others_does_not_listen_beyond_its_machine_without_a_good_secret() {
     let cluster = ClusterProcess::start(3, &[]);
     let everywhere = [
-        (
-            "listeners",
-            "PLAINTEXT://0.0.0.0:0,CONTROLLER://127.0.0.1:0",
-        ),
+        ("listeners", "PLAINTEXT://0.0.0.0:0,CONTROLLER://127.0.0.1:0"),
         ("advertised.listeners", "PLAINTEXT://127.0.0.1:9"),
     ];
     let short = ("odeon.cluster.secret", "too short");
@@ -225,10 +203,8 @@ fn a_node_with_others_does_not_listen_beyond_its_machine_without_a_good_secret()
 #[test]
 fn the_three_commands_of_the_readme_start_a_cluster() {
     let readme = include_str!("../../README.md");
-    let commands: Vec<&str> = readme
-        .lines()
-        .filter(|line| line.starts_with("odeon --cluster "))
-        .collect();
+    let commands: Vec<&str> =
+        readme.lines().filter(|line| line.starts_with("odeon --cluster ")).collect();
     assert_eq!(commands.len(), 3, "README shows three commands");
     let home = tempfile::TempDir::with_prefix("odeon-readme-").expect("a temporary directory");
     let ports = odeon_tests::process::free_port_pairs::<3>();
@@ -237,13 +213,9 @@ fn the_three_commands_of_the_readme_start_a_cluster() {
     let mut nodes: Vec<Process> = Vec::new();
     for command in commands {
         let line = shown.iter().zip(&addresses);
-        let line = line.fold(command.to_owned(), |line, (old, new)| {
-            line.replace(old, new)
-        });
+        let line = line.fold(command.to_owned(), |line, (old, new)| line.replace(old, new));
         let mut process = std::process::Command::new(binary());
-        process
-            .args(line.split(' ').skip(1))
-            .args(["--console", "off"]);
+        process.args(line.split(' ').skip(1)).args(["--console", "off"]);
         process.current_dir(home.path());
         nodes.push(Process::from(process.spawn().expect("the binary starts")));
     }
@@ -263,10 +235,7 @@ fn from_file(home: &Path, id: i32, lines: &str) -> Process {
     let directory = home.join(id.to_string());
     std::fs::create_dir_all(&directory).expect("a temporary directory");
     let file = directory.join("server.properties");
-    let text = format!(
-        "node.id={id}\nlog.dirs={}\n{lines}",
-        directory.join("data").display()
-    );
+    let text = format!("node.id={id}\nlog.dirs={}\n{lines}", directory.join("data").display());
     std::fs::write(&file, text).expect("a temporary directory");
     let mut process = std::process::Command::new(binary());
     let log = std::fs::File::options()
@@ -274,9 +243,7 @@ fn from_file(home: &Path, id: i32, lines: &str) -> Process {
         .append(true)
         .open(directory.join("log"))
         .expect("a log");
-    process
-        .args(["start", "--console", "off", "--config"])
-        .arg(file);
+    process.args(["start", "--console", "off", "--config"]).arg(file);
     process.stdout(std::process::Stdio::null()).stderr(log);
     Process::from(process.spawn().expect("the binary starts"))
 }
@@ -355,10 +322,7 @@ fn a_controller_and_a_broker_start_from_files_as_kafka_ships_them() {
          listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n\
          offsets.topic.replication.factor=1\n"
     );
-    let _nodes = [
-        from_file(home.path(), 1, &voter),
-        from_file(home.path(), 2, &lines),
-    ];
+    let _nodes = [from_file(home.path(), 1, &voter), from_file(home.path(), 2, &lines)];
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let client = at(&format!("127.0.0.1:{broker}")).await;
@@ -421,10 +385,7 @@ fn a_person_sees_how_the_cluster_is_and_takes_a_node_out_of_it() {
     let nodes = status["nodes"].as_array().expect("a list");
     let leads = |node: &serde_json::Value| node["leads"].as_u64().expect("a count");
     assert_eq!(nodes.iter().map(leads).sum::<u64>(), 3, "{status}");
-    assert!(
-        nodes.iter().all(|node| node["state"] == "alive"),
-        "{status}"
-    );
+    assert!(nodes.iter().all(|node| node["state"] == "alive"), "{status}");
 
     assert_eq!(cluster.says(&["node", "drain", "2"])["still_leads"], 0);
     let moved = cluster.says(&["node", "decommission", "2"]);

@@ -30,22 +30,12 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send>(
     seed: u64,
     scenario: impl FnOnce(Simulation) -> F + Send + 'static,
 ) -> T {
-    let (clock, rng) = (
-        SimClock::new(1_800_000_000_000),
-        Arc::new(Rng::from_seed(seed)),
-    );
-    let builder = ClusterBuilder::new(3)
-        .simulated(&clock, &rng)
-        .latency(Duration::from_millis(2));
+    let (clock, rng) = (SimClock::new(1_800_000_000_000), Arc::new(Rng::from_seed(seed)));
+    let builder = ClusterBuilder::new(3).simulated(&clock, &rng).latency(Duration::from_millis(2));
     let builder = builder.set("log.cleaner.backoff.ms", "1000");
     sim::run(&clock, &rng.clone(), async move {
         let cluster = builder.start().await;
-        Box::pin(scenario(Simulation {
-            cluster,
-            rng,
-            acknowledged: Mutex::default(),
-        }))
-        .await
+        Box::pin(scenario(Simulation { cluster, rng, acknowledged: Mutex::default() })).await
     })
 }
 
@@ -57,18 +47,13 @@ fn fixed(size: i32) -> Value {
 impl Simulation {
     /// A node that is down has status 503.
     async fn send(&self, node: i32, line: &str, body: Value) -> (u16, Value) {
-        let Some(registry) = self
-            .cluster
-            .with_node(node, |node| node.gateway().registry.clone())
+        let Some(registry) = self.cluster.with_node(node, |node| node.gateway().registry.clone())
         else {
             return (503, Value::Null);
         };
         let (method, target) = line.split_once(' ').unwrap();
         let response = registry
-            .request(
-                Request::new(method, target, body.to_string()),
-                Arc::new(Unrestricted),
-            )
+            .request(Request::new(method, target, body.to_string()), Arc::new(Unrestricted))
             .await;
         (response.status, response.body.parse().unwrap())
     }
@@ -78,19 +63,11 @@ impl Simulation {
     }
 
     async fn register(&self, node: i32, subject: &str, size: i32) -> (u16, Value) {
-        self.send(
-            node,
-            &format!("POST /subjects/{subject}/versions"),
-            fixed(size),
-        )
-        .await
+        self.send(node, &format!("POST /subjects/{subject}/versions"), fixed(size)).await
     }
 
     async fn sleep_up_to(&self, ms: u64) {
-        self.cluster
-            .clock()
-            .sleep(Duration::from_millis(self.rng.below(ms)))
-            .await;
+        self.cluster.clock().sleep(Duration::from_millis(self.rng.below(ms))).await;
     }
 
     /// Registers a schema of this node's own, and if that wins, reads it from every node.
@@ -101,13 +78,7 @@ impl Simulation {
             (409 | 503, _) => return Ok(()),
             other => return Err(format!("a registration got {other:?}")),
         };
-        if self
-            .acknowledged
-            .lock()
-            .unwrap()
-            .insert(id, (subject, schema.clone()))
-            .is_some()
-        {
+        if self.acknowledged.lock().unwrap().insert(id, (subject, schema.clone())).is_some() {
             return Err(format!("the id {id} has two schemas"));
         }
         let (path, schema) = (&format!("/schemas/ids/{id}"), &schema);
@@ -117,9 +88,9 @@ impl Simulation {
                     Err(format!("the id {id} has two schemas"))
                 }
                 (200 | 503, _) => Ok(()),
-                (status, _) => Err(format!(
-                    "the acknowledged id {id} got {status} from node {node}"
-                )),
+                (status, _) => {
+                    Err(format!("the acknowledged id {id} got {status} from node {node}"))
+                }
             }
         });
         try_join_all(reads).await.map(drop)
@@ -128,9 +99,8 @@ impl Simulation {
     /// One fault, mostly of the topic's leader, which has ended when this returns.
     async fn fault(&self) -> Result<(), String> {
         let cluster = &self.cluster;
-        let leader = cluster
-            .leader_of(TOPIC, 0)
-            .filter(|(leader, _)| *leader > 0 && self.rng.below(3) > 0);
+        let leader =
+            cluster.leader_of(TOPIC, 0).filter(|(leader, _)| *leader > 0 && self.rng.below(3) > 0);
         let victim = leader.map_or(1 + self.rng.below(3) as i32, |(leader, _)| leader);
         self.sleep_up_to(40).await;
         match self.rng.below(7) {
@@ -139,21 +109,15 @@ impl Simulation {
             2 => cluster.ids().for_each(|node| cluster.power_cut(node)),
             3 => cluster.cut(victim, victim % 3 + 1),
             4 => {
-                let tree = cluster
-                    .with_node(victim, |node| node.supervisor().clone())
-                    .unwrap();
-                tree.kill("Edge/Registry/Reader", Duration::from_secs(5))
-                    .await
-                    .unwrap();
+                let tree = cluster.with_node(victim, |node| node.supervisor().clone()).unwrap();
+                tree.kill("Edge/Registry/Reader", Duration::from_secs(5)).await.unwrap();
             }
             _ => cluster.isolate(victim),
         }
         self.sleep_up_to(12_000).await;
         cluster.heal();
         let stopped = cluster.ids().filter(|node| !cluster.is_on(*node));
-        try_join_all(stopped.map(|node| cluster.clone().boot(node)))
-            .await
-            .map(drop)
+        try_join_all(stopped.map(|node| cluster.clone().boot(node))).await.map(drop)
     }
 
     /// Checks that all nodes agree, have every acknowledged schema, and let one schema win in each subject.
@@ -163,29 +127,18 @@ impl Simulation {
             assert_eq!(self.register(node, "last", 0).await.0, 200);
             lists.push(self.get(node, "/schemas").await.1);
         }
-        assert!(
-            lists.iter().all(|list| *list == lists[0]),
-            "the nodes disagree"
-        );
+        assert!(lists.iter().all(|list| *list == lists[0]), "the nodes disagree");
         let mut stored = BTreeMap::new();
         for one in lists[0].as_array().unwrap() {
-            let content = (
-                one["subject"].as_str().unwrap().to_owned(),
-                one["schema"].clone(),
-            );
-            if one["version"] != 1
-                || stored
-                    .insert(one["id"].as_i64().unwrap(), content)
-                    .is_some()
+            let content = (one["subject"].as_str().unwrap().to_owned(), one["schema"].clone());
+            if one["version"] != 1 || stored.insert(one["id"].as_i64().unwrap(), content).is_some()
             {
                 return Err(format!("an id or a subject has two schemas: {one}"));
             }
         }
         let acknowledged = self.acknowledged.lock().unwrap();
         assert!(acknowledged.len() > 5, "too few registrations succeeded");
-        let lost = acknowledged
-            .iter()
-            .find(|(id, content)| stored.get(id) != Some(content));
+        let lost = acknowledged.iter().find(|(id, content)| stored.get(id) != Some(content));
         lost.map_or(Ok(()), |lost| Err(format!("{lost:?} was lost")))
     }
 }
@@ -196,9 +149,7 @@ fn run_seed(seed: u64) -> Result<(), String> {
         for fault in 0..4 {
             // Three rounds race with the start of the fault, and three begin later.
             let rounds = (0..6).map(|round| async move {
-                simulation
-                    .sleep_up_to(if round < 3 { 30 } else { 8_000 })
-                    .await;
+                simulation.sleep_up_to(if round < 3 { 30 } else { 8_000 }).await;
                 try_join_all((1..=3).map(|node| simulation.compete(node, 6 * fault + round))).await
             });
             try_join(try_join_all(rounds), simulation.fault()).await?;
@@ -219,10 +170,9 @@ fn no_seed_loses_a_schema_or_gives_an_id_twice() {
 
 #[test]
 fn planted_bugs_are_found() {
-    for (bug, symptom) in [
-        (Bug::UnconditionalAppend, "two schemas"),
-        (Bug::UnconfirmedLeader, "got 404"),
-    ] {
+    for (bug, symptom) in
+        [(Bug::UnconditionalAppend, "two schemas"), (Bug::UnconfirmedLeader, "got 404")]
+    {
         let _planted = plant(bug);
         let found =
             (0..20).find_map(|seed| run_seed(seed).err().filter(|error| error.contains(symptom)));

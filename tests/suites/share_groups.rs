@@ -29,29 +29,17 @@ fn run(line: &str, input: &str) -> String {
 
 /// Produces ten records to partition 0 of `jobs`, and has the group `workers` start at the first.
 pub fn fill_queue(at: &str) {
-    run(
-        &format!("group config workers --set share.auto.offset.reset=earliest -b {at}"),
-        "",
-    );
-    run(
-        &format!("produce jobs --partition 0 -b {at}"),
-        &"job\n".repeat(10),
-    );
+    run(&format!("group config workers --set share.auto.offset.reset=earliest -b {at}"), "");
+    run(&format!("produce jobs --partition 0 -b {at}"), &"job\n".repeat(10));
 }
 
 async fn acquire(at: &str, count: usize) -> (ShareConsumer, Vec<AcquiredRecord>) {
     let client = Client::connect(at).await.unwrap();
-    let mut consumer = client
-        .share_consumer(QueueConfig::new("workers", ["jobs"]))
-        .unwrap();
+    let mut consumer = client.share_consumer(QueueConfig::new("workers", ["jobs"])).unwrap();
     let mut records = Vec::new();
     while records.len() < count {
         let polled = consumer.poll(Duration::from_secs(60)).await.unwrap();
-        assert!(
-            !polled.is_empty(),
-            "received {} of {count} records",
-            records.len()
-        );
+        assert!(!polled.is_empty(), "received {} of {count} records", records.len());
         records.extend(polled);
     }
     (consumer, records)
@@ -62,14 +50,7 @@ pub async fn work(at: &str, count: usize, released: &[i64]) -> Vec<i64> {
     let (consumer, records) = Box::pin(acquire(at, count)).await;
     for one in &records {
         let is_released = released.contains(&one.record.offset);
-        consumer.acknowledge(
-            one,
-            if is_released {
-                Outcome::Release
-            } else {
-                Outcome::Accept
-            },
-        );
+        consumer.acknowledge(one, if is_released { Outcome::Release } else { Outcome::Accept });
     }
     consumer.close().await.unwrap();
     records.iter().map(|one| one.record.offset).collect()
@@ -102,10 +83,7 @@ async fn one_broker_without_share_settings_runs_a_queue_that_the_cli_manages() {
     assert_eq!(progress(at), [Some(6), Some(4)]);
     assert_eq!(work(at, 4, &[9]).await, [6, 7, 8, 9]);
     let admin = Client::connect(at).await.unwrap().admin();
-    admin
-        .delete_share_group_offsets("workers", "jobs")
-        .await
-        .unwrap();
+    admin.delete_share_group_offsets("workers", "jobs").await.unwrap();
     assert_eq!(progress(at), [None, None]);
     assert_eq!(work(at, 10, &[0]).await.len(), 10);
     cli("group delete workers");
@@ -141,14 +119,7 @@ async fn deleting_a_topic_and_a_group_frees_their_state_actors_and_metrics() {
             .then_some(())
     })
     .await;
-    assert!(
-        admin
-            .group_status("workers")
-            .await
-            .unwrap()
-            .offsets
-            .is_empty()
-    );
+    assert!(admin.group_status("workers").await.unwrap().offsets.is_empty());
 
     // The locks on the other records are lost too, which closing may report.
     let _ = consumer.close().await;
@@ -173,42 +144,23 @@ fn encode(message: &impl Message) -> Bytes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_imported_share_group_continues_with_its_backlog() {
     let mut old = NodeProcess::start(&[("odeon.log.journal.bytes", "0")]);
-    let topic_id = create_topic(
-        &mut RawConnection::open(old.address()).await,
-        "jobs",
-        1,
-        &[],
-    )
-    .await;
+    let topic_id =
+        create_topic(&mut RawConnection::open(old.address()).await, "jobs", 1, &[]).await;
     fill_queue(&old.address().to_string());
     old.kill();
-    let key = encode(&ShareSnapshotKey {
-        group_id: "workers".to_owned(),
-        topic_id,
-        partition: 0,
-    });
-    let accepted = StateBatch {
-        first_offset: 5,
-        last_offset: 8,
-        delivery_state: 2,
-        ..Default::default()
-    };
+    let key = encode(&ShareSnapshotKey { group_id: "workers".to_owned(), topic_id, partition: 0 });
+    let accepted =
+        StateBatch { first_offset: 5, last_offset: 8, delivery_state: 2, ..Default::default() };
     let value = encode(&ShareSnapshotValue {
         start_offset: 3,
         state_batches: vec![accepted],
         ..Default::default()
     });
     let mut batch = BatchBuilder::new();
-    batch
-        .push(1, Some(&key[..]), Some(&value[..]), &[])
-        .unwrap();
+    batch.push(1, Some(&key[..]), Some(&value[..]), &[]).unwrap();
     let directory = old.data().join("__share_group_state-0");
     fs::create_dir(&directory).unwrap();
-    fs::write(
-        directory.join("00000000000000000000.log"),
-        batch.build().unwrap(),
-    )
-    .unwrap();
+    fs::write(directory.join("00000000000000000000.log"), batch.build().unwrap()).unwrap();
 
     let data = old.home().join("imported").display().to_string();
     let adopt = format!(
@@ -216,10 +168,7 @@ async fn an_imported_share_group_continues_with_its_backlog() {
         old.data().display()
     );
     for (selection, expected) in [
-        (
-            "-t __share_group_state",
-            "1 belong to topics that must be imported first",
-        ),
+        ("-t __share_group_state", "1 belong to topics that must be imported first"),
         ("--all", "workers: imported 1 of 1 partitions"),
         ("-t __share_group_state", "1 already had a start offset"),
     ] {

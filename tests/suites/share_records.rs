@@ -49,10 +49,7 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(
     builder: ClusterBuilder,
     test: fn(Queue) -> F,
 ) {
-    let (clock, rng) = (
-        SimClock::new(1_700_000_000_000),
-        Arc::new(Rng::from_seed(1)),
-    );
+    let (clock, rng) = (SimClock::new(1_700_000_000_000), Arc::new(Rng::from_seed(1)));
     let builder = builder.simulated(&clock, &rng).tiered();
     sim::run(
         &clock,
@@ -73,17 +70,12 @@ fn set_request(key: &str, value: &str) -> m::IncrementalAlterConfigsRequest {
         configs: vec![config],
         ..Default::default()
     };
-    m::IncrementalAlterConfigsRequest {
-        resources: vec![group],
-        ..Default::default()
-    }
+    m::IncrementalAlterConfigsRequest { resources: vec![group], ..Default::default() }
 }
 
 fn reset_request(start_offset: i64) -> m::AlterShareGroupOffsetsRequest {
-    let partitions = vec![AlterShareGroupOffsetsRequestPartition {
-        start_offset,
-        ..Default::default()
-    }];
+    let partitions =
+        vec![AlterShareGroupOffsetsRequestPartition { start_offset, ..Default::default() }];
     let topic = AlterShareGroupOffsetsRequestTopic {
         topic_name: TOPIC.to_owned(),
         partitions,
@@ -99,19 +91,11 @@ fn reset_request(start_offset: i64) -> m::AlterShareGroupOffsetsRequest {
 /// The deliveries or the first error of a response. Checks that each acquired offset comes with its record.
 fn delivered(response: &m::ShareFetchResponse) -> Result<Vec<Delivery>, ErrorCode> {
     let check = |code| {
-        if code == 0 {
-            Ok(())
-        } else {
-            Err(ErrorCode::from_code(code))
-        }
+        if code == 0 { Ok(()) } else { Err(ErrorCode::from_code(code)) }
     };
     check(response.error_code)?;
     let mut deliveries = Vec::new();
-    for partition in response
-        .responses
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-    {
+    for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
         check(partition.error_code)?;
         let batches = headers(partition.records.as_ref().unwrap());
         for acquired in &partition.acquired_records {
@@ -122,11 +106,7 @@ fn delivered(response: &m::ShareFetchResponse) -> Result<Vec<Delivery>, ErrorCod
                         .any(|batch| (batch.base_offset..batch.next_offset()).contains(&offset))
                 );
             }
-            deliveries.push((
-                acquired.first_offset,
-                acquired.last_offset,
-                acquired.delivery_count,
-            ));
+            deliveries.push((acquired.first_offset, acquired.last_offset, acquired.delivery_count));
         }
     }
     Ok(deliveries)
@@ -135,16 +115,10 @@ fn delivered(response: &m::ShareFetchResponse) -> Result<Vec<Delivery>, ErrorCod
 impl Queue {
     async fn start(builder: ClusterBuilder) -> Self {
         let cluster = builder.start().await;
-        let topic = cluster
-            .create_topic(TOPIC, 1, cluster.ids().count() as i16)
-            .await;
+        let topic = cluster.create_topic(TOPIC, 1, cluster.ids().count() as i16).await;
         let leader = topic.leader(0).await;
         let topic_id = cluster.image(leader).unwrap().topic(TOPIC).unwrap().id;
-        let queue = Self {
-            cluster,
-            topic,
-            topic_id,
-        };
+        let queue = Self { cluster, topic, topic_id };
         queue.reset(0).await;
         queue
     }
@@ -192,8 +166,7 @@ impl Queue {
         let is_done = |response: &m::AlterShareGroupOffsetsResponse, _: i64| {
             response.error_code == 0 && response.responses[0].partitions[0].error_code == 0
         };
-        self.coordinate(0, reset_request(offset), is_done, offset)
-            .await;
+        self.coordinate(0, reset_request(offset), is_done, offset).await;
     }
 
     async fn await_lag(&self, lag: i64) {
@@ -202,15 +175,10 @@ impl Queue {
             topics: None,
             ..Default::default()
         };
-        let request = m::DescribeShareGroupOffsetsRequest {
-            groups: vec![group],
-            ..Default::default()
-        };
+        let request =
+            m::DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() };
         let has_lag = |response: &m::DescribeShareGroupOffsetsResponse, lag: i64| {
-            response.groups[0]
-                .topics
-                .first()
-                .is_some_and(|topic| topic.partitions[0].lag == lag)
+            response.groups[0].topics.first().is_some_and(|topic| topic.partitions[0].lag == lag)
         };
         self.coordinate(1, request, has_lag, lag).await;
     }
@@ -218,11 +186,7 @@ impl Queue {
     /// Sends a request to the partition's leader.
     async fn call<R: Request>(&self, version: i16, request: R) -> R::Response {
         let leader = self.topic.leader(0).await;
-        self.cluster
-            .client("admin")
-            .call(leader, version, &request)
-            .await
-            .unwrap()
+        self.cluster.client("admin").call(leader, version, &request).await.unwrap()
     }
 
     /// Sets a config of the group.
@@ -234,52 +198,27 @@ impl Queue {
 
     async fn delete_records(&self, offset: i64) {
         use m::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-        let partitions = vec![DeleteRecordsPartition {
-            offset,
-            ..Default::default()
-        }];
-        let topics = vec![DeleteRecordsTopic {
-            name: TOPIC.to_owned(),
-            partitions,
-            ..Default::default()
-        }];
+        let partitions = vec![DeleteRecordsPartition { offset, ..Default::default() }];
+        let topics =
+            vec![DeleteRecordsTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
         let response = self
-            .call(
-                2,
-                m::DeleteRecordsRequest {
-                    topics,
-                    timeout_ms: 5_000,
-                    ..Default::default()
-                },
-            )
+            .call(2, m::DeleteRecordsRequest { topics, timeout_ms: 5_000, ..Default::default() })
             .await;
         assert_eq!(response.topics[0].partitions[0].low_watermark, offset);
     }
 
     fn statistics(&self, node: NodeId) -> ShareStatistics {
-        self.cluster
-            .with_node(node, |node| node.gateway().shares.statistics())
-            .unwrap()
+        self.cluster.with_node(node, |node| node.gateway().shares.statistics()).unwrap()
     }
 
     /// A member with a new connection, once the partition has a leader that serves.
     async fn member(&self, id: &'static str) -> Member {
         self.topic.end(0).await;
         let node = self.topic.leader(0).await;
-        let client = self
-            .cluster
-            .client(id)
-            .answers_within(Duration::from_secs(60));
-        let request = m::ShareFetchRequest {
-            share_acquire_mode: 1,
-            ..fetch(GROUP, id, self.topic_id)
-        };
-        Member {
-            client,
-            node,
-            id,
-            request,
-        }
+        let client = self.cluster.client(id).answers_within(Duration::from_secs(60));
+        let request =
+            m::ShareFetchRequest { share_acquire_mode: 1, ..fetch(GROUP, id, self.topic_id) };
+        Member { client, node, id, request }
     }
 }
 
@@ -309,13 +248,8 @@ impl Member {
     }
 
     async fn acknowledge(&mut self, first: i64, last: i64, types: &[i8]) -> ErrorCode {
-        let mut request = acknowledge(
-            GROUP,
-            self.id,
-            self.request.topics[0].topic_id,
-            (first, last),
-            types,
-        );
+        let mut request =
+            acknowledge(GROUP, self.id, self.request.topics[0].topic_id, (first, last), types);
         request.share_session_epoch = self.request.share_session_epoch;
         self.request.share_session_epoch += 1;
         let response = self.client.call(self.node, 2, &request).await.unwrap();

@@ -182,8 +182,7 @@ impl World {
         let killed = (death == Death::Kill).then(|| self.disk.clone());
         self.disk.set_hook(end.hook(self.history.clone(), killed));
         let for_a_while = Duration::from_millis(500 + self.rng.below(2_500));
-        self.history
-            .note(format!("begins to live until {death:?} at {operations}"));
+        self.history.note(format!("begins to live until {death:?} at {operations}"));
         let (world, life_end) = (self.clone(), end.clone());
         let outcome = sim::run(&self.clock, &self.rng, async move {
             tokio::select! {
@@ -203,13 +202,8 @@ impl World {
             }
             Ok(()) | Err(Stop::Gone) => {}
         }
-        let interval = if stopped {
-            Duration::ZERO
-        } else {
-            CHECKPOINT_INTERVAL * 2
-        };
-        self.known()
-            .promise_starts(self.clock.monotonic(), interval);
+        let interval = if stopped { Duration::ZERO } else { CHECKPOINT_INTERVAL * 2 };
+        self.known().promise_starts(self.clock.monotonic(), interval);
         let left = digest_of(&self.disk, Path::new("/"));
         self.history.note(format!("leaves {left:x}"));
         Ok(())
@@ -254,13 +248,6 @@ fn run(seed: u64, bug: Option<Bug>) -> Outcome {
             break;
         }
     }
-    let counts = Counts {
-        runs: 1,
-        ..world.known().counts
-    };
-    Outcome {
-        result: panics::seen().map_or(result, Err),
-        history: world.history.lines(),
-        counts,
-    }
+    let counts = Counts { runs: 1, ..world.known().counts };
+    Outcome { result: panics::seen().map_or(result, Err), history: world.history.lines(), counts }
 }

@@ -46,12 +46,8 @@ fn word_count() -> Topology {
     let plan = Plan::new("app");
     let lines = plan.stream(&lines());
     lines.to(&Topic::new("copies", Text));
-    let words = lines.flat_map_values(|line| {
-        line.split(' ')
-            .skip(1)
-            .map(str::to_owned)
-            .collect::<Vec<_>>()
-    });
+    let words = lines
+        .flat_map_values(|line| line.split(' ').skip(1).map(str::to_owned).collect::<Vec<_>>());
     words
         .group_by("words", |_, word| word.clone())
         .count("counts")
@@ -80,13 +76,9 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send>(
     seed: u64,
     scenario: impl FnOnce(Simulation) -> F + Send + 'static,
 ) -> T {
-    let (clock, rng) = (
-        SimClock::new(1_800_000_000_000),
-        Arc::new(Rng::from_seed(seed)),
-    );
-    let builder = ClusterBuilder::new(nodes)
-        .simulated(&clock, &rng)
-        .latency(Duration::from_millis(2));
+    let (clock, rng) = (SimClock::new(1_800_000_000_000), Arc::new(Rng::from_seed(seed)));
+    let builder =
+        ClusterBuilder::new(nodes).simulated(&clock, &rng).latency(Duration::from_millis(2));
     let builder = builder
         .set("default.replication.factor", &nodes.to_string())
         .set("min.insync.replicas", &(nodes / 2 + 1).to_string())
@@ -98,10 +90,8 @@ fn simulate<T: Send + 'static, F: Future<Output = T> + Send>(
     sim::run(&clock, &rng, async move {
         let cluster = builder.clone().start().await;
         let client = Client::with_config(observer(&cluster)).await.unwrap();
-        let topics = ["lines", "copies", "counts"].map(|name| NewTopic {
-            partitions: Some(PARTITIONS),
-            ..NewTopic::named(name)
-        });
+        let topics = ["lines", "copies", "counts"]
+            .map(|name| NewTopic { partitions: Some(PARTITIONS), ..NewTopic::named(name) });
         client.admin().create_topics(&topics, false).await.unwrap();
         let simulation = Simulation {
             clock: cluster.clock(),
@@ -131,10 +121,7 @@ impl Simulation {
         self.sent[partition as usize].push(line.clone());
         self.producer
             .enqueue(
-                Record::to("lines")
-                    .partition(partition)
-                    .key(partition.to_string())
-                    .value(line),
+                Record::to("lines").partition(partition).key(partition.to_string()).value(line),
             )
             .await
             .unwrap();
@@ -147,11 +134,7 @@ impl Simulation {
             let words = [(); 3].map(|()| format!("w{}", self.rng.below(40)));
             self.send(
                 partition as i32,
-                format!(
-                    "{partition}:{} {}",
-                    self.sent[partition].len(),
-                    words.join(" ")
-                ),
+                format!("{partition}:{} {}", self.sent[partition].len(), words.join(" ")),
             )
             .await;
         }
@@ -164,28 +147,19 @@ impl Simulation {
     ) -> Duration {
         let start = self.clock.monotonic();
         while !condition().await {
-            assert!(
-                self.clock.monotonic() < start + RECOVERY,
-                "timed out waiting until {what}"
-            );
+            assert!(self.clock.monotonic() < start + RECOVERY, "timed out waiting until {what}");
             self.clock.sleep(Duration::from_millis(50)).await;
         }
         self.clock.monotonic() - start
     }
 
     async fn until_running(&self, process: &Process, tasks: usize) -> Duration {
-        self.until("the tasks run", || async {
-            process.tasks_in(Phase::Running) == tasks
-        })
-        .await
+        self.until("the tasks run", || async { process.tasks_in(Phase::Running) == tasks }).await
     }
 
     /// The committed records of a topic, one partition after the other.
     async fn read(&self, topic: &str) -> Vec<ConsumedRecord> {
-        let config = ConsumerConfig {
-            isolation: Isolation::ReadCommitted,
-            ..Default::default()
-        };
+        let config = ConsumerConfig { isolation: Isolation::ReadCommitted, ..Default::default() };
         let (mut consumer, mut records) = (self.client.consumer(config), Vec::new());
         consumer.assign(
             (0..PARTITIONS).map(|partition| (TopicPartition::new(topic, partition), Start::At(0))),
@@ -201,12 +175,7 @@ impl Simulation {
 
     fn expected_counts(&self) -> BTreeMap<String, i64> {
         let mut counts = BTreeMap::new();
-        for word in self
-            .sent
-            .iter()
-            .flatten()
-            .flat_map(|line| line.split(' ').skip(1))
-        {
+        for word in self.sent.iter().flatten().flat_map(|line| line.split(' ').skip(1)) {
             *counts.entry(word.to_owned()).or_default() += 1;
         }
         counts
@@ -231,10 +200,8 @@ impl Simulation {
             let (copies, counts) = (self.read("copies").await, self.counts().await);
             let mut next = vec![0; self.sent.len()];
             for copy in &copies {
-                let (input, line) = (
-                    text(copy.key.as_ref()).parse::<usize>().unwrap(),
-                    text(copy.value.as_ref()),
-                );
+                let (input, line) =
+                    (text(copy.key.as_ref()).parse::<usize>().unwrap(), text(copy.value.as_ref()));
                 if self.sent[input].get(next[input]) != Some(&line) {
                     return Err(format!(
                         "wrong result: copy {} of input {input} is {line:?}",
@@ -243,9 +210,8 @@ impl Simulation {
                 }
                 next[input] += 1;
             }
-            if let Some((word, count)) = counts
-                .iter()
-                .find(|(word, count)| Some(*count) > expected.get(*word))
+            if let Some((word, count)) =
+                counts.iter().find(|(word, count)| Some(*count) > expected.get(*word))
             {
                 return Err(format!(
                     "wrong result: {word} was counted {count} times, not {:?}",

@@ -22,10 +22,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 
 async fn start() -> TestCluster {
     let cluster = ClusterBuilder::new(3)
-        .set(
-            "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-            "100",
-        )
+        .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "100")
         .start()
         .await;
     cluster.create_topic("t", 3, 3).await;
@@ -111,11 +108,7 @@ fn a_new_producer_of_the_same_id_shuts_the_old_one_out() {
             old.send("t", 0, "lost").await.unwrap();
             let mut new = producer(&cluster, &id, protocol).await;
             let refused = old.send("t", 0, "late").await;
-            assert_eq!(
-                refused,
-                Err(ErrorCode::InvalidProducerEpoch),
-                "{protocol:?}"
-            );
+            assert_eq!(refused, Err(ErrorCode::InvalidProducerEpoch), "{protocol:?}");
             let refused = old.send("t", 1, "late").await.unwrap_err();
             let fenced = [ErrorCode::InvalidProducerEpoch, ErrorCode::ProducerFenced];
             assert!(fenced.contains(&refused), "{protocol:?}: {refused}");
@@ -159,10 +152,7 @@ async fn offsets(client: &mut ClusterClient, group: &str) -> (ErrorCode, i64, i6
             continue;
         };
         let asked = committed_request(group, ("t", 0));
-        let stable = OffsetFetchRequest {
-            require_stable: true,
-            ..asked.clone()
-        };
+        let stable = OffsetFetchRequest { require_stable: true, ..asked.clone() };
         let mut answers = Vec::new();
         for request in [stable, asked] {
             let mut answer = client.call(coordinator, 7, &request).await.unwrap();
@@ -251,14 +241,8 @@ fn a_transactional_id_can_be_looked_at() {
         let node = coordinator(&cluster, "seen");
         let answer = client.call(node, 0, &request).await.unwrap();
         let described = &answer.transaction_states[0];
-        assert_eq!(
-            (described.error_code, &*described.transaction_state),
-            (0, "Ongoing")
-        );
-        assert_eq!(
-            (described.producer_id, described.producer_epoch),
-            producer.producer()
-        );
+        assert_eq!((described.error_code, &*described.transaction_state), (0, "Ongoing"));
+        assert_eq!((described.producer_id, described.producer_epoch), producer.producer());
         assert_eq!(described.topics[0].partitions, [2]);
         producer.end(true).await.unwrap();
         cluster.shutdown().await;

@@ -49,25 +49,10 @@ pub struct Release {
 }
 
 impl Release {
-    pub const FIRST: Self = Self {
-        commit: "df8bc90",
-        has_services: false,
-        has_features: false,
-    };
-    const SECOND: Self = Self {
-        commit: "2be55e4",
-        has_services: true,
-        ..Self::FIRST
-    };
-    const THIRD: Self = Self {
-        commit: "205f46aa",
-        has_services: true,
-        has_features: true,
-    };
-    const FOURTH: Self = Self {
-        commit: "c33607ad",
-        ..Self::THIRD
-    };
+    pub const FIRST: Self = Self { commit: "df8bc90", has_services: false, has_features: false };
+    const SECOND: Self = Self { commit: "2be55e4", has_services: true, ..Self::FIRST };
+    const THIRD: Self = Self { commit: "205f46aa", has_services: true, has_features: true };
+    const FOURTH: Self = Self { commit: "c33607ad", ..Self::THIRD };
 
     /// The release of [`released_binary`]. The first two print the same version, so their commands tell them apart.
     pub fn of_binary() -> Self {
@@ -166,10 +151,7 @@ fn a_cluster_opens_the_data_and_the_journals_of_2be55e4() {
     let cluster = open_fixture(Release::SECOND);
     for node in &cluster.nodes()[1..] {
         let log = node.log();
-        assert!(
-            log.contains("journaled=") && !log.contains("journaled=0"),
-            "{log}"
-        );
+        assert!(log.contains("journaled=") && !log.contains("journaled=0"), "{log}");
     }
 }
 
@@ -187,9 +169,7 @@ fn open_fixture(release: Release) -> ClusterProcess {
     let mut cluster = release.prepare();
     let archive = fs::File::open(release.fixture("data.tar.gz")).unwrap();
     let staging = tempfile::tempdir().unwrap();
-    tar::Archive::new(GzDecoder::new(archive))
-        .unpack(&staging)
-        .unwrap();
+    tar::Archive::new(GzDecoder::new(archive)).unpack(&staging).unwrap();
     for node in cluster.nodes() {
         let unpacked = staging.path().join(format!("node-{}", node.id()));
         fs::rename(unpacked, node.data()).unwrap();
@@ -215,9 +195,7 @@ fn open_fixture(release: Release) -> ClusterProcess {
 /// Checks that the logs continue at their old ends, and that the transaction left open is aborted.
 async fn continue_writing(client: &Client) {
     let producer = client.producer(Default::default()).unwrap();
-    let written = producer
-        .send(Record::to("orders").partition(0).value("new"))
-        .await;
+    let written = producer.send(Record::to("orders").partition(0).value("new")).await;
     assert_eq!(written.unwrap().offset, sample::ORDERS);
 
     let config = TransactionalConfig::new(sample::TRANSACTIONAL_ID);
@@ -228,14 +206,8 @@ async fn continue_writing(client: &Client) {
     transaction.commit().await.unwrap();
     let values = contents::eventually("the commit marker", async || {
         let records = read_partition(client, "payments", 0, Isolation::ReadCommitted).await;
-        let values: Vec<_> = records
-            .into_iter()
-            .filter_map(|record| record.value)
-            .collect();
-        values
-            .last()
-            .is_some_and(|last| last == "new")
-            .then_some(values)
+        let values: Vec<_> = records.into_iter().filter_map(|record| record.value).collect();
+        values.last().is_some_and(|last| last == "new").then_some(values)
     });
     assert_eq!(values.await, ["committed-1", "committed-2", "new"]);
 }
@@ -256,16 +228,8 @@ fn write_fixture() {
     fs::write(release.fixture("contents.txt"), contents.join("\n") + "\n").unwrap();
     let staging = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
-    tar.args([
-        "--sort=name",
-        "--owner=0",
-        "--group=0",
-        "--numeric-owner",
-        "--sparse",
-        "-czf",
-    ]);
-    tar.arg(release.fixture("data.tar.gz"))
-        .current_dir(staging.path());
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--sparse", "-czf"]);
+    tar.arg(release.fixture("data.tar.gz")).current_dir(staging.path());
     for node in cluster.nodes() {
         let name = format!("node-{}", node.id());
         fs::rename(node.data(), staging.path().join(&name)).unwrap();

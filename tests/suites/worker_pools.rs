@@ -32,34 +32,18 @@ struct Queue {
 
 impl Queue {
     async fn create(client: Client, name: &str, partitions: i32) -> Self {
-        let topic = NewTopic {
-            partitions: Some(partitions),
-            ..NewTopic::named(name)
-        };
+        let topic = NewTopic { partitions: Some(partitions), ..NewTopic::named(name) };
         client.admin().create_topics(&[topic], false).await.unwrap();
-        let queue = Self {
-            clock: client.config().clock.clone(),
-            client,
-            name: name.to_owned(),
-        };
+        let queue = Self { clock: client.config().clock.clone(), client, name: name.to_owned() };
         queue.set("share.auto.offset.reset", "earliest").await;
-        queue
-            .set(
-                "share.record.lock.duration.ms",
-                &LOCK.as_millis().to_string(),
-            )
-            .await;
+        queue.set("share.record.lock.duration.ms", &LOCK.as_millis().to_string()).await;
         queue
     }
 
     async fn set(&self, key: &str, value: &str) {
-        let (group, change) = (
-            ConfigResource::Group(self.name.clone()),
-            ConfigChange::Set(key.into(), value.into()),
-        );
-        Box::pin(self.client.admin().alter_configs(&group, &[change]))
-            .await
-            .unwrap();
+        let (group, change) =
+            (ConfigResource::Group(self.name.clone()), ConfigChange::Set(key.into(), value.into()));
+        Box::pin(self.client.admin().alter_configs(&group, &[change])).await.unwrap();
     }
 
     fn config(&self) -> QueueConfig {
@@ -76,9 +60,7 @@ impl Queue {
         for first in (0..count).step_by(100) {
             let mut deliveries = Vec::new();
             for number in first..count.min(first + 100) {
-                let record = Record::to(self.name.as_str())
-                    .partition(0)
-                    .value(number.to_string());
+                let record = Record::to(self.name.as_str()).partition(0).value(number.to_string());
                 deliveries.push(producer.enqueue(record).await.unwrap());
             }
             for delivery in deliveries {
@@ -92,10 +74,7 @@ impl Queue {
         let deadline = self.clock.monotonic() + LIMIT;
         loop {
             let status = Box::pin(self.client.admin().group_status(&self.name)).await;
-            let lags = status
-                .as_ref()
-                .ok()
-                .and_then(|status| status.share_lags.as_ref());
+            let lags = status.as_ref().ok().and_then(|status| status.share_lags.as_ref());
             if lags.is_some_and(|lags| lags.iter().any(|(of, lag)| of.partition == 0 && *lag == 0))
             {
                 return;
@@ -130,28 +109,19 @@ impl Seen {
 async fn receive(consumer: &mut ShareConsumer, expected: &[(i64, u16)]) -> Vec<AcquiredRecord> {
     let mut records = Vec::new();
     while records.len() < expected.len() {
-        let polled = consumer
-            .poll_up_to(expected.len() - records.len(), LIMIT)
-            .await
-            .unwrap();
+        let polled = consumer.poll_up_to(expected.len() - records.len(), LIMIT).await.unwrap();
         assert!(!polled.is_empty(), "expected {expected:?}, got {records:?}");
         records.extend(polled);
     }
     records.sort_by_key(|one| one.record.offset);
-    let found: Vec<_> = records
-        .iter()
-        .map(|one| (one.record.offset, one.delivery_count))
-        .collect();
+    let found: Vec<_> = records.iter().map(|one| (one.record.offset, one.delivery_count)).collect();
     assert_eq!(found, expected);
     records
 }
 
 /// Runs a scenario on a topic with one partition for each node.
 fn simulate(nodes: i32, scenario: fn(Queue, TestCluster) -> BoxFuture<'static, ()>) {
-    let (clock, rng) = (
-        SimClock::new(1_800_000_000_000),
-        Arc::new(Rng::from_seed(1)),
-    );
+    let (clock, rng) = (SimClock::new(1_800_000_000_000), Arc::new(Rng::from_seed(1)));
     let builder = ClusterBuilder::new(nodes)
         .simulated(&clock, &rng)
         .set("default.replication.factor", &nodes.to_string())

@@ -47,8 +47,7 @@ impl Access {
     ) -> Self {
         let absolute = |dirs: Vec<PathBuf>| {
             let dirs = dirs.into_iter().filter(|dir| !dir.as_os_str().is_empty());
-            dirs.map(|dir| std::path::absolute(&dir).unwrap_or(dir))
-                .collect()
+            dirs.map(|dir| std::path::absolute(&dir).unwrap_or(dir)).collect()
         };
         Self {
             file_dirs: absolute(file_dirs),
@@ -126,9 +125,7 @@ impl Access {
         }
         let denied = |message| Err(io::Error::new(ErrorKind::PermissionDenied, message));
         let Some(real) = real_path(&self.absolute(path)) else {
-            return denied(format!(
-                "{path:?} has `..` after a directory that does not exist"
-            ));
+            return denied(format!("{path:?} has `..` after a directory that does not exist"));
         };
         let setting = self.setting.as_deref().unwrap_or(FILE_DIRS);
         let dirs = &self.file_dirs;
@@ -152,10 +149,7 @@ impl Access {
     /// The path is not allowed.
     pub fn check(&self, key: &str, path: impl AsRef<Path>) -> Result<PathBuf, ConfigError> {
         self.resolve(path).map_err(|error| {
-            ConfigError::new(
-                key,
-                format!("Invalid value for configuration {key}: {error}"),
-            )
+            ConfigError::new(key, format!("Invalid value for configuration {key}: {error}"))
         })
     }
 

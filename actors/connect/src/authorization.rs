@@ -18,10 +18,7 @@ pub struct User {
 impl User {
     /// A principal at an address.
     pub fn new(principal: impl Into<String>, host: impl Into<String>) -> Self {
-        Self {
-            principal: principal.into(),
-            host: host.into(),
-        }
+        Self { principal: principal.into(), host: host.into() }
     }
 
     pub(crate) fn anonymous() -> Self {

@@ -25,21 +25,13 @@ pub use worker::{NODE_KEY_PREFIX, WorkerConfig};
 fn below(properties: &Properties, prefix: &str) -> Properties {
     let rest = properties.range(prefix.to_owned()..);
     let below = rest.map_while(|(key, value)| Some((key.strip_prefix(prefix)?, value)));
-    below
-        .map(|(key, value)| (key.to_owned(), value.clone()))
-        .collect()
+    below.map(|(key, value)| (key.to_owned(), value.clone())).collect()
 }
 
 /// The items of a comma-separated list.
 fn list<'a>(properties: &'a Properties, key: &str) -> Vec<&'a str> {
-    let items = properties
-        .get(key)
-        .into_iter()
-        .flat_map(|list| list.split(','));
-    items
-        .map(str::trim)
-        .filter(|item| !item.is_empty())
-        .collect()
+    let items = properties.get(key).into_iter().flat_map(|list| list.split(','));
+    items.map(str::trim).filter(|item| !item.is_empty()).collect()
 }
 
 /// Turns an error about a key below `prefix` into one about the full key.

@@ -41,20 +41,13 @@ impl Failure {
 
     pub(crate) fn invalid_config(errors: &[ConfigError]) -> Self {
         let errors: Vec<_> = errors.iter().map(ToString::to_string).collect();
-        Self::fatal(format!(
-            "the configuration is invalid on this worker: {}",
-            errors.join("; ")
-        ))
+        Self::fatal(format!("the configuration is invalid on this worker: {}", errors.join("; ")))
     }
 }
 
 impl From<ConnectError> for Failure {
     fn from(error: ConnectError) -> Self {
-        let cause = if error.is_fatal() {
-            Cause::Fatal
-        } else {
-            Cause::Connector
-        };
+        let cause = if error.is_fatal() { Cause::Fatal } else { Cause::Connector };
         Self::new(cause, error.to_string())
     }
 }
@@ -82,11 +75,7 @@ impl From<ClientError> for Failure {
             _ => "",
         };
         Self::new(
-            if is_fatal {
-                Cause::Fatal
-            } else {
-                Cause::Infrastructure
-            },
+            if is_fatal { Cause::Fatal } else { Cause::Infrastructure },
             format!("{error}{remedy}"),
         )
     }

@@ -122,11 +122,7 @@ impl Plugin {
             accepts_signals: S::SIGNALS,
             topics: |properties| {
                 let config = config::parse::<S::Config>(properties);
-                config
-                    .iter()
-                    .flat_map(S::topics)
-                    .map(str::to_owned)
-                    .collect()
+                config.iter().flat_map(S::topics).map(str::to_owned).collect()
             },
             validate: |properties, access| {
                 S::validate(&config::parse(properties)?, access).map_err(|error| vec![error])

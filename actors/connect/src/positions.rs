@@ -46,11 +46,7 @@ fn canonical(value: &Json) -> String {
 
 impl Positions {
     pub(crate) fn extend(&mut self, positions: impl IntoIterator<Item = Position>) {
-        self.0.extend(
-            positions
-                .into_iter()
-                .map(|one| (canonical(&one.partition), one)),
-        );
+        self.0.extend(positions.into_iter().map(|one| (canonical(&one.partition), one)));
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Position> {
@@ -84,9 +80,7 @@ pub(crate) struct Stored {
 impl Stored {
     /// The positions, or an error with the remedy if one of them is unreadable.
     pub(crate) fn readable(all: Vec<Self>) -> Result<Vec<Position>, String> {
-        let position = |Self {
-                            position, error, ..
-                        }| match error {
+        let position = |Self { position, error, .. }| match error {
             None => Ok(position),
             Some(error) => Err(format!(
                 "{error}. Stop the connector, reset its offsets or set the one of this source partition with \
@@ -134,28 +128,18 @@ impl PositionReader {
             self.reader.take_if(|_| !error.is_retriable());
             return Err(error);
         }
-        let stored = self
-            .connectors
-            .get(connector)
-            .into_iter()
-            .flat_map(BTreeMap::values);
+        let stored = self.connectors.get(connector).into_iter().flat_map(BTreeMap::values);
         let exists = |one: &&Stored| one.error.is_some() || !one.position.offset.is_null();
         Ok(stored.filter(exists).cloned().collect())
     }
 
     async fn catch_up(&mut self, end: End) -> Result<(), ClientError> {
         let topic = self.client.topic(&self.topic, false).await?;
-        let partitions = topic
-            .partitions
-            .iter()
-            .map(|one| TopicPartition::new(topic.name.clone(), one.index));
+        let partitions =
+            topic.partitions.iter().map(|one| TopicPartition::new(topic.name.clone(), one.index));
         let partitions: Vec<_> = partitions.collect();
         let ends = Box::pin(ends(&self.client, &partitions, end)).await?;
-        if !self
-            .reader
-            .as_mut()
-            .is_some_and(|reader| reader.extend_to(topic.id, &ends))
-        {
+        if !self.reader.as_mut().is_some_and(|reader| reader.extend_to(topic.id, &ends)) {
             self.connectors.clear();
             self.reader = Some(StateReader::new(
                 &self.client,
@@ -166,10 +150,7 @@ impl PositionReader {
             ));
         }
         let decode = |record: &ConsumedRecord| {
-            let value = record
-                .value
-                .as_deref()
-                .map_or(Ok(Json::Null), serde_json::from_slice);
+            let value = record.value.as_deref().map_or(Ok(Json::Null), serde_json::from_slice);
             value.map_err(|_| "the position is not JSON".to_owned())
         };
         while let Some(reader) = self.reader.as_mut().filter(|reader| !reader.is_at_end()) {
@@ -187,10 +168,7 @@ impl PositionReader {
             tracing::warn!(%partition, offset, "skipped a record with an invalid key in Connect's offsets topic");
             return;
         };
-        let (stored, key) = (
-            self.connectors.entry(connector).or_default(),
-            canonical(&partition),
-        );
+        let (stored, key) = (self.connectors.entry(connector).or_default(), canonical(&partition));
         // Kafka Connect may have ordered a key's fields differently, which puts it into another partition.
         let is_superseded = stored.get(&key).is_some_and(|known| {
             known.partition != record.partition.partition
@@ -199,10 +177,7 @@ impl PositionReader {
         if !is_superseded {
             let position = Stored {
                 error: offset.as_ref().err().cloned(),
-                position: Position {
-                    partition,
-                    offset: offset.unwrap_or_default(),
-                },
+                position: Position { partition, offset: offset.unwrap_or_default() },
                 partition: record.partition.partition,
                 timestamp_ms: record.timestamp_ms,
             };
@@ -231,11 +206,7 @@ async fn ends(
     for one in partitions {
         deliveries.push(
             producer
-                .enqueue(
-                    Record::to(one.topic.clone())
-                        .partition(one.partition)
-                        .key(BARRIER),
-                )
+                .enqueue(Record::to(one.topic.clone()).partition(one.partition).key(BARRIER))
                 .await?,
         );
     }

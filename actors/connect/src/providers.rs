@@ -49,9 +49,7 @@ pub(crate) struct Resolved {
 
 impl fmt::Debug for Resolved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Resolved")
-            .field("keys", &self.properties.keys())
-            .finish_non_exhaustive()
+        f.debug_struct("Resolved").field("keys", &self.properties.keys()).finish_non_exhaustive()
     }
 }
 
@@ -103,10 +101,7 @@ impl Providers {
         secrets.retain(|secret| !secret.is_empty());
         secrets.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
         secrets.dedup();
-        Ok(Resolved {
-            properties: resolved,
-            secrets,
-        })
+        Ok(Resolved { properties: resolved, secrets })
     }
 
     /// Adds one entry to `secrets` for each reference, also for one that fails.
@@ -161,9 +156,7 @@ pub fn resolve_own_references(
     for alias in items(properties.get(PROVIDERS)) {
         for (parameter, everything) in [("allowed.paths", "/"), ("allowlist.pattern", ".*")] {
             let key = format!("{PROVIDERS}.{alias}.param.{parameter}");
-            definitions
-                .entry(key)
-                .or_insert_with(|| everything.to_owned());
+            definitions.entry(key).or_insert_with(|| everything.to_owned());
         }
     }
     let resolved = Providers::new(&definitions, &[])?.resolve(properties);
@@ -247,9 +240,7 @@ fn read(access: &Access, path: &Path) -> Result<String, String> {
         .read_to_end(&mut bytes)
         .map_err(|error| format!("cannot read {path:?}: {error}"))?;
     if bytes.len() > MAX_FILE_BYTES {
-        return Err(format!(
-            "{path:?} is larger than the limit of {MAX_FILE_BYTES} bytes"
-        ));
+        return Err(format!("{path:?} is larger than the limit of {MAX_FILE_BYTES} bytes"));
     }
     let (text, _, has_errors) = encoding_rs::UTF_8.decode(&bytes);
     if has_errors {

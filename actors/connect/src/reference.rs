@@ -33,12 +33,7 @@ fn section(page: &mut String, heading: &str, text: &str, keys: &[ConfigKey]) -> 
             None | Some("") => String::new(),
             Some(default) => format!("`{default}`"),
         };
-        let cells = [
-            format!("`{}`", key.name),
-            key.expected(),
-            default,
-            key.documentation.clone(),
-        ];
+        let cells = [format!("`{}`", key.name), key.expected(), default, key.documentation.clone()];
         let cells = cells.map(|cell| cell.replace('|', "\\|").replace("\n\n", " "));
         writeln!(page, "| {} |", cells.join(" | "))?;
     }
@@ -79,27 +74,16 @@ fn plugins(page: &mut String, infos: &[&PluginInfo]) -> std::fmt::Result {
         }
         let mut earlier: Vec<(&str, &[ConfigKey])> = Vec::new();
         // The two forms of a transform have the same keys.
-        for plugin in infos
-            .iter()
-            .filter(|one| kinds.contains(&one.kind) && !one.class.ends_with("$Key"))
+        for plugin in
+            infos.iter().filter(|one| kinds.contains(&one.kind) && !one.class.ends_with("$Key"))
         {
-            let name = plugin
-                .class
-                .rsplit('.')
-                .next()
-                .unwrap_or_default()
-                .trim_end_matches("$Value");
-            let forms = if plugin.class.ends_with("$Value") {
-                ", or `$Key` for the key"
-            } else {
-                ""
-            };
+            let name =
+                plugin.class.rsplit('.').next().unwrap_or_default().trim_end_matches("$Value");
+            let forms =
+                if plugin.class.ends_with("$Value") { ", or `$Key` for the key" } else { "" };
             let mut keys = plugin.keys.clone();
             let shared = link_shared_keys(&mut keys, &earlier).unwrap_or_default();
-            let text = format!(
-                "Class `{}`{forms}. {}{shared}",
-                plugin.class, plugin.documentation
-            );
+            let text = format!("Class `{}`{forms}. {}{shared}", plugin.class, plugin.documentation);
             section(page, &format!("### {name}"), &text, &keys)?;
             earlier.push((name, plugin.keys.as_slice()));
         }

@@ -86,9 +86,9 @@ impl Memory {
         self.0 += bytes;
         match self.0 {
             ..=MAX_SCHEMA_BYTES => Ok(()),
-            _ => Err(Error::new(format!(
-                "the schema expands to more than {MAX_SCHEMA_BYTES} bytes"
-            ))),
+            _ => {
+                Err(Error::new(format!("the schema expands to more than {MAX_SCHEMA_BYTES} bytes")))
+            }
         }
     }
 }
@@ -100,12 +100,8 @@ pub(crate) fn mappings() -> Vec<Factory<dyn Mapping>> {
 
 /// All configuration keys of a converter.
 pub(crate) fn keys(mapping: &Factory<dyn Mapping>) -> Vec<ConfigKey> {
-    [
-        config::definition::<connection::Settings>(),
-        config::definition::<Settings>(),
-        mapping.keys(),
-    ]
-    .concat()
+    [config::definition::<connection::Settings>(), config::definition::<Settings>(), mapping.keys()]
+        .concat()
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -184,17 +180,11 @@ impl RegistryConverter {
         };
         let class = class.as_deref().unwrap_or("TopicNameStrategy");
         let invalid = |error| {
-            vec![ConfigError::invalid(
-                &format!("{part}.subject.name.strategy"),
-                class,
-                error,
-            )]
+            vec![ConfigError::invalid(&format!("{part}.subject.name.strategy"), class, error)]
         };
         let mut with_defaults = properties.clone();
         if environment.task.predates_0_1_2() {
-            with_defaults
-                .entry("time.precision.mode".into())
-                .or_insert_with(|| "connect".into());
+            with_defaults.entry("time.precision.mode".into()).or_insert_with(|| "connect".into());
         }
         let mut mapping = mapping.create(&with_defaults)?;
         if environment.task.predates_0_1_2() {
@@ -239,10 +229,7 @@ impl RegistryConverter {
             (schema, _) => schema.as_ref(),
         };
         loop {
-            if let Some(target) = self
-                .topics
-                .get_mut(topic)
-                .and_then(|topic| topic.target(schema))
+            if let Some(target) = self.topics.get_mut(topic).and_then(|topic| topic.target(schema))
             {
                 let (id, write) = target.writer.as_ref().map_err(Clone::clone)?;
                 self.buffer.clear();
@@ -255,13 +242,7 @@ impl RegistryConverter {
             let writer = self.writer(topic, schema, &mut memory);
             let targets = &mut self.cache(topic, &memory, writer.is_err()).targets;
             targets.truncate(MAX_TOPIC_SCHEMAS - 1);
-            targets.insert(
-                0,
-                Target {
-                    schema: schema.cloned(),
-                    writer,
-                },
-            );
+            targets.insert(0, Target { schema: schema.cloned(), writer });
         }
     }
 
@@ -276,18 +257,14 @@ impl RegistryConverter {
         };
         let (id, payload) = unframe(bytes, self.part, headers)?;
         loop {
-            if let Some(reader) = self
-                .topics
-                .get_mut(topic)
-                .and_then(|topic| topic.readers.get_mut(&id))
+            if let Some(reader) =
+                self.topics.get_mut(topic).and_then(|topic| topic.readers.get_mut(&id))
             {
                 return Ok(reader.as_mut().map_err(|error| error.clone())?(payload)?);
             }
             let mut memory = Memory::default();
             let reader = self.reader(topic, id, &mut memory);
-            self.cache(topic, &memory, reader.is_err())
-                .readers
-                .insert(id, reader);
+            self.cache(topic, &memory, reader.is_err()).readers.insert(id, reader);
         }
     }
 
@@ -313,8 +290,7 @@ impl RegistryConverter {
         earlier: &[Arc<Resolved>],
     ) -> Result<Resolved, RegistryError> {
         let text = self.mapping.describe(schema, earlier)?;
-        self.client
-            .resolve(Definition::new(self.mapping.format(), text), "")
+        self.client.resolve(Definition::new(self.mapping.format(), text), "")
     }
 
     fn writer(
@@ -323,25 +299,17 @@ impl RegistryConverter {
         schema: Option<&Arc<Schema>>,
         memory: &mut Memory,
     ) -> Result<(i32, Writer), RegistryError> {
-        let Self {
-            client,
-            settings,
-            mapping,
-            ..
-        } = self;
+        let Self { client, settings, mapping, .. } = self;
         let mut own = self.describe(schema, &[])?;
         memory.add(own.definition.text.len())?;
-        let subject = self
-            .strategy
-            .subject(topic, self.part, own.schema.name().as_deref())?;
+        let subject = self.strategy.subject(topic, self.part, own.schema.name().as_deref())?;
         // If the selected schema is missing, the configuration is at fault and not the record.
         let missing = |error: RegistryError| RegistryError::Unavailable(error.to_string());
         let (id, is_strict) = match (settings.auto_register_schemas, settings.use_schema_id) {
             (false, Some(id)) => (id, settings.id_compatibility_strict),
-            (false, None) if settings.use_latest_version => (
-                client.latest(&subject).map_err(missing)?.id,
-                settings.latest_compatibility_strict,
-            ),
+            (false, None) if settings.use_latest_version => {
+                (client.latest(&subject).map_err(missing)?.id, settings.latest_compatibility_strict)
+            }
             (registers, _) => {
                 let normalize = settings.normalize_schemas;
                 if mapping.uses_history() {
@@ -362,8 +330,7 @@ impl RegistryConverter {
             }
         };
         let target = client.schema_for_writing(id, &subject).map_err(missing)?;
-        self.check_format(SchemaId::Id(id), &target)
-            .map_err(missing)?;
+        self.check_format(SchemaId::Id(id), &target).map_err(missing)?;
         if is_strict && mapping.format() == Format::Protobuf {
             // Fields are written by name, but compared by number.
             own = self.describe(schema, std::slice::from_ref(&target))?;
@@ -420,10 +387,7 @@ impl Topic {
         if let Some(at) = self.targets.iter().position(is_same) {
             return self.targets.get(at);
         }
-        let equal = self
-            .targets
-            .iter_mut()
-            .find(|target| target.schema.as_ref() == schema)?;
+        let equal = self.targets.iter_mut().find(|target| target.schema.as_ref() == schema)?;
         equal.schema = schema.cloned();
         Some(equal)
     }

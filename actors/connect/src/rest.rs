@@ -114,10 +114,7 @@ impl Request {
     }
 
     fn parse<T: serde::de::DeserializeOwned>(&self) -> Result<T, Response> {
-        let text = self
-            .body
-            .strip_prefix(b"\xEF\xBB\xBF")
-            .unwrap_or(&self.body);
+        let text = self.body.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(&self.body);
         serde_json::from_slice(text)
             .map_err(|error| Response::error(400, format!("The body is not valid JSON: {error}")))
     }
@@ -125,15 +122,11 @@ impl Request {
     /// The values of a query parameter.
     fn query<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let query = self.target.split_once('?').map_or("", |(_, query)| query);
-        query
-            .split('&')
-            .filter_map(move |pair| pair.strip_prefix(name)?.strip_prefix('='))
+        query.split('&').filter_map(move |pair| pair.strip_prefix(name)?.strip_prefix('='))
     }
 
     fn flag(&self, name: &str) -> Option<bool> {
-        self.query(name)
-            .next()
-            .map(|value| value.eq_ignore_ascii_case("true"))
+        self.query(name).next().map(|value| value.eq_ignore_ascii_case("true"))
     }
 }
 
@@ -157,10 +150,7 @@ pub struct Response {
 impl Response {
     /// An error in Kafka Connect's format.
     pub fn error(status: u16, message: impl Into<String>) -> Self {
-        Self::new(
-            status,
-            json!({"error_code": status, "message": message.into()}),
-        )
+        Self::new(status, json!({"error_code": status, "message": message.into()}))
     }
 
     fn new(status: u16, body: Json) -> Self {
@@ -170,10 +160,7 @@ impl Response {
 
 impl From<ClientError> for Response {
     fn from(error: ClientError) -> Self {
-        Self::error(
-            if error.is_retriable() { 503 } else { 500 },
-            error.to_string(),
-        )
+        Self::error(if error.is_retriable() { 503 } else { 500 }, error.to_string())
     }
 }
 
@@ -209,11 +196,8 @@ impl Worker {
 }
 
 async fn serve(worker: Arc<Shared>, request: Request) -> Response {
-    if let Some((credentials, header)) = worker
-        .config
-        .credentials
-        .as_ref()
-        .zip(request.authorization.as_ref())
+    if let Some((credentials, header)) =
+        worker.config.credentials.as_ref().zip(request.authorization.as_ref())
         && !credentials.accepts(header.as_deref())
     {
         return Response::error(401, "This worker requires HTTP Basic authentication");
@@ -236,24 +220,17 @@ async fn serve(worker: Arc<Shared>, request: Request) -> Response {
 impl Response {
     /// The response to a body of more than [`MAX_REQUEST_BYTES`].
     pub fn too_large() -> Self {
-        Self::error(
-            413,
-            format!("The body is larger than the limit of {MAX_REQUEST_BYTES} bytes"),
-        )
+        Self::error(413, format!("The body is larger than the limit of {MAX_REQUEST_BYTES} bytes"))
     }
 }
 
 async fn route(worker: &Arc<Shared>, request: &Request) -> Outcome {
     let path = request.target.split('?').next().unwrap_or_default();
     let segments = path.split('/').filter(|segment| !segment.is_empty());
-    let segments: Vec<_> = segments
-        .map(|segment| percent_decode_str(segment).decode_utf8_lossy())
-        .collect();
+    let segments: Vec<_> =
+        segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
     let segments: Vec<&str> = segments.iter().map(|segment| &**segment).collect();
-    if matches!(
-        segments[..],
-        ["connectors" | "connector-plugins" | "odeon" | "health", ..]
-    ) {
+    if matches!(segments[..], ["connectors" | "connector-plugins" | "odeon" | "health", ..]) {
         load(worker).await?;
     }
     let caller = request.rights(worker);
@@ -355,10 +332,7 @@ async fn load(worker: &Shared) -> Result<(), Response> {
     let loaded = clock::timeout(&*worker.clock, SYNC_TIMEOUT, Box::pin(loading)).await;
     let topic = worker.config.control_topic();
     Ok(loaded.map_err(|_| {
-        Response::error(
-            503,
-            format!("The cluster did not serve the control topic {topic} in time"),
-        )
+        Response::error(503, format!("The cluster did not serve the control topic {topic} in time"))
     })??)
 }
 

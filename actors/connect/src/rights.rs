@@ -39,10 +39,7 @@ impl Rights {
         let authorization = worker.host.authorization();
         let user = (authorization.as_ref()).map(|one| user.unwrap_or_else(|| one.local_user()));
         let users = user.into_iter().collect();
-        Self {
-            authorization,
-            users,
-        }
+        Self { authorization, users }
     }
 
     /// The rights of a connector. One that was stored without an authorizer is anonymous.
@@ -58,11 +55,8 @@ impl Rights {
 
     /// The users of a connector once this caller has changed it. Neither gains the other's rights.
     pub(crate) fn users_after_change(&self, old: &[User]) -> Vec<User> {
-        let is_other = |owner: &&User| {
-            self.users
-                .iter()
-                .any(|one| one.principal != owner.principal)
-        };
+        let is_other =
+            |owner: &&User| self.users.iter().any(|one| one.principal != owner.principal);
         let owner = old.first().filter(is_other);
         owner.into_iter().chain(&self.users).cloned().collect()
     }
@@ -78,9 +72,9 @@ impl Rights {
         };
         let mut users = self.users.iter();
         match users.find(|user| !authorization.allows(user, operation, kind, name)) {
-            Some(User { principal, .. }) => Err(Denied(format!(
-                "{principal} lacks {operation:?} on {kind} {name}"
-            ))),
+            Some(User { principal, .. }) => {
+                Err(Denied(format!("{principal} lacks {operation:?} on {kind} {name}")))
+            }
             None => Ok(()),
         }
     }
@@ -107,10 +101,7 @@ impl Rights {
     /// Checks writing to a topic, and creating it if it does not exist.
     pub(crate) fn check_write(&self, topic: &str) -> Result<(), Denied> {
         self.check(AclOperation::Write, Topic, topic)?;
-        let exists = self
-            .authorization
-            .as_ref()
-            .is_none_or(|one| one.has_topic(topic));
+        let exists = self.authorization.as_ref().is_none_or(|one| one.has_topic(topic));
         match exists || self.lacking(Create, Cluster, CLUSTER_NAME).is_none() {
             true => Ok(()),
             false => self.check(Create, Topic, topic),
@@ -143,9 +134,7 @@ impl Rights {
         match &record.sink_group {
             Some(group) => self.check(Read, Group, group),
             None if *topic == worker.config.offsets_topic() => Ok(()),
-            None => self
-                .check_read(topic)
-                .and_then(|()| self.check_write(topic)),
+            None => self.check_read(topic).and_then(|()| self.check_write(topic)),
         }
     }
 
@@ -158,14 +147,9 @@ impl Rights {
     ) -> Result<(), Denied> {
         self.check_state(worker, record)?;
         if let Direction::Sink(sink) = &config.direction {
-            sink.keys
-                .topics
-                .iter()
-                .try_for_each(|topic| self.check_read(topic))?;
+            sink.keys.topics.iter().try_for_each(|topic| self.check_read(topic))?;
         }
-        config
-            .dead_letter_topic()
-            .map_or(Ok(()), |topic| self.check_write(topic))
+        config.dead_letter_topic().map_or(Ok(()), |topic| self.check_write(topic))
     }
 
     /// Config providers hold the secrets of all connectors, and a transform could copy one into a topic.
@@ -193,11 +177,7 @@ impl Rights {
 
     /// The node's schema registry, with these rights.
     pub(crate) fn registry(&self, worker: &Shared) -> Option<Arc<dyn Transport>> {
-        let users = if self.authorization.is_some() {
-            &self.users[..]
-        } else {
-            &[]
-        };
+        let users = if self.authorization.is_some() { &self.users[..] } else { &[] };
         worker.host.schema_registry(users)
     }
 
@@ -221,14 +201,8 @@ impl Rights {
     }
 
     fn owns(&self, record: &ConnectorRecord) -> bool {
-        let owner = record
-            .users
-            .first()
-            .cloned()
-            .unwrap_or_else(User::anonymous);
-        self.users
-            .iter()
-            .all(|user| user.principal == owner.principal)
+        let owner = record.users.first().cloned().unwrap_or_else(User::anonymous);
+        self.users.iter().all(|user| user.principal == owner.principal)
     }
 
     /// Whether the caller is the connector's owner, or may alter the cluster. Without a record, the owner is unknown.

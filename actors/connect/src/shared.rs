@@ -88,9 +88,7 @@ impl Shared {
         Self {
             id: host.worker_id(),
             blocking: host.blocking(),
-            stalls: host
-                .stalls()
-                .unwrap_or_else(|| Stalls::new(Arc::clone(&clock))),
+            stalls: host.stalls().unwrap_or_else(|| Stalls::new(Arc::clone(&clock))),
             stall: std::sync::Mutex::default(),
             config,
             catalog: Catalog::new(plugins),
@@ -161,9 +159,7 @@ impl Shared {
 
     /// The client for administrative requests.
     pub(crate) async fn admin(&self) -> Result<&Client, ClientError> {
-        self.admin
-            .get_or_try_init(|| self.connect("connect-admin".to_owned()))
-            .await
+        self.admin.get_or_try_init(|| self.connect("connect-admin".to_owned())).await
     }
 
     /// Whether the group has a control topic. If it has none, it has no connectors either.
@@ -176,8 +172,7 @@ impl Shared {
 
     /// The control topic, which is created if it does not exist.
     async fn log(&self) -> Result<Arc<ControlLog>, ClientError> {
-        self.is_needed
-            .send_if_modified(|is_needed| !std::mem::replace(is_needed, true));
+        self.is_needed.send_if_modified(|is_needed| !std::mem::replace(is_needed, true));
         let mut connection = self.connection.subscribe();
         loop {
             let now = connection.borrow_and_update().clone();
@@ -188,31 +183,18 @@ impl Shared {
                 {
                     return Err(error);
                 }
-                _ => connection
-                    .changed()
-                    .await
-                    .map_err(|_| ClientError::Closed)?,
+                _ => connection.changed().await.map_err(|_| ClientError::Closed)?,
             }
         }
     }
 
     /// Waits until the control topic lists this worker.
     pub(crate) async fn registered(&self) {
-        drop(
-            self.state
-                .subscribe()
-                .wait_for(|state| state.workers.contains_key(&self.id))
-                .await,
-        );
+        drop(self.state.subscribe().wait_for(|state| state.workers.contains_key(&self.id)).await);
     }
 
     async fn applied(&self, position: i64) {
-        drop(
-            self.state
-                .subscribe()
-                .wait_for(|state| state.position >= position)
-                .await,
-        );
+        drop(self.state.subscribe().wait_for(|state| state.position >= position).await);
     }
 
     /// Waits until `state` has every record that the control topic has now. The caller sets a timeout.
@@ -236,9 +218,7 @@ impl Shared {
         replicas: Option<i16>,
     ) -> NewTopic {
         let brokers = i16::try_from(client.cluster().brokers.len().clamp(1, 3)).unwrap_or(1);
-        let replicas = replicas
-            .or(self.host.replication_factor())
-            .unwrap_or(brokers);
+        let replicas = replicas.or(self.host.replication_factor()).unwrap_or(brokers);
         NewTopic {
             partitions: Some(partitions).filter(|count| *count != -1),
             replication_factor: Some(replicas).filter(|count| *count != -1),
@@ -252,10 +232,8 @@ impl Shared {
         name: &str,
     ) -> Result<(), ClientError> {
         let keys = &self.config.keys;
-        let (partitions, replicas) = (
-            keys.offset_storage_partitions,
-            keys.offset_storage_replication_factor,
-        );
+        let (partitions, replicas) =
+            (keys.offset_storage_partitions, keys.offset_storage_replication_factor);
         topics::ensure_compacted(client, self.new_topic(client, name, partitions, replicas)).await
     }
 
@@ -269,13 +247,8 @@ impl Shared {
         let client = self.admin().await?;
         client.disable_auto_create(topic);
         let new = || Arc::new(Mutex::new(PositionReader::new(client.clone(), topic)));
-        let reader = Arc::clone(
-            self.readers
-                .lock()
-                .await
-                .entry(topic.to_owned())
-                .or_insert_with(new),
-        );
+        let reader =
+            Arc::clone(self.readers.lock().await.entry(topic.to_owned()).or_insert_with(new));
         reader.lock().await.read(connector, end).await
     }
 
@@ -292,8 +265,6 @@ impl Shared {
             return self.config.providers.resolve(config);
         }
         let (worker, config) = (Arc::clone(self), config.clone());
-        self.blocking
-            .run(move || worker.config.providers.resolve(&config))
-            .await
+        self.blocking.run(move || worker.config.providers.resolve(&config)).await
     }
 }

@@ -42,10 +42,7 @@ pub struct TlsOptions {
 impl TlsOptions {
     /// Options with the system's trust store and no client certificate.
     pub fn new(verification: Verification) -> Self {
-        Self {
-            verification,
-            ..Self::default()
-        }
+        Self { verification, ..Self::default() }
     }
 
     /// Trusts only the certificates of a PEM, DER, PKCS#12 or JKS file.
@@ -76,10 +73,8 @@ impl TlsOptions {
         password: Option<&Password>,
         key_password: Option<&Password>,
     ) -> Result<Self, ConfigError> {
-        let (password, key_password) = (
-            password.map(Password::expose),
-            key_password.map(Password::expose),
-        );
+        let (password, key_password) =
+            (password.map(Password::expose), key_password.map(Password::expose));
         let store = KeyStore::read(&read(access, key, path)?, password, key_password);
         self.key_store = Some(store.map_err(|error| ConfigError::invalid(key, path, error))?);
         Ok(self)
@@ -169,10 +164,7 @@ fn read(access: &Access, key: &str, path: &str) -> Result<Vec<u8>, ConfigError> 
     let mut bytes = Vec::new();
     access
         .open(path)
-        .and_then(|file| {
-            file.take(MAX_STORE_BYTES as u64 + 1)
-                .read_to_end(&mut bytes)
-        })
+        .and_then(|file| file.take(MAX_STORE_BYTES as u64 + 1).read_to_end(&mut bytes))
         .map_err(|error| ConfigError::invalid(key, path, error))?;
     Ok(bytes)
 }

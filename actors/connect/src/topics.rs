@@ -39,13 +39,8 @@ pub(crate) async fn ensure_compacted(
 ) -> Result<(), ClientError> {
     let name = topic.name.clone();
     client.disable_auto_create(&name);
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("segment.bytes", SEGMENT_BYTES),
-    ];
-    topic.configs = configs
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .into();
+    let configs = [("cleanup.policy", "compact"), ("segment.bytes", SEGMENT_BYTES)];
+    topic.configs = configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     if !ensure(client, topic).await? {
         return Ok(());
     }

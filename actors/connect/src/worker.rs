@@ -90,9 +90,7 @@ impl Worker {
             let (slot, shared) = (Slot::new(Arc::clone(&shared.clock)), Arc::clone(&shared));
             let arguments = move || (Membership, (Arc::clone(&shared), tasks.clone()));
             let membership = ChildSpec::actor("Membership", Restart::Permanent, &slot, arguments)
-                .shutdown(Shutdown::After(
-                    STOP_TIMEOUT + membership::LEAVE_TIMEOUT * 2,
-                ));
+                .shutdown(Shutdown::After(STOP_TIMEOUT + membership::LEAVE_TIMEOUT * 2));
             let children = [supervisor, membership].into_iter().chain(rest());
             children.map(|child| child.backoff(backoff)).collect()
         };
@@ -115,8 +113,6 @@ impl Worker {
 
 impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Worker")
-            .field("id", &self.shared.id)
-            .finish_non_exhaustive()
+        f.debug_struct("Worker").field("id", &self.shared.id).finish_non_exhaustive()
     }
 }

@@ -36,9 +36,7 @@ pub fn feature(statics: &ConfigMap) -> Option<FeatureRange> {
 
 /// The mode of a node with these settings.
 pub fn in_force<'a>(image: &'a MetadataImage, layers: BrokerLayers<'a>) -> &'a str {
-    layers
-        .get(SETTING)
-        .map_or_else(|| default(image), |(text, _)| text.trim())
+    layers.get(SETTING).map_or_else(|| default(image), |(text, _)| text.trim())
 }
 
 fn default(image: &MetadataImage) -> &str {
@@ -47,21 +45,15 @@ fn default(image: &MetadataImage) -> &str {
     };
     let brokers = image.brokers().map(|one| (one.id, &one.features));
     // A controller's registration outlives a change of its roles.
-    let controllers = image
-        .controllers()
-        .filter(|one| image.broker(one.id).is_none());
+    let controllers = image.controllers().filter(|one| image.broker(one.id).is_none());
     let mut explicit = Vec::new();
     for (id, features) in brokers.chain(controllers.map(|one| (one.id, &one.features))) {
-        let in_file = features
-            .iter()
-            .find_map(|one| one.name.strip_prefix(SETTING)?.strip_prefix('='));
+        let in_file =
+            features.iter().find_map(|one| one.name.strip_prefix(SETTING)?.strip_prefix('='));
         let dynamic = image.config_value(&ConfigResource::broker(id), SETTING);
         explicit.extend(dynamic.map(|text| text.trim()).or(in_file));
     }
-    MODES
-        .into_iter()
-        .find(|mode| explicit.contains(mode))
-        .unwrap_or(&**stored)
+    MODES.into_iter().find(|mode| explicit.contains(mode)).unwrap_or(&**stored)
 }
 
 /// Puts the cluster's default into a broker's description.
@@ -70,10 +62,7 @@ pub fn with_default(
     image: &MetadataImage,
 ) -> Vec<DescribedConfig> {
     for config in described.iter_mut().filter(|config| config.name == SETTING) {
-        let synonyms = config
-            .synonyms
-            .iter_mut()
-            .map(|one| (one.source, &mut one.value));
+        let synonyms = config.synonyms.iter_mut().map(|one| (one.source, &mut one.value));
         for (source, value) in synonyms.chain([(config.source, &mut config.value)]) {
             if source == ConfigSource::DefaultConfig {
                 *value = Some(default(image).to_owned());

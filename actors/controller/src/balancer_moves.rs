@@ -115,10 +115,7 @@ pub fn record_of(image: &MetadataImage, key: Key) -> Option<Move> {
 /// Returns a partition's reassignment in progress, if it is the Balancer's.
 pub fn in_progress(image: &MetadataImage, key: Key) -> Option<Move> {
     let partition = image.partition_by_id(key.0, key.1)?;
-    let ([from], [to]) = (
-        &partition.removing_replicas[..],
-        &partition.adding_replicas[..],
-    ) else {
+    let ([from], [to]) = (&partition.removing_replicas[..], &partition.adding_replicas[..]) else {
         return None;
     };
     record_of(image, key).filter(|one| one.from == *from && one.to == *to)

@@ -135,9 +135,7 @@ fn matches(entries: &[String]) -> Result<BTreeMap<Selector, Regex>, ConfigError>
         ConfigError::new("match", message)
     };
     let entries = entries.iter();
-    entries
-        .map(|entry| one(entry).ok_or_else(|| illegal(entry)))
-        .collect()
+    entries.map(|entry| one(entry).ok_or_else(|| illegal(entry))).collect()
 }
 
 /// What a client is to push.
@@ -152,10 +150,7 @@ pub struct Demand {
 impl Demand {
     /// What all subscriptions together want of a client.
     pub fn of(subscriptions: &[Subscription], client: &ClientInstance<'_>) -> Self {
-        let mut demand = Self {
-            metrics: BTreeSet::new(),
-            interval_ms: DEFAULT_INTERVAL_MS,
-        };
+        let mut demand = Self { metrics: BTreeSet::new(), interval_ms: DEFAULT_INTERVAL_MS };
         for subscription in subscriptions.iter().filter(|one| one.means(client)) {
             demand.metrics.extend(subscription.metrics.iter().cloned());
             demand.interval_ms = demand.interval_ms.min(subscription.interval_ms);
@@ -193,14 +188,8 @@ mod tests {
             ("client_id=app-.*", true),
             ("client_id=app", false),
             ("client_id=app-.*, client_software_name=librdkafka", false),
-            (
-                "client_software_name=apache.*,client_software_version=4\\.\\d.*",
-                true,
-            ),
-            (
-                "client_source_address = 10\\..* , client_source_port=47..",
-                true,
-            ),
+            ("client_software_name=apache.*,client_software_version=4\\.\\d.*", true),
+            ("client_source_address = 10\\..* , client_source_port=47..", true),
             ("client_instance_id=AAAAAAAAAAAAAAAAAAAAAQ", true),
             ("client_id=other,client_id=app-7", true),
         ];

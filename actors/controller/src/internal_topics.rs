@@ -50,9 +50,7 @@ pub const TRANSACTIONS: CoordinatorTopic = CoordinatorTopic {
 };
 
 fn find(topic: &str) -> Option<&'static CoordinatorTopic> {
-    [&OFFSETS, &TRANSACTIONS]
-        .into_iter()
-        .find(|known| known.name == topic)
+    [&OFFSETS, &TRANSACTIONS].into_iter().find(|known| known.name == topic)
 }
 
 /// Rejects deleting a coordinator's topic.
@@ -84,12 +82,7 @@ pub(crate) fn check_configs(
     proposed: &ConfigMap,
 ) -> Result<(), Refusal> {
     crate::schemas_topic::check_configs(topic, proposed)?;
-    let Some(CoordinatorTopic {
-        contents,
-        expiry_key,
-        ..
-    }) = find(topic)
-    else {
+    let Some(CoordinatorTopic { contents, expiry_key, .. }) = find(topic) else {
         return Ok(());
     };
     let invalid = |message: String| Err(Refusal::new(ErrorCode::InvalidConfig, message));
@@ -103,10 +96,9 @@ pub(crate) fn check_configs(
              policy would delete or let grow without limit."
         ));
     }
-    for (key, value) in [
-        ("retention.ms", config.retention_ms),
-        ("retention.bytes", config.retention_bytes),
-    ] {
+    for (key, value) in
+        [("retention.ms", config.retention_ms), ("retention.bytes", config.retention_bytes)]
+    {
         if sets(key) && value >= 0 {
             return invalid(format!(
                 "The internal topic {topic} cannot have a limited {key}: it stores {contents}, whose expiry is set \
@@ -116,10 +108,9 @@ pub(crate) fn check_configs(
     }
     // Tests create these topics with tiny segments, but a topic that is in use must not get them.
     let segment_bytes = existing.map_or(i32::MAX, |_| config.segment_bytes);
-    for (key, bytes) in [
-        (MAX_MESSAGE_BYTES, config.max_message_bytes),
-        ("internal.segment.bytes", segment_bytes),
-    ] {
+    for (key, bytes) in
+        [(MAX_MESSAGE_BYTES, config.max_message_bytes), ("internal.segment.bytes", segment_bytes)]
+    {
         if sets(key) && bytes < MIN_BATCH_BYTES {
             return invalid(format!(
                 "The internal topic {topic} needs {key} of at least {MIN_BATCH_BYTES}: with less, coordinators could \
@@ -137,12 +128,10 @@ pub(crate) fn override_defaults(topic: &str, own: &mut ConfigMap, broker: Broker
     }
     let config = TopicConfig::resolve(own, broker);
     if !only_compacts(&config) {
-        own.entry(CLEANUP_POLICY.to_owned())
-            .or_insert_with(|| "compact".to_owned());
+        own.entry(CLEANUP_POLICY.to_owned()).or_insert_with(|| "compact".to_owned());
     }
     if config.max_message_bytes < MIN_BATCH_BYTES {
-        own.entry(MAX_MESSAGE_BYTES.to_owned())
-            .or_insert_with(|| MIN_BATCH_BYTES.to_string());
+        own.entry(MAX_MESSAGE_BYTES.to_owned()).or_insert_with(|| MIN_BATCH_BYTES.to_string());
     }
 }
 

@@ -32,13 +32,7 @@ const fn kind(
     divisor: u64,
     remedy: &'static str,
 ) -> LimitKind {
-    LimitKind {
-        setting,
-        unit,
-        remedy,
-        divisor,
-        max_default: i64::MAX as u64,
-    }
+    LimitKind { setting, unit, remedy, divisor, max_default: i64::MAX as u64 }
 }
 
 /// The replicas of a broker. An idle one takes about 20 KB.
@@ -56,19 +50,11 @@ pub const METADATA: LimitKind = kind(
     "delete topics, settings, ACLs, users, quotas or tokens",
 );
 /// The groups of a node's coordinators.
-pub const GROUPS: LimitKind = kind(
-    "odeon.limit.groups.bytes",
-    "bytes of groups",
-    8,
-    "delete unused groups",
-);
+pub const GROUPS: LimitKind =
+    kind("odeon.limit.groups.bytes", "bytes of groups", 8, "delete unused groups");
 /// The producers of a node's logs. The default is a fifth of the memory, most of it shared with [`CONNECTORS`].
-pub const PRODUCERS: LimitKind = kind(
-    "odeon.limit.producers",
-    "producer ids",
-    1 << 10,
-    "lower producer.id.expiration.ms",
-);
+pub const PRODUCERS: LimitKind =
+    kind("odeon.limit.producers", "producer ids", 1 << 10, "lower producer.id.expiration.ms");
 /// The transactional ids of a node's coordinators.
 pub const TRANSACTIONS: LimitKind = kind(
     "odeon.limit.transactions.bytes",
@@ -79,12 +65,7 @@ pub const TRANSACTIONS: LimitKind = kind(
 /// The schemas, of which every broker has a copy.
 pub const SCHEMAS: LimitKind = LimitKind {
     max_default: 256 << 20,
-    ..kind(
-        "odeon.registry.max.bytes",
-        "bytes of schemas",
-        16,
-        "delete schemas permanently",
-    )
+    ..kind("odeon.registry.max.bytes", "bytes of schemas", 16, "delete schemas permanently")
 };
 /// The connectors, and a worker's share of their tasks.
 pub const CONNECTORS: LimitKind = kind(
@@ -111,18 +92,14 @@ impl LimitKind {
     }
 
     fn dynamic(&self, image: &MetadataImage, node: NodeId) -> Option<u64> {
-        let resources = [
-            ConfigResource::broker(node),
-            ConfigResource::default_broker(),
-        ];
+        let resources = [ConfigResource::broker(node), ConfigResource::default_broker()];
         let mut resources = resources.iter();
         resources.find_map(|resource| parse(image.config_value(resource, self.setting)?))
     }
 
     /// The limit of this process, which is `node`.
     pub fn max_here(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) -> u64 {
-        self.dynamic(image, node)
-            .unwrap_or_else(|| self.own(statics))
+        self.dynamic(image, node).unwrap_or_else(|| self.own(statics))
     }
 
     fn is_default(&self, image: &MetadataImage, node: NodeId, statics: &ConfigMap) -> bool {
@@ -132,11 +109,7 @@ impl LimitKind {
 
     /// The feature with which this process registers its limit.
     pub fn feature(&self, statics: &ConfigMap) -> FeatureRange {
-        FeatureRange {
-            name: format!("{}={}", self.setting, self.own(statics)),
-            min: 0,
-            max: 0,
-        }
+        FeatureRange { name: format!("{}={}", self.setting, self.own(statics)), min: 0, max: 0 }
     }
 
     /// The limit of a registered broker, if it has one.
@@ -153,8 +126,7 @@ impl LimitKind {
         let value = |feature: &FeatureRange| {
             parse(feature.name.strip_prefix(self.setting)?.strip_prefix('=')?)
         };
-        self.dynamic(image, node)
-            .or_else(|| features.iter().find_map(value))
+        self.dynamic(image, node).or_else(|| features.iter().find_map(value))
     }
 
     /// The smallest limit of any registered node, and that node. It applies to state that every node has.
@@ -164,17 +136,12 @@ impl LimitKind {
         // A controller's registration outlives a change of its roles.
         let controllers = controllers.filter(|(id, _)| image.broker(*id).is_none());
         let nodes = brokers.chain(controllers);
-        nodes
-            .filter_map(|(id, features)| Some((self.max_of(image, id, features)?, id)))
-            .min()
+        nodes.filter_map(|(id, features)| Some((self.max_of(image, id, features)?, id))).min()
     }
 
     /// What an operator can do about this limit, as a sentence.
     pub fn advice(&self) -> String {
-        format!(
-            "Raise {} if the memory allows it, or {}.",
-            self.setting, self.remedy
-        )
+        format!("Raise {} if the memory allows it, or {}.", self.setting, self.remedy)
     }
 
     /// The message for a client whose request a coordinator rejected because of this limit.
@@ -201,9 +168,7 @@ pub(crate) fn check_change(before: &MetadataImage, after: &MetadataImage) -> Res
     for id in after.brokers().map(|broker| broker.id) {
         let needed = after.replica_count(id);
         if needed > before.replica_count(id)
-            && let Some(max) = REPLICAS
-                .max_of_broker(after, id)
-                .filter(|max| needed > *max)
+            && let Some(max) = REPLICAS.max_of_broker(after, id).filter(|max| needed > *max)
         {
             return Err(REPLICAS.exceeded(id, needed, max));
         }
@@ -302,11 +267,7 @@ impl Limits {
         }
         let sharing = [&PRODUCERS, &CONNECTORS];
         match sharing.iter().position(|one| one.setting == kind.setting) {
-            Some(index)
-                if sharing
-                    .iter()
-                    .all(|one| one.is_default(image, node, statics)) =>
-            {
+            Some(index) if sharing.iter().all(|one| one.is_default(image, node, statics)) => {
                 self.share(sharing.map(|one| one.own(statics)))[index]
             }
             _ => own,
@@ -350,11 +311,7 @@ impl Limits {
                     "; about {stopped} are not running, because the memory cannot hold them"
                 ));
             }
-            Some(LimitWarning {
-                kind,
-                is_reached,
-                text,
-            })
+            Some(LimitWarning { kind, is_reached, text })
         };
         self.all().into_iter().filter_map(warn).collect()
     }

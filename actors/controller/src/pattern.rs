@@ -15,9 +15,7 @@ pub fn compile(pattern: &str) -> Result<Regex, ErrorCode> {
     let build = |pattern: &str| {
         let mut builder = RegexBuilder::new(pattern);
         builder.unicode(false).size_limit(COMPILED_MAX_BYTES);
-        builder
-            .build()
-            .map_err(|_| ErrorCode::InvalidRegularExpression)
+        builder.build().map_err(|_| ErrorCode::InvalidRegularExpression)
     };
     let pattern = unquoted(pattern);
     // On its own first: parentheses may fit with those around it.
@@ -59,11 +57,7 @@ mod tests {
         ];
         for (pattern, topic, wanted) in table {
             let regex = compile(pattern).unwrap();
-            assert_eq!(
-                regex.is_match(topic.as_bytes()),
-                wanted,
-                "{pattern} {topic}"
-            );
+            assert_eq!(regex.is_match(topic.as_bytes()), wanted, "{pattern} {topic}");
         }
     }
 

@@ -41,10 +41,7 @@ impl ProducerIds {
     pub async fn next(&self, controller: &ControllerHandle) -> Result<ProducerId, ErrorCode> {
         let mut left = self.left.lock().await;
         let min_id = controller.min_producer_id();
-        let block = match left
-            .take()
-            .filter(|block| block.len > 0 && block.first >= min_id)
-        {
+        let block = match left.take().filter(|block| block.len > 0 && block.first >= min_id) {
             Some(block) => block,
             None => match controller.allocate_producer_ids().await {
                 Ok(block) => block,
@@ -57,10 +54,7 @@ impl ProducerIds {
                 }
             },
         };
-        *left = Some(ProducerIdBlock {
-            first: block.first + 1,
-            len: block.len - 1,
-        });
+        *left = Some(ProducerIdBlock { first: block.first + 1, len: block.len - 1 });
         Ok(block.first)
     }
 }

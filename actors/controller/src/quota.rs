@@ -32,11 +32,7 @@ impl Quota {
 
     /// A quota of which nothing is used.
     pub fn new(rate: u64, now: Duration) -> Self {
-        Self {
-            rate,
-            left: i128::from(rate),
-            at: now,
-        }
+        Self { rate, left: i128::from(rate), at: now }
     }
 
     /// Goes on with another rate; a second's worth of it at most is left.
@@ -65,9 +61,7 @@ impl Quota {
         }
         let missing = u128::try_from(1 - self.left).unwrap_or(u128::MAX);
         let nanos = missing.saturating_mul(1_000_000_000) / u128::from(self.rate) + 1;
-        Some(Duration::from_nanos(
-            u64::try_from(nanos).unwrap_or(u64::MAX),
-        ))
+        Some(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
     }
 
     fn earn(&mut self, now: Duration) {
@@ -103,14 +97,7 @@ impl BrokerQuota {
         clock: SharedClock,
     ) -> Self {
         let quota = Mutex::new(Quota::new(Quota::UNLIMITED, clock.monotonic()));
-        Self {
-            setting,
-            node_id,
-            image,
-            properties,
-            clock,
-            quota,
-        }
+        Self { setting, node_id, image, properties, clock, quota }
     }
 
     /// The quota at the rate of now.
@@ -167,10 +154,7 @@ impl ReplicaQuota {
             let running = balancer_moves::in_progress(&self.balancer.image.get(), key);
             running.is_some_and(|one| one.to == follower)
         });
-        Throttle([
-            is_listed.then_some(&self.listed),
-            is_moving.then_some(&self.balancer),
-        ])
+        Throttle([is_listed.then_some(&self.listed), is_moving.then_some(&self.balancer)])
     }
 }
 
@@ -182,11 +166,7 @@ impl Throttle<'_> {
 
     /// The longest [`BrokerQuota::wait`].
     pub fn wait(self) -> Option<Duration> {
-        self.0
-            .into_iter()
-            .flatten()
-            .filter_map(BrokerQuota::wait)
-            .max()
+        self.0.into_iter().flatten().filter_map(BrokerQuota::wait).max()
     }
 
     /// Counts bytes against each quota.
@@ -244,17 +224,10 @@ mod tests {
         let mut quota = Quota::new(1_000, SECOND);
         assert_eq!(quota.wait(SECOND), None);
         quota.spend(999, SECOND);
-        assert_eq!(
-            quota.wait(SECOND),
-            None,
-            "a byte is left: anything may begin"
-        );
+        assert_eq!(quota.wait(SECOND), None, "a byte is left: anything may begin");
         quota.spend(2_001, SECOND);
         let wait = quota.wait(SECOND).unwrap();
-        assert!(
-            wait > SECOND * 2 && wait < SECOND * 2 + SECOND / 100,
-            "{wait:?}"
-        );
+        assert!(wait > SECOND * 2 && wait < SECOND * 2 + SECOND / 100, "{wait:?}");
         assert_eq!(quota.wait(SECOND + wait), None);
         // A long silence saves up no more than a second.
         quota.spend(1_001, SECOND * 100);
@@ -271,10 +244,7 @@ mod tests {
         assert!(quota.wait(SECOND).is_some());
         quota.set_rate(0, SECOND * 2);
         quota.spend(100, SECOND * 2);
-        assert!(
-            quota.wait(SECOND * 1_000).is_some(),
-            "nothing may go at all"
-        );
+        assert!(quota.wait(SECOND * 1_000).is_some(), "nothing may go at all");
         quota.set_rate(Quota::UNLIMITED, SECOND * 1_000);
         assert_eq!(quota.wait(SECOND * 1_000), None);
     }

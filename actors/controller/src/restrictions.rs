@@ -50,10 +50,8 @@ impl Condition {
 
     /// The metadata record that stores this as a broker's condition.
     pub fn record(self, broker: NodeId) -> ConfigRecord {
-        let text = format!(
-            "{} {} {}",
-            self.lacks_store, self.cannot_append, self.unreachable_leaders
-        );
+        let text =
+            format!("{} {} {}", self.lacks_store, self.cannot_append, self.unreachable_leaders);
         ConfigRecord {
             resource_type: ConfigResourceType::Topic.code(),
             resource_name: RESOURCE.to_owned(),
@@ -100,11 +98,7 @@ impl Restrictions {
             selected.map(|(id, _)| *id).collect()
         };
         // An isolated broker misses many leaders, whereas each of its followers misses only that one.
-        let most = live
-            .iter()
-            .map(|(_, one)| one.unreachable_leaders)
-            .max()
-            .unwrap_or(0);
+        let most = live.iter().map(|(_, one)| one.unreachable_leaders).max().unwrap_or(0);
         Self {
             decommissioned: listed_nodes(image, statics, DECOMMISSIONED_NODES),
             drained: listed_nodes(image, statics, BalancerStatus::EXCLUDED_NODES),
@@ -116,10 +110,8 @@ impl Restrictions {
 
     /// The brokers that must gain neither a replica nor a leadership of a topic.
     pub fn unfit_for(&self, topic: &str) -> Vec<NodeId> {
-        let without_store = self
-            .without_store
-            .iter()
-            .filter(|_| self.tiered_topics.contains(topic));
+        let without_store =
+            self.without_store.iter().filter(|_| self.tiered_topics.contains(topic));
         without_store.chain(&self.decommissioned).copied().collect()
     }
 
@@ -151,9 +143,7 @@ pub fn has_failed_directory(
 }
 
 pub(crate) fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
-    image
-        .config_value(&ConfigResource::topic(topic), REMOTE_OWNER)
-        .is_some()
+    image.config_value(&ConfigResource::topic(topic), REMOTE_OWNER).is_some()
 }
 
 /// The replicas of a tiered partition whose brokers cannot use the remote store.
@@ -166,9 +156,7 @@ pub(crate) fn without_store(
         return Vec::new();
     }
     let replicas = partition.replicas.iter().copied();
-    replicas
-        .filter(|id| Condition::of(image, *id).lacks_store)
-        .collect()
+    replicas.filter(|id| Condition::of(image, *id).lacks_store).collect()
 }
 
 /// The nodes in a cluster-wide setting that is a list.
@@ -178,16 +166,10 @@ pub(crate) fn listed_nodes(
     key: &str,
 ) -> BTreeSet<NodeId> {
     let dynamic = image.config_value(&ConfigResource::default_broker(), key);
-    let list = dynamic
-        .map(|text| &**text)
-        .or(statics.get(key).map(String::as_str));
-    entries(list.unwrap_or_default())
-        .filter_map(|entry| entry.parse().ok())
-        .collect()
+    let list = dynamic.map(|text| &**text).or(statics.get(key).map(String::as_str));
+    entries(list.unwrap_or_default()).filter_map(|entry| entry.parse().ok()).collect()
 }
 
 pub(crate) fn entries(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',')
-        .map(str::trim)
-        .filter(|entry| !entry.is_empty())
+    list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }

@@ -44,9 +44,7 @@ pub(crate) fn forget_ids(event: String) -> ConfigRecord {
 }
 
 fn has(configs: &ConfigMap, key: &str, value: &str) -> bool {
-    configs
-        .get(key)
-        .is_some_and(|text| text.trim().eq_ignore_ascii_case(value))
+    configs.get(key).is_some_and(|text| text.trim().eq_ignore_ascii_case(value))
 }
 
 fn setting<'a>(image: &'a MetadataImage, key: &str) -> Option<&'a str> {
@@ -71,11 +69,7 @@ pub fn mirror_event(image: &MetadataImage) -> Option<String> {
 pub fn is_owned(image: &MetadataImage, topic: &str) -> bool {
     topic == NAME
         && !is_mirrored(image)
-        && has(
-            &image.config_map(&ConfigResource::topic(NAME)),
-            OWNER,
-            "true",
-        )
+        && has(&image.config_map(&ConfigResource::topic(NAME)), OWNER, "true")
 }
 
 /// Rejects deleting the registry's topic, or adding partitions to it.
@@ -90,16 +84,12 @@ pub(crate) fn check_change(image: &MetadataImage, topic: &str) -> Result<(), Ref
 
 /// Rejects configs under which the registry could lose a schema.
 pub(crate) fn check_configs(topic: &str, proposed: &ConfigMap) -> Result<(), Refusal> {
-    let is_suitable = topic == NAME
-        && REQUIRED_CONFIGS
-            .iter()
-            .all(|(key, value)| has(proposed, key, value));
+    let is_suitable =
+        topic == NAME && REQUIRED_CONFIGS.iter().all(|(key, value)| has(proposed, key, value));
     if is_suitable || !has(proposed, OWNER, "true") {
         return Ok(());
     }
-    let required = REQUIRED_CONFIGS
-        .map(|(key, value)| format!("{key}={value}"))
-        .join(", ");
+    let required = REQUIRED_CONFIGS.map(|(key, value)| format!("{key}={value}")).join(", ");
     let message =
         format!("{OWNER}=true is valid only on the topic {NAME}, together with {required}.");
     Err(Refusal::new(ErrorCode::InvalidConfig, message))

@@ -28,9 +28,7 @@ pub use memory::{memory_limit_bytes, usable_memory_bytes};
 /// A resource's settings as plain text.
 pub fn config_map(configs: Option<&Configs>) -> ConfigMap {
     let pairs = configs.into_iter().flatten();
-    pairs
-        .map(|(key, value)| (key.to_string(), value.to_string()))
-        .collect()
+    pairs.map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
 /// Returns a broker's own dynamic settings, and the dynamic defaults for all brokers.
@@ -68,10 +66,9 @@ fn restrict_cleanup(config: &mut TopicConfig, own: &ConfigMap) {
     let overrides = own.get(mirror::OVERRIDES).map_or("", String::as_str);
     let [policy, bytes, ms] =
         mirror::CLEANUP_SETTINGS.map(|key| overrides.split(',').any(|one| one == key));
-    for (is_overridden, limit) in [
-        (bytes, &mut config.retention_bytes),
-        (ms, &mut config.retention_ms),
-    ] {
+    for (is_overridden, limit) in
+        [(bytes, &mut config.retention_bytes), (ms, &mut config.retention_ms)]
+    {
         if !is_overridden && !is_planted(Bug::ExpiringCopy) {
             *limit = -1;
         }
@@ -257,11 +254,8 @@ mod tests {
         assert_eq!(of(&[]), (2_000, 9_000));
         assert_eq!(of(&[("controller.quorum.voters", "1@a:1")]), (2_000, 9_000));
         assert_eq!(of(&[three]), (150, 1_500));
-        let set = [
-            three,
-            ("broker.heartbeat.interval.ms", "500"),
-            ("broker.session.timeout.ms", "6000"),
-        ];
+        let set =
+            [three, ("broker.heartbeat.interval.ms", "500"), ("broker.session.timeout.ms", "6000")];
         assert_eq!(of(&set), (500, 6_000));
     }
 }

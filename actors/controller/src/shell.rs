@@ -54,10 +54,7 @@ pub struct Released<R, P> {
 
 impl<R, P> Default for Released<R, P> {
     fn default() -> Self {
-        Self {
-            records: Vec::new(),
-            replies: Vec::new(),
-        }
+        Self { records: Vec::new(), replies: Vec::new() }
     }
 }
 
@@ -115,22 +112,13 @@ impl<R: Clone, P> Ledger<R, P> {
         let records = std::mem::take(&mut self.staged);
         let replies = std::mem::take(&mut self.staged_replies);
         let kept = records.clone();
-        self.in_flight.push_back(InFlight {
-            ticket,
-            last_offset: None,
-            records: kept,
-            replies,
-        });
+        self.in_flight.push_back(InFlight { ticket, last_offset: None, records: kept, replies });
         Some(Batch { ticket, records })
     }
 
     /// Says where the last record of a batch lies in the log.
     pub fn appended(&mut self, ticket: Ticket, last_offset: u64) {
-        if let Some(batch) = self
-            .in_flight
-            .iter_mut()
-            .find(|batch| batch.ticket == ticket)
-        {
+        if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.ticket == ticket) {
             batch.last_offset = Some(last_offset);
         }
     }
@@ -165,12 +153,7 @@ impl<R: Clone, P> Ledger<R, P> {
 
     /// How many replies wait.
     pub fn waiting(&self) -> usize {
-        self.staged_replies.len()
-            + self
-                .in_flight
-                .iter()
-                .map(|b| b.replies.len())
-                .sum::<usize>()
+        self.staged_replies.len() + self.in_flight.iter().map(|b| b.replies.len()).sum::<usize>()
     }
 
     /// Ends the ledger and gives the replies back, for a caller who can say more than "perhaps".
@@ -201,10 +184,7 @@ where
 {
     /// A shell around a state in which everything is committed.
     pub fn new(committed: S) -> Self {
-        Self {
-            proposed: committed,
-            ledger: Ledger::default(),
-        }
+        Self { proposed: committed, ledger: Ledger::default() }
     }
 
     /// The state that decisions see.
@@ -250,9 +230,7 @@ where
 
 impl<S: ReplicatedState, P> fmt::Debug for Shell<S, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shell")
-            .field("ledger", &self.ledger)
-            .finish_non_exhaustive()
+        f.debug_struct("Shell").field("ledger", &self.ledger).finish_non_exhaustive()
     }
 }
 

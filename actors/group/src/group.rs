@@ -82,8 +82,7 @@ pub fn child(arguments: GroupArguments) -> (ChildSpec, GroupHandle) {
     let slot = Slot::new(arguments.clock.clone());
     let partition = arguments.partition;
     let limit = arguments.config.commit_timeout;
-    let spec = life::child(KIND, partition, &slot, move || {
-        (actor::GroupCoordinator, arguments.clone())
-    });
+    let spec =
+        life::child(KIND, partition, &slot, move || (actor::GroupCoordinator, arguments.clone()));
     (spec, GroupHandle::new(partition, slot, limit))
 }

@@ -23,11 +23,7 @@ pub struct Backoff {
 impl Backoff {
     /// Creates a backoff with this first and this longest delay.
     pub const fn new(initial: Duration, max: Duration) -> Self {
-        Self {
-            initial,
-            max,
-            reset_after: max.saturating_mul(2),
-        }
+        Self { initial, max, reset_after: max.saturating_mul(2) }
     }
 
     /// The delay before retry number `retry`, counted from 1.

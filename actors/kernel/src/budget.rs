@@ -46,18 +46,14 @@ impl ByteBudget {
     fn build(capacity_bytes: u64, parent: Option<Self>) -> Self {
         let capacity = u32::try_from(capacity_bytes.max(1)).unwrap_or(u32::MAX);
         // A semaphore on a 32-bit target holds fewer permits than `u32::MAX`, but brokers do not run on such targets.
-        let permits = usize::try_from(capacity)
-            .unwrap_or(usize::MAX)
-            .min(Semaphore::MAX_PERMITS);
+        let permits = usize::try_from(capacity).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
         let inner = Inner {
             capacity,
             bytes: Arc::new(Semaphore::new(permits)),
             overdraft: Arc::new(Semaphore::new(1)),
             parent,
         };
-        Self {
-            inner: Arc::new(inner),
-        }
+        Self { inner: Arc::new(inner) }
     }
 
     /// The size of the whole budget.
@@ -88,18 +84,11 @@ impl ByteBudget {
     ///
     /// Cancel safe: dropping the future returns the bytes taken so far and loses its position in the queue.
     pub async fn acquire(&self, bytes: u64) -> Permit {
-        let mut permit = Permit {
-            shares: Vec::with_capacity(2),
-            bytes,
-        };
+        let mut permit = Permit { shares: Vec::with_capacity(2), bytes };
         let mut budget = Some(self);
         while let Some(current) = budget {
             let bytes = current.inner.take(bytes).await;
-            permit.shares.push(Share {
-                budget: current.clone(),
-                bytes,
-                overdraft: None,
-            });
+            permit.shares.push(Share { budget: current.clone(), bytes, overdraft: None });
             budget = current.inner.parent.as_ref();
         }
         permit
@@ -107,18 +96,11 @@ impl ByteBudget {
 
     /// Takes `bytes` if they are free now and no earlier request is waiting.
     pub fn try_acquire(&self, bytes: u64) -> Option<Permit> {
-        let mut permit = Permit {
-            shares: Vec::with_capacity(2),
-            bytes,
-        };
+        let mut permit = Permit { shares: Vec::with_capacity(2), bytes };
         let mut budget = Some(self);
         while let Some(current) = budget {
             let bytes = current.inner.try_take(bytes)?;
-            permit.shares.push(Share {
-                budget: current.clone(),
-                bytes,
-                overdraft: None,
-            });
+            permit.shares.push(Share { budget: current.clone(), bytes, overdraft: None });
             budget = current.inner.parent.as_ref();
         }
         Some(permit)
@@ -136,9 +118,7 @@ impl Inner {
     }
 
     fn try_take(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.bytes)
-            .try_acquire_many_owned(self.charge(bytes))
-            .ok()
+        Arc::clone(&self.bytes).try_acquire_many_owned(self.charge(bytes)).ok()
     }
 }
 
@@ -218,11 +198,7 @@ impl Share {
     }
 
     fn try_grow(&self, more: u64) -> Option<OwnedSemaphorePermit> {
-        let more = if self.overdraft.is_some() {
-            0
-        } else {
-            self.growth(more)
-        };
+        let more = if self.overdraft.is_some() { 0 } else { self.growth(more) };
         self.budget.inner.try_take(more)
     }
 

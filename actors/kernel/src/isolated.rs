@@ -68,11 +68,7 @@ impl Isolated {
                 drop(running);
             }));
         }
-        Ok(Self {
-            cancel: Some(cancel),
-            thread,
-            _task: task,
-        })
+        Ok(Self { cancel: Some(cancel), thread, _task: task })
     }
 
     /// Cancels the future at its next await.

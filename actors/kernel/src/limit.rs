@@ -28,10 +28,7 @@ impl Default for Limit {
 impl Limit {
     /// Creates a limit of which nothing is used.
     pub fn new(max: u64) -> Self {
-        Self(Arc::new(Counters {
-            max: max.into(),
-            ..Counters::default()
-        }))
+        Self(Arc::new(Counters { max: max.into(), ..Counters::default() }))
     }
 
     /// The sum of all charges, which may exceed the maximum.
@@ -76,10 +73,7 @@ impl Limit {
 
     /// Returns a charge of zero.
     pub fn charge(&self) -> Charge {
-        Charge {
-            limit: self.clone(),
-            amount: 0,
-        }
+        Charge { limit: self.clone(), amount: 0 }
     }
 }
 
@@ -130,11 +124,7 @@ mod tests {
     fn new_state_is_rejected_at_the_maximum_and_growth_at_half_as_much_again() {
         let limit = Limit::new(100);
         let mut charge = limit.charge();
-        for (used, expected) in [
-            (99, [true, true]),
-            (100, [false, true]),
-            (150, [false, false]),
-        ] {
+        for (used, expected) in [(99, [true, true]), (100, [false, true]), (150, [false, false])] {
             charge.set(used);
             assert_eq!([limit.admits_new(), limit.admits_growth()], expected);
         }

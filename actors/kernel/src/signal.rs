@@ -140,9 +140,7 @@ impl Signal {
 
 impl fmt::Debug for Signal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Signal")
-            .field("registered", &self.registered())
-            .finish()
+        f.debug_struct("Signal").field("registered", &self.registered()).finish()
     }
 }
 
@@ -161,10 +159,7 @@ impl Waiter {
 
     /// A waiter with capacity for `signals` registrations.
     pub fn with_capacity(signals: usize) -> Self {
-        Self {
-            notify: Arc::default(),
-            registrations: Vec::with_capacity(signals),
-        }
+        Self { notify: Arc::default(), registrations: Vec::with_capacity(signals) }
     }
 
     /// Registers with `signal`. To lose no wake-up, check the state that it signals only after this call.
@@ -189,8 +184,6 @@ impl Drop for Waiter {
 
 impl fmt::Debug for Waiter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Waiter")
-            .field("signals", &self.registrations.len())
-            .finish()
+        f.debug_struct("Waiter").field("signals", &self.registrations.len()).finish()
     }
 }

@@ -43,12 +43,7 @@ pub enum SlotError {
 impl<M: Message> Slot<M> {
     /// An empty slot whose deadlines are measured with `clock`.
     pub fn new(clock: SharedClock) -> Self {
-        Self {
-            inner: Arc::new(Inner {
-                current: watch::Sender::new(None),
-                clock,
-            }),
-        }
+        Self { inner: Arc::new(Inner { current: watch::Sender::new(None), clock }) }
     }
 
     /// Makes `actor` the current incarnation.
@@ -58,12 +53,7 @@ impl<M: Message> Slot<M> {
 
     /// The incarnation that is alive now.
     pub fn get(&self) -> Option<ActorRef<M>> {
-        self.inner
-            .current
-            .borrow()
-            .as_ref()
-            .filter(|actor| is_alive(actor))
-            .cloned()
+        self.inner.current.borrow().as_ref().filter(|actor| is_alive(actor)).cloned()
     }
 
     /// Sends a message without waiting.
@@ -132,16 +122,12 @@ fn is_alive<M>(actor: &ActorRef<M>) -> bool {
 
 impl<M> Clone for Slot<M> {
     fn clone(&self) -> Self {
-        Self {
-            inner: Arc::clone(&self.inner),
-        }
+        Self { inner: Arc::clone(&self.inner) }
     }
 }
 
 impl<M> fmt::Debug for Slot<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Slot")
-            .field(&*self.inner.current.borrow())
-            .finish()
+        f.debug_tuple("Slot").field(&*self.inner.current.borrow()).finish()
     }
 }

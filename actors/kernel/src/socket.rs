@@ -47,9 +47,7 @@ impl ListenOptions {
 /// # Errors
 /// The system rejects the option.
 pub fn keep_alive(socket: &impl AsFd) -> io::Result<()> {
-    let keepalive = TcpKeepalive::new()
-        .with_time(KEEPALIVE_IDLE)
-        .with_interval(KEEPALIVE_INTERVAL);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
     SockRef::from(socket).set_tcp_keepalive(&keepalive)
 }
 

@@ -85,11 +85,7 @@ impl Stalls {
 
     /// Returns the handle for one operation. It takes no lock and allocates nothing until the operation fails.
     pub fn track(&self, kind: &'static StallKind) -> Stall {
-        Stall {
-            stalls: self.clone(),
-            kind,
-            id: None,
-        }
+        Stall { stalls: self.clone(), kind, id: None }
     }
 
     /// Returns one report for each kind of which an operation has failed for [`STALLED_AFTER`].
@@ -106,10 +102,7 @@ impl Stalls {
                     duration,
                     cause: operation.cause.clone(),
                 };
-                reports
-                    .entry(operation.kind.symptom)
-                    .or_insert_with(first)
-                    .count += 1;
+                reports.entry(operation.kind.symptom).or_insert_with(first).count += 1;
             }
         }
         reports.into_values().collect()
@@ -131,9 +124,7 @@ impl Stall {
         let cause = format!("{subject}: {error}");
         let now = self.stalls.0.clock.monotonic();
         let mut failing = lock(&self.stalls.0.failing);
-        let earlier = self
-            .id
-            .and_then(|id| Some((id, failing.operations.remove(&id)?)));
+        let earlier = self.id.and_then(|id| Some((id, failing.operations.remove(&id)?)));
         let (id, first_failure) = match earlier {
             Some((id, earlier)) if !earlier.has_lapsed(now) => (id, earlier.first_failure),
             _ => {
@@ -191,17 +182,12 @@ mod tests {
     use super::*;
     use crate::sim::SimClock;
 
-    static COPYING: StallKind = StallKind {
-        symptom: "cannot copy",
-        remedy: "Repair it.",
-    };
+    static COPYING: StallKind = StallKind { symptom: "cannot copy", remedy: "Repair it." };
 
     fn setup() -> (Stalls, impl Fn(u64)) {
         let clock = Arc::new(SimClock::default());
         let stalls = Stalls::new(clock.clone());
-        (stalls, move |seconds| {
-            clock.advance(Duration::from_secs(seconds))
-        })
+        (stalls, move |seconds| clock.advance(Duration::from_secs(seconds)))
     }
 
     fn reported(stalls: &Stalls) -> String {

@@ -20,15 +20,8 @@ pub fn uses_linux_calls() -> bool {
 
 /// The host name, or `localhost` if none is set.
 pub fn host_name() -> String {
-    let name = rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned();
-    if name.is_empty() {
-        "localhost".to_owned()
-    } else {
-        name
-    }
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    if name.is_empty() { "localhost".to_owned() } else { name }
 }
 
 /// The id of the parent process. After the original parent exits, this is the process that adopts its orphans.
@@ -54,10 +47,7 @@ const PREFERRED: i32 = -10;
 pub fn has_reader(pipe: &impl AsFd) -> bool {
     // macOS reports a closed pipe only when an event is requested, and as a hang-up.
     let mut asked = [PollFd::new(pipe, PollFlags::OUT)];
-    let at_once = Timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
-    };
+    let at_once = Timespec { tv_sec: 0, tv_nsec: 0 };
     let has_news = poll(&mut asked, Some(&at_once)).is_ok_and(|count| count > 0);
     let is_gone = |one: &PollFd<'_>| one.revents().intersects(PollFlags::ERR | PollFlags::HUP);
     !(has_news && asked.iter().any(is_gone))
@@ -110,9 +100,7 @@ pub fn reserved_memory_limit() -> Option<u64> {
 /// How many files and sockets the process may have open.
 pub fn descriptor_limit() -> usize {
     let limit = getrlimit(Resource::Nofile).current;
-    limit.map_or(usize::MAX, |limit| {
-        usize::try_from(limit).unwrap_or(usize::MAX)
-    })
+    limit.map_or(usize::MAX, |limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
 /// Whether a socket got one of the last file descriptors, which are reserved for the node's files and not for more
@@ -128,10 +116,7 @@ const LAST_DESCRIPTORS: usize = 1000;
 
 /// Whether an operation failed only because the process, or the machine, has too many files open.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
-    matches!(
-        Errno::from_io_error(error),
-        Some(Errno::MFILE | Errno::NFILE)
-    )
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
 #[cfg(all(test, target_os = "linux"))]

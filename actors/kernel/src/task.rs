@@ -37,9 +37,7 @@ impl<T: Send + 'static> TaskGuard<T> {
     where
         F: Future<Output = T> + Send + 'static,
     {
-        Self {
-            handle: spawn(future),
-        }
+        Self { handle: spawn(future) }
     }
 
     /// Waits for the task's output; `None` if the task was aborted or panicked. Cancel safe.
@@ -182,9 +180,8 @@ mod tests {
     #[test]
     fn work_in_parallel_comes_back_in_the_order_of_the_items() {
         for threads in [1, 2, 7] {
-            let squares = in_parallel(threads, (0..100).collect(), |item: u32| {
-                Ok::<_, ()>(item * item)
-            });
+            let squares =
+                in_parallel(threads, (0..100).collect(), |item: u32| Ok::<_, ()>(item * item));
             let expected: Vec<u32> = (0..100).map(|item| item * item).collect();
             assert_eq!(squares, Ok(expected), "{threads} threads");
         }

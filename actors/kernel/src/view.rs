@@ -23,10 +23,7 @@ pub struct View<T> {
 impl<T: Send + Sync + 'static> View<T> {
     /// A view whose initial value is `value`.
     pub fn new(value: T) -> Self {
-        Self {
-            sender: watch::Sender::new(Arc::new(value)),
-            signal: Signal::new(),
-        }
+        Self { sender: watch::Sender::new(Arc::new(value)), signal: Signal::new() }
     }
 
     /// Replaces the value and wakes all waiting readers.
@@ -47,11 +44,7 @@ impl<T: Send + Sync + 'static> View<T> {
 
     /// Creates a reader.
     pub fn watch(&self) -> Watch<T> {
-        Watch {
-            receiver: self.sender.subscribe(),
-            signal: self.signal.clone(),
-            keep: None,
-        }
+        Watch { receiver: self.sender.subscribe(), signal: self.signal.clone(), keep: None }
     }
 }
 
@@ -86,11 +79,7 @@ impl<T: Send + Sync + 'static> Watch<T> {
     /// A watch on a value that never changes and never closes.
     pub fn fixed(value: T) -> Self {
         let (sender, receiver) = watch::channel(Arc::new(value));
-        Self {
-            receiver,
-            signal: Signal::new(),
-            keep: Some(Arc::new(sender)),
-        }
+        Self { receiver, signal: Signal::new(), keep: Some(Arc::new(sender)) }
     }
 
     /// Returns the latest value, even after the publisher has stopped. Does not mark it as seen.
@@ -154,8 +143,6 @@ impl<T> Clone for Watch<T> {
 
 impl<T: Debug> Debug for Watch<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Watch")
-            .field(&*self.receiver.borrow())
-            .finish()
+        f.debug_tuple("Watch").field(&*self.receiver.borrow()).finish()
     }
 }

@@ -121,10 +121,7 @@ impl<T> Sender<T> {
         let value = self.shared.read();
         let seen = self.shared.version.load(Ordering::SeqCst);
         drop(value);
-        Receiver {
-            shared: Arc::clone(&self.shared),
-            seen,
-        }
+        Receiver { shared: Arc::clone(&self.shared), seen }
     }
 
     /// The value.
@@ -229,19 +226,14 @@ impl<T> Receiver<T> {
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
         self.shared.senders.fetch_add(1, Ordering::SeqCst);
-        Self {
-            shared: Arc::clone(&self.shared),
-        }
+        Self { shared: Arc::clone(&self.shared) }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
         self.shared.receivers.fetch_add(1, Ordering::SeqCst);
-        Self {
-            shared: Arc::clone(&self.shared),
-            seen: self.seen,
-        }
+        Self { shared: Arc::clone(&self.shared), seen: self.seen }
     }
 }
 

@@ -87,9 +87,7 @@ impl Default for LogConfig {
 impl LogConfig {
     pub(crate) fn compaction_limit(&self, partition: i32) -> i64 {
         self.compaction_limits.as_ref().map_or(i64::MAX, |limits| {
-            let limit = usize::try_from(partition)
-                .ok()
-                .and_then(|at| limits.get(at));
+            let limit = usize::try_from(partition).ok().and_then(|at| limits.get(at));
             limit.copied().unwrap_or(0)
         })
     }

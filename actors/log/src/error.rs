@@ -304,11 +304,7 @@ pub(crate) trait At<T> {
 
 impl<T> At<T> for io::Result<T> {
     fn at(self, doing: &'static str, path: &Path) -> Result<T> {
-        self.map_err(|source| LogError::Io {
-            doing,
-            path: path.to_owned(),
-            source,
-        })
+        self.map_err(|source| LogError::Io { doing, path: path.to_owned(), source })
     }
 }
 

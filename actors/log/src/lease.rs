@@ -15,10 +15,6 @@ pub struct Lease {
 
 impl fmt::Display for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "epoch {} incarnation {}",
-            self.leader_epoch, self.incarnation
-        )
+        write!(f, "epoch {} incarnation {}", self.leader_epoch, self.incarnation)
     }
 }

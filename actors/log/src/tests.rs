@@ -96,22 +96,14 @@ impl Bed {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let manager = manager(dir.path());
-        Self {
-            dir,
-            manager: Some(manager),
-            sim: None,
-        }
+        Self { dir, manager: Some(manager), sim: None }
     }
 
     /// On a simulated disk.
     fn simulated() -> Self {
         let (dir, disk) = (tempfile::tempdir().unwrap(), SimDisk::new(clock()));
         let manager = manager_on(Arc::new(disk.clone()), dir.path());
-        Self {
-            dir,
-            manager: Some(manager),
-            sim: Some(disk),
-        }
+        Self { dir, manager: Some(manager), sim: Some(disk) }
     }
 
     fn manager(&self) -> &LogManager {
@@ -119,9 +111,7 @@ impl Bed {
     }
 
     fn create(&self, config: LogConfig) -> Log {
-        self.manager()
-            .create(&partition(), TOPIC_ID, config)
-            .unwrap()
+        self.manager().create(&partition(), TOPIC_ID, config).unwrap()
     }
 
     fn folder(&self) -> std::path::PathBuf {
@@ -190,26 +180,18 @@ impl Bed {
 
 #[expect(clippy::disallowed_methods, reason = "a look behind the log's back")]
 fn list(folder: &Path) -> Vec<PathBuf> {
-    std::fs::read_dir(folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect()
+    std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect()
 }
 
 fn lease(leader_epoch: i32) -> Lease {
-    Lease {
-        leader_epoch,
-        incarnation: 0,
-    }
+    Lease { leader_epoch, incarnation: 0 }
 }
 
 /// A batch of records with the given timestamps; each value tells its place.
 fn batch_at(timestamps: &[i64], padding: usize) -> PreparedBatch {
     let mut builder = BatchBuilder::new();
     for timestamp in timestamps {
-        builder
-            .push(*timestamp, None, Some(&vec![b'x'; padding]), &[])
-            .unwrap();
+        builder.push(*timestamp, None, Some(&vec![b'x'; padding]), &[]).unwrap();
     }
     PreparedBatch::from_trusted(Bytes::from(builder.build().unwrap())).unwrap()
 }
@@ -265,9 +247,5 @@ fn try_read_from(
 }
 
 fn small_segments() -> LogConfig {
-    LogConfig {
-        segment_bytes: 1000,
-        index_interval_bytes: 100,
-        ..LogConfig::default()
-    }
+    LogConfig { segment_bytes: 1000, index_interval_bytes: 100, ..LogConfig::default() }
 }

@@ -151,12 +151,9 @@ impl ClusterMesh {
         let gate = {
             let inner = Arc::clone(&inner);
             let backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
-            ChildSpec::actor(
-                "Gate",
-                Restart::Permanent,
-                &Slot::new(clock.clone()),
-                move || (gate::Gate, Arc::clone(&inner)),
-            )
+            ChildSpec::actor("Gate", Restart::Permanent, &Slot::new(clock.clone()), move || {
+                (gate::Gate, Arc::clone(&inner))
+            })
             .backoff(backoff)
         };
         let children = vec![gate, server::spec(&inner)];
@@ -213,11 +210,7 @@ impl ClusterMesh {
     /// Waits until the mesh has stopped. The node must then stop too. Cancel safe.
     pub async fn ended(&self) -> RootExit {
         let mut over = self.inner.over.subscribe();
-        let exit = over
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|exit| exit.clone());
+        let exit = over.wait_for(Option::is_some).await.ok().and_then(|exit| exit.clone());
         exit.unwrap_or(RootExit::Stopped)
     }
 
@@ -372,10 +365,8 @@ impl Inner {
     fn peer(self: &Arc<Self>, node: NodeId) -> Peer {
         let mut peers = lock(&self.peers);
         let new = || {
-            let peer = Peer {
-                actor: Slot::new(self.clock.clone()),
-                address: watch::Sender::new(None),
-            };
+            let peer =
+                Peer { actor: Slot::new(self.clock.clone()), address: watch::Sender::new(None) };
             let spec = peer::spec(self, node, &peer);
             let supervisor = self.supervisor.clone();
             // An actor runs on the runtime that starts it, so start this one on the mesh's runtime.
@@ -387,10 +378,7 @@ impl Inner {
             peer
         };
         let peer = peers.entry(node).or_insert_with(new);
-        Peer {
-            actor: peer.actor.clone(),
-            address: peer.address.clone(),
-        }
+        Peer { actor: peer.actor.clone(), address: peer.address.clone() }
     }
 
     /// Applies a link event to the table of links, logs it and sends it to the subscribers.

@@ -46,11 +46,7 @@ pub enum CodecError {
 /// # Errors
 /// [`CodecError::TooLarge`] and [`CodecError::Encode`].
 pub fn encode<T: Serialize + ?Sized>(message: &T, max_bytes: usize) -> Result<Bytes, CodecError> {
-    let mut out = Bounded {
-        bytes: Vec::with_capacity(128),
-        max_bytes,
-        overflow: false,
-    };
+    let mut out = Bounded { bytes: Vec::with_capacity(128), max_bytes, overflow: false };
     let result = message.serialize(&mut rmp_serde::Serializer::new(&mut out).with_struct_map());
     match result {
         _ if out.overflow => Err(CodecError::TooLarge { max_bytes }),
@@ -118,10 +114,9 @@ where
     R: DeserializeOwned,
 {
     let request = encode(request, max_bytes).map_err(|error| match error {
-        CodecError::TooLarge { max_bytes } => MeshError::TooLarge {
-            bytes: max_bytes.saturating_add(1),
-            max_bytes,
-        },
+        CodecError::TooLarge { max_bytes } => {
+            MeshError::TooLarge { bytes: max_bytes.saturating_add(1), max_bytes }
+        }
         other => MeshError::Refused(other.to_string()),
     })?;
     let reply = mesh.call(to, service, request, deadline).await?;

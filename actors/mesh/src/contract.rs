@@ -80,15 +80,11 @@ fn echo(mesh: &dyn Mesh) {
 }
 
 async fn ask(mesh: &dyn Mesh, to: NodeId, text: &'static str) -> Result<Bytes, MeshError> {
-    mesh.call(to, "echo", Bytes::from_static(text.as_bytes()), LONG)
-        .await
+    mesh.call(to, "echo", Bytes::from_static(text.as_bytes()), LONG).await
 }
 
 async fn assert_echo(mesh: &dyn Mesh, to: NodeId) {
-    assert_eq!(
-        ask(mesh, to, "hello").await,
-        Ok(Bytes::from_static(b"hello"))
-    );
+    assert_eq!(ask(mesh, to, "hello").await, Ok(Bytes::from_static(b"hello")));
 }
 
 /// A call reaches the requested service on the requested node, together with the caller's id.
@@ -118,28 +114,17 @@ pub async fn a_node_may_call_itself(bed: &dyn Testbed) {
 pub async fn absent_nodes_and_services_are_told_apart(bed: &dyn Testbed) {
     let mesh = bed.mesh(1);
     assert_eq!(ask(&*mesh, 99, "x").await, Err(MeshError::Unreachable(99)));
-    assert_eq!(
-        ask(&*mesh, 2, "x").await,
-        Err(MeshError::UnknownService("echo".into()))
-    );
+    assert_eq!(ask(&*mesh, 2, "x").await, Err(MeshError::UnknownService("echo".into())));
     echo(&*bed.mesh(2));
     assert_echo(&*mesh, 2).await;
     bed.mesh(2).unregister("echo");
-    assert_eq!(
-        ask(&*mesh, 2, "x").await,
-        Err(MeshError::UnknownService("echo".into()))
-    );
+    assert_eq!(ask(&*mesh, 2, "x").await, Err(MeshError::UnknownService("echo".into())));
 }
 
 /// A handler's rejection reaches the caller with its reason.
 pub async fn a_refusal_reaches_the_caller_with_its_reason(bed: &dyn Testbed) {
-    bed.mesh(2).register(
-        "echo",
-        handler(|_, _| async { Err("not the leader".to_owned()) }),
-    );
-    let refused = ask(&*bed.mesh(1), 2, "x")
-        .await
-        .expect_err("it was refused");
+    bed.mesh(2).register("echo", handler(|_, _| async { Err("not the leader".to_owned()) }));
+    let refused = ask(&*bed.mesh(1), 2, "x").await.expect_err("it was refused");
     assert_eq!(refused, MeshError::Refused("not the leader".into()));
     assert!(!refused.may_have_acted());
 }
@@ -147,10 +132,7 @@ pub async fn a_refusal_reaches_the_caller_with_its_reason(bed: &dyn Testbed) {
 /// A panic in a handler fails only that call.
 pub async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbed) {
     echo(&*bed.mesh(2));
-    bed.mesh(2).register(
-        "panic",
-        handler(|_, _| async { panic!("a fault in the service") }),
-    );
+    bed.mesh(2).register("panic", handler(|_, _| async { panic!("a fault in the service") }));
     for _ in 0..3 {
         let failed = bed.mesh(1).call(2, "panic", Bytes::new(), LONG).await;
         assert!(matches!(failed, Err(MeshError::Failed(_))), "{failed:?}");
@@ -160,8 +142,7 @@ pub async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbed) {
 
 /// A call to a handler that never replies fails at its deadline.
 pub async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
-    bed.mesh(2)
-        .register("never", handler(|_, _| std::future::pending()));
+    bed.mesh(2).register("never", handler(|_, _| std::future::pending()));
     echo(&*bed.mesh(2));
     let before = bed.clock().monotonic();
     let late = bed.mesh(1).call(2, "never", Bytes::new(), SHORT).await;
@@ -173,10 +154,8 @@ pub async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
 
 /// Registering a handler replaces the previous one.
 pub async fn a_later_handler_replaces_an_earlier_one(bed: &dyn Testbed) {
-    bed.mesh(2)
-        .register("echo", handler(|_, _| async { Ok("old".into()) }));
-    bed.mesh(2)
-        .register("echo", handler(|_, _| async { Ok("new".into()) }));
+    bed.mesh(2).register("echo", handler(|_, _| async { Ok("old".into()) }));
+    bed.mesh(2).register("echo", handler(|_, _| async { Ok("new".into()) }));
     assert_eq!(ask(&*bed.mesh(1), 2, "x").await, Ok("new".into()));
 }
 
@@ -205,10 +184,7 @@ pub async fn nothing_is_sent_before_the_first_poll(bed: &dyn Testbed) {
         }),
     );
     drop(bed.mesh(1).call(2, "count", Bytes::new(), LONG));
-    bed.mesh(1)
-        .call(2, "count", Bytes::new(), LONG)
-        .await
-        .expect("it is answered");
+    bed.mesh(1).call(2, "count", Bytes::new(), LONG).await.expect("it is answered");
     assert_eq!(handled.load(Ordering::Relaxed), 1);
 }
 
@@ -250,13 +226,8 @@ pub async fn calls_under_way_end_when_the_peer_crashes(bed: &dyn Testbed) {
     let ended = call.join().await.expect("the call does not panic");
     let error = ended.expect_err("nobody answered");
     assert!(error.may_have_acted(), "{error:?}");
-    let gone = ask(&*bed.mesh(1), 2, "x")
-        .await
-        .expect_err("the node is gone");
-    assert!(
-        matches!(gone, MeshError::Unreachable(2) | MeshError::LinkLost(2)),
-        "{gone:?}"
-    );
+    let gone = ask(&*bed.mesh(1), 2, "x").await.expect_err("the node is gone");
+    assert!(matches!(gone, MeshError::Unreachable(2) | MeshError::LinkLost(2)), "{gone:?}");
 }
 
 /// A restarted node has a new incarnation and no services.
@@ -282,17 +253,10 @@ pub async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: &dyn Te
     echo(&*bed.mesh(2));
     let large = Bytes::from(vec![1; MAX_MESSAGE_BYTES]);
     let reply = bed.mesh(1).call(2, "echo", large.clone(), LONG).await;
-    assert_eq!(
-        reply.map(|reply| reply == large),
-        Ok(true),
-        "the limit itself is allowed"
-    );
+    assert_eq!(reply.map(|reply| reply == large), Ok(true), "the limit itself is allowed");
     let larger = Bytes::from(vec![1; MAX_MESSAGE_BYTES + 1]);
     let refused = bed.mesh(1).call(2, "echo", larger.clone(), LONG).await;
-    assert!(
-        matches!(refused, Err(MeshError::TooLarge { .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(MeshError::TooLarge { .. })), "{refused:?}");
     bed.mesh(2).register(
         "large",
         handler(move |_, _| {
@@ -301,10 +265,7 @@ pub async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: &dyn Te
         }),
     );
     let refused = bed.mesh(1).call(2, "large", Bytes::new(), LONG).await;
-    assert!(
-        matches!(refused, Err(MeshError::TooLarge { .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(MeshError::TooLarge { .. })), "{refused:?}");
     assert_echo(&*bed.mesh(1), 2).await;
 }
 
@@ -316,9 +277,7 @@ pub async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
         let (from, to) = ((number % 3 + 1) as NodeId, (number / 3 % 3 + 1) as NodeId);
         let request = Bytes::copy_from_slice(&number.to_be_bytes());
         let call = bed.mesh(from).call(to, "echo", request.clone(), LONG);
-        calls.push(TaskGuard::spawn(async move {
-            assert_eq!(call.await, Ok(request))
-        }));
+        calls.push(TaskGuard::spawn(async move { assert_eq!(call.await, Ok(request)) }));
     }
     for mut call in calls {
         call.join().await.expect("the reply is the request");
@@ -327,10 +286,7 @@ pub async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
 
 /// Bulk and small calls both complete on one link.
 pub async fn bulk_and_small_calls_share_a_link(bed: &dyn Testbed) {
-    bed.mesh(2).register(
-        "bulk",
-        handler(|_, _| async { Ok(vec![9; 700_000].into()) }),
-    );
+    bed.mesh(2).register("bulk", handler(|_, _| async { Ok(vec![9; 700_000].into()) }));
     echo(&*bed.mesh(2));
     let bulk: Vec<_> = (0..20)
         .map(|_| TaskGuard::spawn(bed.mesh(1).call(2, "bulk", Bytes::new(), LONG)))
@@ -346,8 +302,7 @@ pub async fn bulk_and_small_calls_share_a_link(bed: &dyn Testbed) {
 
 /// Dropped calls do not leak the link's budget.
 pub async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
-    bed.mesh(2)
-        .register("sink", handler(|_, request| async move { Ok(request) }));
+    bed.mesh(2).register("sink", handler(|_, request| async move { Ok(request) }));
     let request = Bytes::from(vec![3; 300_000]);
     let clock = bed.clock();
     for _ in 0..50 {
@@ -355,11 +310,7 @@ pub async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
         drop(timeout(clock.as_ref(), Duration::ZERO, call).await);
     }
     let reply = bed.mesh(1).call(2, "sink", request.clone(), LONG).await;
-    assert_eq!(
-        reply.map(|reply| reply == request),
-        Ok(true),
-        "the link's budget came back"
-    );
+    assert_eq!(reply.map(|reply| reply == request), Ok(true), "the link's budget came back");
 }
 
 /// A crash is reported as `Dead`, and a network partition at most as `Down`.
@@ -383,10 +334,7 @@ pub async fn a_life_that_ended_is_told_apart_from_a_lost_link(bed: &dyn Testbed)
             event => life_of_two.push(event),
         }
     }
-    assert_eq!(
-        life_of_two,
-        [LinkEvent::Down(2, two), LinkEvent::Dead(2, two)]
-    );
+    assert_eq!(life_of_two, [LinkEvent::Down(2, two), LinkEvent::Dead(2, two)]);
     let again = bed.restart(2).await.incarnation();
     loop {
         match next().await {

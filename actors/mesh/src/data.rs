@@ -93,10 +93,7 @@ impl DataService {
     /// Returns a handler for requests that do not arrive on a data connection's socket.
     pub(crate) fn in_memory(&self, max_bytes: usize) -> Handler {
         let service = self.clone();
-        let limits = ReplyLimits {
-            max_bytes,
-            allows_files: false,
-        };
+        let limits = ReplyLimits { max_bytes, allows_files: false };
         handler(move |from, request| {
             let reply = (service.handler)(from, request, limits);
             let task = service.runtime.spawn(async move {

@@ -150,14 +150,7 @@ impl LocalNetwork {
     pub fn with_options(clock: SharedClock, options: LocalOptions) -> Self {
         let rng = Rng::from_seed(options.seed);
         let state = Mutex::default();
-        Self {
-            inner: Arc::new(Inner {
-                clock,
-                options,
-                rng,
-                state,
-            }),
-        }
+        Self { inner: Arc::new(Inner { clock, options, rng, state }) }
     }
 
     /// Starts a new incarnation of a node, without services. Any earlier incarnation with the same id ends.
@@ -221,10 +214,7 @@ impl LocalNetwork {
 
     /// Partitions two nodes from each other, in both directions.
     pub fn cut(&self, a: NodeId, b: NodeId, cut: Cut) {
-        let fault = LinkFault {
-            cut: Some(cut),
-            ..LinkFault::default()
-        };
+        let fault = LinkFault { cut: Some(cut), ..LinkFault::default() };
         self.set_fault(a, b, fault);
         self.set_fault(b, a, fault);
     }
@@ -262,9 +252,7 @@ impl LocalNetwork {
 
 impl fmt::Debug for LocalNetwork {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LocalNetwork")
-            .field("nodes", &self.nodes())
-            .finish_non_exhaustive()
+        f.debug_struct("LocalNetwork").field("nodes", &self.nodes()).finish_non_exhaustive()
     }
 }
 
@@ -287,12 +275,7 @@ impl Inner {
                 bandwidth: Mutex::default(),
             })
         };
-        Arc::clone(
-            self.lock()
-                .links
-                .entry((from, to, path))
-                .or_insert_with(new),
-        )
+        Arc::clone(self.lock().links.entry((from, to, path)).or_insert_with(new))
     }
 
     /// Decides whether a message that is sent now arrives, and after what delay.

@@ -37,10 +37,7 @@ impl Services {
         data: DataService,
         max_link_bytes: usize,
     ) {
-        let service = Service {
-            handler: data.in_memory(max_link_bytes),
-            data: Some(data),
-        };
+        let service = Service { handler: data.in_memory(max_link_bytes), data: Some(data) };
         self.lock().insert(name, service);
     }
 
@@ -77,7 +74,5 @@ pub(crate) async fn run(
 ) -> Result<Bytes, MeshError> {
     let handler = handler.ok_or_else(|| MeshError::UnknownService(service.to_owned()))?;
     let reply = catch_panic(async move { handler(from, request).await }).await;
-    reply
-        .map_err(MeshError::Failed)?
-        .map_err(MeshError::Refused)
+    reply.map_err(MeshError::Failed)?.map_err(MeshError::Refused)
 }

@@ -45,12 +45,9 @@ mod tests {
     #[test]
     fn the_window_follows_the_rate_and_ignores_small_messages() {
         let mut window = Window::default();
-        for (rate, expected) in [
-            (75e3, 45_000),
-            (1e9, MAX_DATA_BYTES),
-            (1e6, 600_000),
-            (1e3, Window::MIN_BYTES),
-        ] {
+        for (rate, expected) in
+            [(75e3, 45_000), (1e9, MAX_DATA_BYTES), (1e6, 600_000), (1e3, Window::MIN_BYTES)]
+        {
             for _ in 0..10 {
                 let size = window.size_bytes();
                 window.measured(size, Duration::from_secs_f64(size as f64 / rate));

@@ -65,10 +65,7 @@ pub fn encode(records: &[MetadataRecord]) -> Result<Vec<Bytes>, EntryError> {
     for record in records {
         let frame = record.encode()?;
         if frame.len() + 2 * BRACKET_BYTES > MAX_ENTRY_BYTES {
-            return Err(EntryError::RecordTooLarge {
-                name: record.name(),
-                bytes: frame.len(),
-            });
+            return Err(EntryError::RecordTooLarge { name: record.name(), bytes: frame.len() });
         }
         frames.push(frame);
     }
@@ -180,14 +177,8 @@ mod tests {
         for entry in entries {
             read.append(&mut decode(entry).unwrap());
         }
-        assert!(matches!(
-            read.remove(0),
-            MetadataRecord::BeginTransaction(_)
-        ));
-        assert!(matches!(
-            read.pop(),
-            Some(MetadataRecord::EndTransaction(_))
-        ));
+        assert!(matches!(read.remove(0), MetadataRecord::BeginTransaction(_)));
+        assert!(matches!(read.pop(), Some(MetadataRecord::EndTransaction(_))));
         assert_eq!(read, records);
     }
 

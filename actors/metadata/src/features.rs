@@ -50,54 +50,14 @@ pub const FEATURES: [Feature; 9] = [
         max: LATEST_METADATA_VERSION,
         initial: LATEST_METADATA_VERSION,
     },
-    Feature {
-        name: ELIGIBLE_LEADER_REPLICAS_FEATURE,
-        min: 0,
-        max: 1,
-        initial: 1,
-    },
-    Feature {
-        name: GROUP_VERSION_FEATURE,
-        min: 0,
-        max: 1,
-        initial: 1,
-    },
-    Feature {
-        name: mirror::FEATURE,
-        min: 0,
-        max: 2,
-        initial: 2,
-    },
-    Feature {
-        name: QUEUE_VERSION_FEATURE,
-        min: 0,
-        max: 1,
-        initial: 1,
-    },
-    Feature {
-        name: TIERING_VERSION_FEATURE,
-        min: 0,
-        max: 1,
-        initial: 0,
-    },
-    Feature {
-        name: SHARE_VERSION_FEATURE,
-        min: 0,
-        max: 2,
-        initial: 2,
-    },
-    Feature {
-        name: STREAMS_VERSION_FEATURE,
-        min: 0,
-        max: 1,
-        initial: 1,
-    },
-    Feature {
-        name: TRANSACTION_VERSION_FEATURE,
-        min: 0,
-        max: 2,
-        initial: 2,
-    },
+    Feature { name: ELIGIBLE_LEADER_REPLICAS_FEATURE, min: 0, max: 1, initial: 1 },
+    Feature { name: GROUP_VERSION_FEATURE, min: 0, max: 1, initial: 1 },
+    Feature { name: mirror::FEATURE, min: 0, max: 2, initial: 2 },
+    Feature { name: QUEUE_VERSION_FEATURE, min: 0, max: 1, initial: 1 },
+    Feature { name: TIERING_VERSION_FEATURE, min: 0, max: 1, initial: 0 },
+    Feature { name: SHARE_VERSION_FEATURE, min: 0, max: 2, initial: 2 },
+    Feature { name: STREAMS_VERSION_FEATURE, min: 0, max: 1, initial: 1 },
+    Feature { name: TRANSACTION_VERSION_FEATURE, min: 0, max: 2, initial: 2 },
 ];
 
 /// The features that this software serves, as a controller registers them.

@@ -82,10 +82,7 @@ impl std::fmt::Debug for MetadataImage {
 impl MetadataImage {
     /// An image before the first record.
     pub fn new(cluster_id: impl Into<Arc<str>>) -> Self {
-        Self {
-            cluster_id: cluster_id.into(),
-            ..Self::default()
-        }
+        Self { cluster_id: cluster_id.into(), ..Self::default() }
     }
 
     /// The cluster's id.
@@ -135,10 +132,7 @@ impl MetadataImage {
 
     /// How many partitions all topics have together.
     pub fn partition_count(&self) -> usize {
-        self.topics
-            .values()
-            .map(|topic| topic.partitions.len())
-            .sum()
+        self.topics.values().map(|topic| topic.partitions.len()).sum()
     }
 
     /// A partition by its topic's name.
@@ -201,19 +195,14 @@ impl MetadataImage {
 
     /// The configuration that was set for a topic; empty if nothing was.
     pub fn topic_config(&self, topic: &str) -> Configs {
-        self.configs
-            .get(&ConfigResource::topic(topic))
-            .cloned()
-            .unwrap_or_default()
+        self.configs.get(&ConfigResource::topic(topic)).cloned().unwrap_or_default()
     }
 
     /// The configuration that was set for a resource, in the form that the config registry works
     /// on; empty if nothing was.
     pub fn config_map(&self, resource: &ConfigResource) -> BTreeMap<String, String> {
         let configs = self.configs.get(resource).into_iter().flatten();
-        configs
-            .map(|(name, value)| (name.to_string(), value.to_string()))
-            .collect()
+        configs.map(|(name, value)| (name.to_string(), value.to_string())).collect()
     }
 
     /// All configurations, by resource.

@@ -220,11 +220,7 @@ fn known_version<R: Record>(version: u32) -> Result<i16, RecordError> {
     i16::try_from(version)
         .ok()
         .filter(|version| (R::MIN_VERSION..=R::MAX_VERSION).contains(version))
-        .ok_or(RecordError::UnknownVersion {
-            name: R::NAME,
-            version,
-            newest: R::MAX_VERSION,
-        })
+        .ok_or(RecordError::UnknownVersion { name: R::NAME, version, newest: R::MAX_VERSION })
 }
 
 #[cfg(test)]

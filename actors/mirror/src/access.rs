@@ -130,9 +130,7 @@ pub(crate) async fn compare(
     scope: &Scope,
     may_return: bool,
 ) -> Result<Plan, ClientError> {
-    let target = kind
-        .read(&mirror.target.endpoint, kind.is_copied(mirror))
-        .await?;
+    let target = kind.read(&mirror.target.endpoint, kind.is_copied(mirror)).await?;
     let mut copied = Copied::default();
     if kind.is_copied(mirror) {
         let (from, to) = (&mirror.source, &mirror.target.endpoint);
@@ -218,31 +216,21 @@ async fn apply_quotas(mirror: &Mirror, plan: &Plan) -> Result<(), ClientError> {
     let target = &mirror.target.endpoint;
     let (admin, principal) = (target.admin(), identity(mirror).await?.principal);
     let user = principal.strip_prefix("User:").unwrap_or(&principal);
-    let own = [
-        ("user", user),
-        ("client-id", &*target.client.config().client_id),
-    ];
-    let own: Entity = own
-        .map(|(kind, name)| (kind.to_owned(), Some(name.to_owned())))
-        .into();
+    let own = [("user", user), ("client-id", &*target.client.config().client_id)];
+    let own: Entity = own.map(|(kind, name)| (kind.to_owned(), Some(name.to_owned()))).into();
     let mut first = Ok(());
     for (rule, limit) in plan.set.iter().chain(&plan.remove) {
         let Rule::Quota(entity, key) = rule else {
             continue;
         };
-        let binds_copier = entity.iter().all(|(kind, name)| {
-            own.get(kind)
-                .is_some_and(|own| name.is_none() || own == name)
-        });
+        let binds_copier = entity
+            .iter()
+            .all(|(kind, name)| own.get(kind).is_some_and(|own| name.is_none() || own == name));
         if binds_copier && limit.is_some() {
             let exemption = [(key.clone(), Some(UNLIMITED))].into();
             admin.alter_client_quotas(&own, &exemption).await?;
         }
-        first = first.and(
-            admin
-                .alter_client_quotas(entity, &[(key.clone(), *limit)].into())
-                .await,
-        );
+        first = first.and(admin.alter_client_quotas(entity, &[(key.clone(), *limit)].into()).await);
     }
     first
 }
@@ -271,21 +259,13 @@ async fn read_copied(
 
 async fn write_copied(mirror: &Mirror, kind: Kind, plan: &Plan) -> Result<(), ClientError> {
     let prefix = kind.prefix(&mirror.source.id);
-    let record = |key: &String| {
-        Record::to(REPORT_TOPIC)
-            .partition(0)
-            .key(format!("{prefix}{key}"))
-    };
+    let record = |key: &String| Record::to(REPORT_TOPIC).partition(0).key(format!("{prefix}{key}"));
     let mut records = Vec::from_iter(plan.forget.iter().map(record));
     records.extend(plan.remember.iter().map(|key| record(key).value("copied")));
     if records.is_empty() {
         return Ok(());
     }
-    let producer = mirror
-        .target
-        .endpoint
-        .client
-        .producer(ProducerConfig::default())?;
+    let producer = mirror.target.endpoint.client.producer(ProducerConfig::default())?;
     let mut deliveries = Vec::new();
     for record in records {
         deliveries.push(producer.enqueue(record).await?);

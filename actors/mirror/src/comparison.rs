@@ -72,8 +72,7 @@ impl Comparison {
         let read = groups.read(&this.mirrored_groups, require_stable).await?;
         let used = read.iter().filter(|one| !one.positions.is_empty());
         this.used_groups = used.map(|one| one.id.clone()).collect();
-        this.used_groups
-            .extend(this.mirrored_groups.iter().map(|one| one.id.clone()));
+        this.used_groups.extend(this.mirrored_groups.iter().map(|one| one.id.clone()));
         this.groups = groups.pair(read, &this.mirrored_groups).await?;
         let source = mirror.source.cluster().await?;
         if part.is_all() {
@@ -83,10 +82,7 @@ impl Comparison {
 
         // Starts and ends only rise. With the copy read first, one that is ahead of the source is therefore no race.
         let partitions = Vec::from_iter(
-            this.topics
-                .iter()
-                .chain(&this.others)
-                .flat_map(MirroredTopic::partitions),
+            this.topics.iter().chain(&this.others).flat_map(MirroredTopic::partitions),
         );
         this.at_target = bounds(&mirror.target.endpoint, &partitions).await?;
         this.at_source = bounds(&mirror.source, &partitions).await?;
@@ -100,10 +96,7 @@ impl Comparison {
 
     /// The partitions of [`Comparison::topics`].
     pub(crate) fn partitions(&self) -> Vec<TopicPartition> {
-        self.topics
-            .iter()
-            .flat_map(MirroredTopic::partitions)
-            .collect()
+        self.topics.iter().flat_map(MirroredTopic::partitions).collect()
     }
 
     /// Verifies the partitions without lag. A copier verifies the others before it extends them.
@@ -147,9 +140,7 @@ impl Comparison {
         if mirror.source.supports_mirroring().await? {
             let target = mirror.target.endpoint.cluster().await?;
             for (name, original) in mirror.source.deleted_topics().await? {
-                if target
-                    .topic(&name)
-                    .is_some_and(|topic| topic.id == original.topic_id)
+                if target.topic(&name).is_some_and(|topic| topic.id == original.topic_id)
                     && source.topic(&name).is_none()
                     && mirror.config.selects_topic(&name)
                 {
@@ -177,29 +168,17 @@ impl Comparison {
         let mut needed = BTreeSet::from_iter(read.map(|one| &*one.topic));
         needed.retain(|name| config.selects_topic(name) || find(copies, name).is_some());
         needed.extend(config.selects_topic(SCHEMAS).then_some(SCHEMAS));
-        self.mismatches = mismatches(source, copies, |name| {
-            is_chosen(name) || needed.contains(name)
-        });
+        self.mismatches =
+            mismatches(source, copies, |name| is_chosen(name) || needed.contains(name));
         let mismatched = BTreeSet::from_iter(self.mismatches.iter().map(|(name, _)| name));
         self.topics.retain(|copy| !mismatched.contains(&copy.name));
-        self.others
-            .retain(|copy| needed.contains(&*copy.name) && !mismatched.contains(&copy.name));
+        self.others.retain(|copy| needed.contains(&*copy.name) && !mismatched.contains(&copy.name));
     }
 
     async fn check_overrides(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
-        let names = Vec::from_iter(
-            self.topics
-                .iter()
-                .chain(&self.others)
-                .map(|copy| &*copy.name),
-        );
+        let names = Vec::from_iter(self.topics.iter().chain(&self.others).map(|copy| &*copy.name));
         let admin = mirror.target.endpoint.admin();
-        let wanted = [
-            OVERRIDES,
-            "cleanup.policy",
-            "retention.bytes",
-            "retention.ms",
-        ];
+        let wanted = [OVERRIDES, "cleanup.policy", "retention.bytes", "retention.ms"];
         for (name, settings) in admin.topics_configs(&names, &wanted).await? {
             let mut limits = own(&settings?);
             let keys = limits.remove(OVERRIDES).unwrap_or_default();
@@ -208,9 +187,7 @@ impl Comparison {
             let cause =
                 format!("the copy of topic '{name}' may lack records that the source retains");
             if policy.is_some_and(|policy| policy.contains("compact")) {
-                self.findings
-                    .notes
-                    .push(format!("{cause}; it has its own compaction"));
+                self.findings.notes.push(format!("{cause}; it has its own compaction"));
             } else if keys.split(',').any(|one| one == WAS_COMPACTED) {
                 let cause = format!("{cause}, because it had its own compaction");
                 let removed = problem(Some(&name), cause, remedy::REMOVED);
@@ -229,11 +206,7 @@ impl Comparison {
     fn check_bounds(&mut self) {
         let (source, target) = (&self.at_source, &self.at_target);
         let removed = target.starts.iter().filter_map(|(one, start)| {
-            Some((
-                one,
-                *source.starts.get(one).filter(|first| *first < start)?,
-                *start,
-            ))
+            Some((one, *source.starts.get(one).filter(|first| *first < start)?, *start))
         });
         for (topic, ranges) in group(removed, |(one, ..)| Arc::clone(&one.topic)) {
             let count: i64 = ranges.iter().map(|(_, first, end)| end - first).sum();
@@ -243,22 +216,16 @@ impl Comparison {
                  {first} to {last} of partition {index}"
             );
             if self.expiring.contains(&*topic) {
-                self.findings
-                    .notes
-                    .push(format!("{cause}; it has its own retention"));
+                self.findings.notes.push(format!("{cause}; it has its own retention"));
             } else {
                 let removed = problem(Some(&topic), cause, remedy::REMOVED);
                 self.findings.block(&format!("removed:{topic}"), removed);
             }
         }
-        let ahead = target
-            .ends
-            .iter()
-            .filter(|(one, end)| source.ends.get(*one) < Some(*end));
+        let ahead = target.ends.iter().filter(|(one, end)| source.ends.get(*one) < Some(*end));
         for topic in BTreeSet::from_iter(ahead.map(|(one, _)| &one.topic)) {
             let cause = format!("the copy of topic '{topic}' ends after its source");
-            self.findings
-                .require(cause, "run the copier, which verifies it");
+            self.findings.require(cause, "run the copier, which verifies it");
         }
     }
 
@@ -270,22 +237,14 @@ impl Comparison {
     ) -> Result<(), ClientError> {
         let target = mirror.target.endpoint.cluster().await?;
         let nodes = mirror.target.endpoint.admin().brokers().await?.len();
-        let configured = mirror
-            .config
-            .replication_factor
-            .map(|factor| usize::from(factor.unsigned_abs()));
+        let configured =
+            mirror.config.replication_factor.map(|factor| usize::from(factor.unsigned_abs()));
         for MirroredTopic { name, .. } in &self.topics {
             let factor = |cluster: &Cluster| {
-                cluster
-                    .topic(name)?
-                    .partitions
-                    .iter()
-                    .map(|one| one.replicas.len())
-                    .min()
+                cluster.topic(name)?.partitions.iter().map(|one| one.replicas.len()).min()
             };
-            let Some((own, theirs)) = factor(&target)
-                .zip(factor(source))
-                .filter(|(own, theirs)| own < theirs)
+            let Some((own, theirs)) =
+                factor(&target).zip(factor(source)).filter(|(own, theirs)| own < theirs)
             else {
                 continue;
             };
@@ -296,18 +255,12 @@ impl Comparison {
                 let remedy = format!(
                     "run `odeon partition reassign {name} --replicas` with {expected} of the nodes"
                 );
-                self.findings.block(
-                    &format!("replicas:{name}"),
-                    problem(Some(name), cause, &remedy),
-                );
+                self.findings
+                    .block(&format!("replicas:{name}"), problem(Some(name), cause, &remedy));
             } else if own < nodes {
-                self.findings
-                    .notes
-                    .push(format!("{cause}, because of replication.factor"));
+                self.findings.notes.push(format!("{cause}, because of replication.factor"));
             } else {
-                self.findings
-                    .notes
-                    .push(format!("{cause}, because the target has no more nodes"));
+                self.findings.notes.push(format!("{cause}, because the target has no more nodes"));
             }
         }
         Ok(())
@@ -343,18 +296,12 @@ impl Comparison {
 
 async fn bounds(cluster: &Endpoint, all: &[TopicPartition]) -> Result<Bounds, ClientError> {
     let read = |spec| cluster.offsets(all, spec, Isolation::ReadUncommitted);
-    Ok(Bounds {
-        starts: read(OffsetSpec::Earliest).await?,
-        ends: read(OffsetSpec::Latest).await?,
-    })
+    Ok(Bounds { starts: read(OffsetSpec::Earliest).await?, ends: read(OffsetSpec::Latest).await? })
 }
 
 /// The size of the largest metadata that is still to be written, as a coordinator counts it.
 fn metadata_size(copy: &GroupCopy) -> usize {
-    let sizes = copy
-        .changed
-        .values()
-        .map(|one| one.metadata.encode_utf16().count());
+    let sizes = copy.changed.values().map(|one| one.metadata.encode_utf16().count());
     sizes.max().unwrap_or(0)
 }
 
@@ -362,16 +309,9 @@ fn metadata_size(copy: &GroupCopy) -> usize {
 async fn metadata_limit(target: &Endpoint) -> Result<usize, ClientError> {
     let mut limit = usize::MAX;
     for broker in target.client.cluster().brokers.keys() {
-        let settings = target
-            .admin()
-            .describe_configs(&ConfigResource::Broker(*broker))
-            .await?;
-        let found = settings
-            .into_iter()
-            .filter(|one| one.name == "offset.metadata.max.bytes");
-        limit = found
-            .filter_map(|one| one.value?.parse().ok())
-            .fold(limit, usize::min);
+        let settings = target.admin().describe_configs(&ConfigResource::Broker(*broker)).await?;
+        let found = settings.into_iter().filter(|one| one.name == "offset.metadata.max.bytes");
+        limit = found.filter_map(|one| one.value?.parse().ok()).fold(limit, usize::min);
     }
     Ok(limit)
 }

@@ -86,9 +86,8 @@ impl MirrorConfig {
                 self.sync_quotas = value.parse().map_err(|_| "must be true or false")?
             }
             "accept" => {
-                self.accepted = list(value)
-                    .map(crate::status::parse_accepted)
-                    .collect::<Result<_, _>>()?
+                self.accepted =
+                    list(value).map(crate::status::parse_accepted).collect::<Result<_, _>>()?
             }
             "position.topics" => self.position_topics = list(value).map(str::to_owned).collect(),
             "buffer.memory" => {
@@ -116,9 +115,7 @@ impl MirrorConfig {
 
     /// Whether the copies have a retention of their own, so that their log starts do not follow the source's.
     pub fn overrides_retention(&self) -> bool {
-        self.topic_configs
-            .keys()
-            .any(|key| key.starts_with("retention."))
+        self.topic_configs.keys().any(|key| key.starts_with("retention."))
     }
 
     /// Whether a topic is copied. Topics that belong to one cluster never are.
@@ -214,21 +211,11 @@ mod tests {
     #[test]
     fn patterns_match_whole_names_and_internal_topics_are_never_selected() {
         let config = read("topics=orders, pay.*,__.*\ntopics.exclude=.*-test\ngroups=").unwrap();
-        let names = [
-            "orders",
-            "orders2",
-            "payments",
-            "pay-test",
-            "__consumer_offsets",
-        ];
+        let names = ["orders", "orders2", "payments", "pay-test", "__consumer_offsets"];
         let selected = names.map(|name| config.selects_topic(name));
         assert_eq!(selected, [true, false, true, false, false]);
         assert!(!config.groups.contains("billing"));
-        assert!(
-            read("source.client.id=a")
-                .unwrap()
-                .selects_topic("_schemas")
-        );
+        assert!(read("source.client.id=a").unwrap().selects_topic("_schemas"));
     }
 
     #[test]
@@ -244,10 +231,7 @@ mod tests {
             "topic.config.odeon.mirror.state=promoted",
         ] {
             let error = read(line).unwrap_err().to_string();
-            assert!(
-                error.starts_with(line.split('=').next().unwrap()),
-                "{error}"
-            );
+            assert!(error.starts_with(line.split('=').next().unwrap()), "{error}");
         }
     }
 }

@@ -156,11 +156,7 @@ impl Copier {
     /// A topic is stopped, or is not being copied.
     pub(crate) async fn copy_up_to(&self, ends: &Offsets) -> Result<(), MirrorError> {
         loop {
-            match self
-                .slot
-                .call_unbounded(|reply| Message::CopyUpTo(ends.clone(), reply))
-                .await
-            {
+            match self.slot.call_unbounded(|reply| Message::CopyUpTo(ends.clone(), reply)).await {
                 Ok(result) => return result,
                 Err(_) => self.mirror.clock().sleep(TICK).await,
             }
@@ -200,9 +196,7 @@ impl Actor for CopierActor {
         myself: ActorRef<Message>,
         handle: Copier,
     ) -> Result<State, ActorProcessingErr> {
-        myself
-            .cast(Message::Tick)
-            .map_err(|error| error.to_string())?;
+        myself.cast(Message::Tick).map_err(|error| error.to_string())?;
         Ok(State {
             myself,
             flow: Flow::new(&handle.mirror.config),
@@ -223,10 +217,7 @@ impl Actor for CopierActor {
         state: &mut State,
     ) -> Result<(), ActorProcessingErr> {
         let clock = Arc::clone(state.handle.mirror.clock());
-        let now = Now {
-            monotonic: clock.monotonic(),
-            ms: clock.now_ms(),
-        };
+        let now = Now { monotonic: clock.monotonic(), ms: clock.now_ms() };
         state.take_assignments();
         match message {
             Message::CopyUpTo(ends, reply) => state.waiters.push((ends, reply)),
@@ -251,10 +242,7 @@ impl Actor for CopierActor {
 impl State {
     fn take_assignments(&mut self) {
         if let Some(current) = self.handle.assignments()
-            && !self
-                .assigned
-                .as_ref()
-                .is_some_and(|assigned| Arc::ptr_eq(assigned, &current))
+            && !self.assigned.as_ref().is_some_and(|assigned| Arc::ptr_eq(assigned, &current))
         {
             self.flow.assign(&current);
             self.assigned = Some(current);
@@ -286,10 +274,7 @@ impl State {
         match effect {
             Effect::Locate(attempt, wanted) => {
                 self.spawn(async move {
-                    done(Event::Located(
-                        attempt,
-                        locate::locate(&mirror, &wanted).await,
-                    ))
+                    done(Event::Located(attempt, locate::locate(&mirror, &wanted).await))
                 });
             }
             Effect::Fetch(broker, request) => {
@@ -304,10 +289,7 @@ impl State {
             }
             Effect::Append(broker, appends) => {
                 self.spawn(async move {
-                    done(Event::Appended(
-                        broker,
-                        mirror.target.produce(broker, appends).await,
-                    ))
+                    done(Event::Appended(broker, mirror.target.produce(broker, appends).await))
                 });
             }
             Effect::FindSchemasEnd(schemas) => {
@@ -358,11 +340,7 @@ async fn fetch(
         None => connections.to(broker).await?,
     };
     let results = mirror.source.fetch_on(&connection, request).await?;
-    Ok(Message::Fetched(
-        broker,
-        connection,
-        Event::Fetched(broker, Ok(results)),
-    ))
+    Ok(Message::Fetched(broker, connection, Event::Fetched(broker, Ok(results))))
 }
 
 async fn schemas_end(mirror: &Mirror, schemas: Schemas) -> Result<Offset, ClientError> {
@@ -375,25 +353,15 @@ async fn schemas_end(mirror: &Mirror, schemas: Schemas) -> Result<Offset, Client
         }
     }
     let partitions = [TopicPartition::new(SCHEMAS, 0)];
-    let ends = mirror
-        .source
-        .offsets(&partitions, OffsetSpec::Latest, Isolation::ReadUncommitted)
-        .await?;
+    let ends =
+        mirror.source.offsets(&partitions, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
     Ok(ends.into_values().sum())
 }
 
 /// Stores why a topic is no longer copied.
 pub(crate) async fn stop(mirror: &Mirror, topic: &str, cause: &str) -> Result<(), ClientError> {
-    let change = [ConfigChange::Set(
-        mirror::ERROR.to_owned(),
-        cause.to_owned(),
-    )];
-    let stored = mirror
-        .target
-        .endpoint
-        .admin()
-        .alter_topic_configs(topic, &change)
-        .await;
+    let change = [ConfigChange::Set(mirror::ERROR.to_owned(), cause.to_owned())];
+    let stored = mirror.target.endpoint.admin().alter_topic_configs(topic, &change).await;
     match &stored {
         Ok(()) => tracing::error!(topic, cause, "the mirror stopped copying a topic"),
         Err(error) => {

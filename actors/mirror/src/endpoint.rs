@@ -62,11 +62,7 @@ impl Metadata {
     pub(crate) fn leader(&self, partition: &TopicPartition) -> Result<Leader, ClientError> {
         let topic = self.topic(&partition.topic)?;
         let leader = topic.partition(partition.partition).and_then(|found| {
-            Some(Leader {
-                broker: found.leader?,
-                epoch: found.leader_epoch,
-                topic_id: topic.id,
-            })
+            Some(Leader { broker: found.leader?, epoch: found.leader_epoch, topic_id: topic.id })
         });
         leader.ok_or_else(|| ClientError::NoLeader(partition.clone()))
     }
@@ -269,11 +265,7 @@ impl Endpoint {
             }
             self.clock().sleep(fetched.throttle).await;
         }
-        Err(rejection(
-            "fetch".to_owned(),
-            ErrorCode::ThrottlingQuotaExceeded,
-            None,
-        ))
+        Err(rejection("fetch".to_owned(), ErrorCode::ThrottlingQuotaExceeded, None))
     }
 
     /// Sends a fetch once.
@@ -328,10 +320,7 @@ impl Endpoint {
         if throttle.is_zero() {
             results = complete(fetch.partitions.iter().map(|(one, ..)| one), Ok(results));
         }
-        Ok(Fetched {
-            partitions: results,
-            throttle,
-        })
+        Ok(Fetched { partitions: results, throttle })
     }
 
     pub(crate) fn timeout_ms(&self) -> i32 {
@@ -382,9 +371,5 @@ pub(crate) fn check(
 }
 
 pub(crate) fn rejection(what: String, code: ErrorCode, message: Option<String>) -> ClientError {
-    ClientError::Refused {
-        what,
-        code,
-        message,
-    }
+    ClientError::Refused { what, code, message }
 }

@@ -55,14 +55,9 @@ impl Failover {
         let topics = choose_topics(&copies, config, part).map_err(MirrorError::Rejected)?;
         let coordinators = Coordinators::new(&target.endpoint);
         let mut groups = target.groups(config).await?;
-        if let Some(id) = part
-            .groups
-            .iter()
-            .find(|id| groups.iter().all(|group| group.id != **id))
+        if let Some(id) = part.groups.iter().find(|id| groups.iter().all(|group| group.id != **id))
         {
-            return Err(MirrorError::Rejected(format!(
-                "group '{id}' is not mirrored"
-            )));
+            return Err(MirrorError::Rejected(format!("group '{id}' is not mirrored")));
         }
         let source = topics.first().map(|topic| &topic.source.cluster_id);
         groups.retain(|group| {
@@ -89,18 +84,12 @@ impl Failover {
         match Box::pin(target.endpoint.admin().health(HEALTH_TIMEOUT)).await {
             Ok(mut health) => {
                 let is_chosen = |one: &TopicPartition| find(&topics, &one.topic).is_some();
-                health
-                    .problems
-                    .retain(|one| one.partitions.iter().any(is_chosen));
+                health.problems.retain(|one| one.partitions.iter().any(is_chosen));
                 warnings.extend(health.problems.into_iter().map(|one| one.message));
             }
             Err(error) => warnings.push(format!("the target's health is unknown: {error}")),
         }
-        Ok(Self {
-            topics,
-            groups: groups.into_iter().map(|group| group.id).collect(),
-            warnings,
-        })
+        Ok(Self { topics, groups: groups.into_iter().map(|group| group.id).collect(), warnings })
     }
 
     /// Seals, aborts the open transactions, and promotes.
@@ -122,33 +111,19 @@ impl Failover {
         }
         // A leader that confirms the seal accepts nothing more from a copier.
         let ends = target.probe(&sealed).await?;
-        let aborted = target
-            .endpoint
-            .admin()
-            .open_transactions(&partitions)
-            .await?;
-        let aborts = aborts(
-            &self.topics,
-            &ends,
-            &aborted,
-            target.endpoint.clock().now_ms(),
-        )?;
+        let aborted = target.endpoint.admin().open_transactions(&partitions).await?;
+        let aborts = aborts(&self.topics, &ends, &aborted, target.endpoint.clock().now_ms())?;
         target.append(aborts).await?;
         cap_positions(target, &self.groups, &ends).await?;
         finish(target, &self.topics, &self.groups, &ends).await?;
-        Ok(Outcome {
-            ends: ends.into_iter().collect(),
-            aborted,
-        })
+        Ok(Outcome { ends: ends.into_iter().collect(), aborted })
     }
 }
 
 async fn read_groups(target: &Coordinators, ids: &[String]) -> Result<Vec<Group>, ClientError> {
     let listed = target.list().await?;
-    let wanted = ids
-        .iter()
-        .map(|id| (id.clone(), listed.get(id).copied().unwrap_or_default()))
-        .collect();
+    let wanted =
+        ids.iter().map(|id| (id.clone(), listed.get(id).copied().unwrap_or_default())).collect();
     let groups = target.read(wanted, false).await?;
     let error = groups.iter().find_map(|group| group.error.clone());
     error.map_or(Ok(groups), Err)
@@ -183,22 +158,15 @@ fn choose_topics(
     config: &MirrorConfig,
     part: &Part,
 ) -> Result<Vec<MirroredTopic>, String> {
-    if let Some(name) = part
-        .topics
-        .iter()
-        .find(|name| find(copies, name).is_none() || !config.selects_topic(name))
+    if let Some(name) =
+        part.topics.iter().find(|name| find(copies, name).is_none() || !config.selects_topic(name))
     {
         return Err(format!("topic '{name}' is not mirrored"));
     }
-    let selected = copies
-        .iter()
-        .filter(|copy| copy.state.is_read_only() && config.selects_topic(&copy.name));
-    let chosen = Vec::from_iter(
-        selected
-            .clone()
-            .filter(|copy| part.has_topic(&copy.name))
-            .cloned(),
-    );
+    let selected =
+        copies.iter().filter(|copy| copy.state.is_read_only() && config.selects_topic(&copy.name));
+    let chosen =
+        Vec::from_iter(selected.clone().filter(|copy| part.has_topic(&copy.name)).cloned());
     let sources = BTreeSet::from_iter(chosen.iter().map(|copy| copy.source.cluster_id.as_str()));
     if sources.len() > 1 {
         let sources = Vec::from_iter(sources).join(" and ");
@@ -222,10 +190,7 @@ fn warnings(topics: &[MirroredTopic], reports: &[MirrorReport], now_ms: i64) -> 
     let mut unreported = Vec::from_iter(topics);
     for topic in topics {
         warnings.extend(
-            topic
-                .error
-                .as_ref()
-                .map(|error| format!("topic '{}' is stopped: {error}", topic.name)),
+            topic.error.as_ref().map(|error| format!("topic '{}' is stopped: {error}", topic.name)),
         );
     }
     for report in reports {
@@ -234,14 +199,8 @@ fn warnings(topics: &[MirroredTopic], reports: &[MirrorReport], now_ms: i64) -> 
         if covered.is_empty() {
             continue;
         }
-        for topic in covered
-            .iter()
-            .filter(|topic| report.first_copy.contains(&topic.name))
-        {
-            warnings.push(format!(
-                "topic '{}' had not finished its first copy",
-                topic.name
-            ));
+        for topic in covered.iter().filter(|topic| report.first_copy.contains(&topic.name)) {
+            warnings.push(format!("topic '{}' had not finished its first copy", topic.name));
         }
         if report.first_copy_count > report.first_copy.len() as u64 {
             warnings.push(format!(
@@ -251,23 +210,14 @@ fn warnings(topics: &[MirroredTopic], reports: &[MirrorReport], now_ms: i64) -> 
         }
         let is_relevant = |one: &&MirrorProblem| {
             let is_running = |name: &String| {
-                covered
-                    .iter()
-                    .any(|topic| topic.name == *name && topic.error.is_none())
+                covered.iter().any(|topic| topic.name == *name && topic.error.is_none())
             };
             one.topic.as_ref().is_none_or(is_running)
         };
-        let problems = report
-            .problems
-            .iter()
-            .chain(&report.skipped)
-            .filter(is_relevant);
+        let problems = report.problems.iter().chain(&report.skipped).filter(is_relevant);
         for MirrorProblem { topic, cause, .. } in problems.chain(&report.round_held_by) {
             let about = topic.as_ref().map(|name| format!(" for topic '{name}'"));
-            warnings.push(format!(
-                "the copier reported{}: {cause}",
-                about.unwrap_or_default()
-            ));
+            warnings.push(format!("the copier reported{}: {cause}", about.unwrap_or_default()));
         }
         let age = |time_ms: i64| now_ms.saturating_sub(time_ms).max(0) / 1000;
         let positions = match report.last_round_ms {
@@ -304,10 +254,7 @@ fn aborts(
         let probe = MirrorAppend::probe(MirrorState::Sealed, topic.source.clone());
         appends.push(Append {
             partition,
-            tag: MirrorAppend {
-                expected_end: Some(end),
-                ..probe
-            },
+            tag: MirrorAppend { expected_end: Some(end), ..probe },
             batches: abort_markers(&open, end, now_ms)?.into(),
         });
     }
@@ -324,11 +271,7 @@ mod tests {
         let mut copies = ["a", "b"].map(|name| copy(name, MirrorState::Copying));
         copies[1].source.cluster_id = "other".to_owned();
         let (config, mut part) = (MirrorConfig::default(), Part::default());
-        assert!(
-            choose_topics(&copies, &config, &part)
-                .unwrap_err()
-                .contains("a and other")
-        );
+        assert!(choose_topics(&copies, &config, &part).unwrap_err().contains("a and other"));
         part.topics.insert("b".to_owned());
         assert_eq!(choose_topics(&copies, &config, &part).unwrap(), copies[1..]);
         part.topics.insert("c".to_owned());
@@ -341,14 +284,9 @@ mod tests {
     #[test]
     fn only_a_position_beyond_its_copy_is_lowered() {
         let position = |(topic, offset)| {
-            (
-                TopicPartition::new(topic, 0),
-                odeon_client::CommittedOffset::at(offset),
-            )
+            (TopicPartition::new(topic, 0), odeon_client::CommittedOffset::at(offset))
         };
-        let ends = ["a", "b"]
-            .map(|topic| (TopicPartition::new(topic, 0), 90))
-            .into();
+        let ends = ["a", "b"].map(|topic| (TopicPartition::new(topic, 0), 90)).into();
         let positions = [("a", 100), ("b", 90), ("c", 100)].map(position).into();
         assert_eq!(beyond(positions, &ends), [position(("a", 90))].into());
     }

@@ -83,11 +83,7 @@ impl Mirror {
             )));
         }
         let config = Arc::new(config);
-        Ok(Self {
-            source,
-            target,
-            config,
-        })
+        Ok(Self { source, target, config })
     }
 
     /// The id of the source cluster.

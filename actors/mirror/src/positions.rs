@@ -68,12 +68,7 @@ struct Rounds {
 /// Starts a round every five seconds, unless one is unfinished. Never returns.
 pub(crate) async fn run(mirror: Mirror, copier: Copier, progress: Progress) {
     let clock = mirror.clock().clone();
-    let rounds = Rounds {
-        groups: Groups::new(&mirror),
-        mirror,
-        copier,
-        progress,
-    };
+    let rounds = Rounds { groups: Groups::new(&mirror), mirror, copier, progress };
     loop {
         let next = clock.monotonic() + INTERVAL;
         let began_ms = clock.now_ms();
@@ -93,9 +88,7 @@ impl Mirror {
         partitions: &[TopicPartition],
         spec: OffsetSpec,
     ) -> Result<Offsets, ClientError> {
-        self.source
-            .offsets(partitions, spec, Isolation::ReadUncommitted)
-            .await
+        self.source.offsets(partitions, spec, Isolation::ReadUncommitted).await
     }
 
     pub(crate) fn holds_positions(&self, partition: &TopicPartition) -> bool {
@@ -109,11 +102,9 @@ impl Rounds {
         let copies = self.mirror.copies().await?;
         match promote::grown_sources(&self.mirror, &copies).await {
             Ok(grown) => problems.extend(grown),
-            Err(error) => problems.push(request_problem(
-                None,
-                "check the sources of promoted topics",
-                &error,
-            )),
+            Err(error) => {
+                problems.push(request_problem(None, "check the sources of promoted topics", &error))
+            }
         }
         let noted = self.note(&copies).await?;
         let mut unmatched = Findings::new(&self.mirror.config);
@@ -124,26 +115,14 @@ impl Rounds {
         } else {
             self.wait_for_records(&noted).await?
         };
-        let Noted {
-            groups,
-            mut bounds,
-            stopped,
-            ..
-        } = noted;
+        let Noted { groups, mut bounds, stopped, .. } = noted;
         let state =
             |partition: &TopicPartition| find(&copies, &partition.topic).map(|copy| copy.state);
-        bounds
-            .ends
-            .retain(|partition, _| state(partition).is_some_and(MirrorState::is_read_only));
+        bounds.ends.retain(|partition, _| state(partition).is_some_and(MirrorState::is_read_only));
 
-        let count = self
-            .copy_groups(groups, &mut bounds, &stopped, problems)
-            .await?;
+        let count = self.copy_groups(groups, &mut bounds, &stopped, problems).await?;
         if let Some(topic) = stopped.first()
-            && bounds
-                .ends
-                .keys()
-                .any(|one| self.mirror.holds_positions(one))
+            && bounds.ends.keys().any(|one| self.mirror.holds_positions(one))
         {
             let cause = format!(
                 "position.topics are not copied, because a connector may write to topic '{topic}'"
@@ -154,20 +133,14 @@ impl Rounds {
                 "solve that topic's problem, or add it to topics.exclude",
             ));
             bounds.ends.clear();
-            bounds
-                .starts
-                .retain(|one, _| !self.mirror.holds_positions(one));
+            bounds.starts.retain(|one, _| !self.mirror.holds_positions(one));
         }
         let mut ends = bounds.ends;
         ends.retain(|one, _| {
             self.mirror.holds_positions(one) && state(one) == Some(MirrorState::Copying)
         });
-        let copied = timeout(
-            &**self.mirror.clock(),
-            COPY_TIMEOUT,
-            self.copier.copy_up_to(&ends),
-        )
-        .await;
+        let copied =
+            timeout(&**self.mirror.clock(), COPY_TIMEOUT, self.copier.copy_up_to(&ends)).await;
         copied.map_err(|_| {
             MirrorError::Rejected("a topic of position.topics is not copied yet".to_owned())
         })??;
@@ -185,12 +158,7 @@ impl Rounds {
         stopped: &BTreeSet<String>,
         problems: &mut Vec<MirrorProblem>,
     ) -> Result<usize, ClientError> {
-        let Mirror {
-            source,
-            target,
-            config,
-            ..
-        } = &self.mirror;
+        let Mirror { source, target, config, .. } = &self.mirror;
         let mirrored = target.groups(config).await?;
         let mut outdated = self.groups.pair(groups, &mirrored).await?;
         outdated.retain_mut(|copy| copy.plan(bounds, &source.id, config.take_over));
@@ -198,9 +166,7 @@ impl Rounds {
         outdated.retain(|copy| copy.is_ours() && copy.owner != Owner::Mirror(MirrorState::Sealed));
         let count = outdated.len();
         let copies = Vec::from_iter(outdated.extract_if(.., |copy| {
-            !stopped
-                .iter()
-                .any(|topic| is_streams_topic_of(&copy.source.id, topic))
+            !stopped.iter().any(|topic| is_streams_topic_of(&copy.source.id, topic))
         }));
         let results = self.groups.copy(&copies).await;
         for (copy, result) in copies.into_iter().zip(results) {
@@ -241,12 +207,7 @@ impl Rounds {
         others.retain(|one| !mirror.holds_positions(one));
         ends.extend(mirror.source_offsets(&others, OffsetSpec::Latest).await?);
         let bounds = Bounds { starts, ends };
-        Ok(Noted {
-            source,
-            groups,
-            bounds,
-            stopped,
-        })
+        Ok(Noted { source, groups, bounds, stopped })
     }
 
     /// The source's topics whose copies are stopped, or that the copier has long been unable to create or describe.
@@ -257,9 +218,7 @@ impl Rounds {
             .iter()
             .filter(|one| report.time_ms - one.since_ms > COPY_TIMEOUT.as_millis() as i64);
         let lasting = BTreeSet::from_iter(lasting.filter_map(|one| one.topic.as_ref()));
-        let mut found = mismatches(source, copies, |name| {
-            self.mirror.config.selects_topic(name)
-        });
+        let mut found = mismatches(source, copies, |name| self.mirror.config.selects_topic(name));
         found.retain(|(topic, mismatch)| match mismatch {
             Mismatch::Stopped => true,
             Mismatch::Deleted => false,
@@ -282,9 +241,7 @@ impl Rounds {
                 && !is_promoted
                 && !stopped.contains(&*topic.name)
         });
-        topics
-            .flat_map(|topic| partitions(&topic.name, partition_count(&topic)))
-            .collect()
+        topics.flat_map(|topic| partitions(&topic.name, partition_count(&topic))).collect()
     }
 
     /// Waits until each copy's last stable offset has reached the noted end, and returns the copies as they are then.
@@ -332,12 +289,9 @@ impl Rounds {
         });
         let partitions = Vec::from_iter(ends.keys().cloned());
         let target = &self.mirror.target.endpoint;
-        let stable = target
-            .offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted)
-            .await?;
-        Ok(ends
-            .into_iter()
-            .find(|(partition, end)| stable.get(partition) < Some(end)))
+        let stable =
+            target.offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted).await?;
+        Ok(ends.into_iter().find(|(partition, end)| stable.get(partition) < Some(end)))
     }
 
     /// Reports why a partition holds the round back. Fails if the source has lost the noted `end`.
@@ -347,27 +301,18 @@ impl Rounds {
         let at_source = self.mirror.source_offsets(&one, OffsetSpec::Latest).await?;
         if at_source.get(partition) < Some(&end) {
             return Err(
-                MirrorError::Rejected(format!("the source has truncated {partition}")).into(),
+                MirrorError::Rejected(format!("the source has truncated {partition}")).into()
             );
         }
         let target = &self.mirror.target.endpoint;
-        let copied = target
-            .offsets(&one, OffsetSpec::Latest, Isolation::ReadUncommitted)
-            .await?;
+        let copied = target.offsets(&one, OffsetSpec::Latest, Isolation::ReadUncommitted).await?;
         let (cause, remedy) = if copied.get(partition) < Some(&end) {
-            (
-                "is still being copied",
-                "wait, or add the topic to topics.exclude",
-            )
+            ("is still being copied", "wait, or add the topic to topics.exclude")
         } else {
             let remedy = "if it hangs, abort it at the source, or add the topic to topics.exclude";
             ("has an open transaction", remedy)
         };
-        let held = problem(
-            Some(&partition.topic),
-            format!("{partition} {cause}"),
-            remedy,
-        );
+        let held = problem(Some(&partition.topic), format!("{partition} {cause}"), remedy);
         self.progress.hold_round(Some(held));
         Ok(())
     }
@@ -384,17 +329,11 @@ impl Rounds {
         let target = &self.mirror.target;
         let current = target
             .endpoint
-            .offsets(
-                &partitions,
-                OffsetSpec::Earliest,
-                Isolation::ReadUncommitted,
-            )
+            .offsets(&partitions, OffsetSpec::Earliest, Isolation::ReadUncommitted)
             .await?;
         starts.retain(|one, start| current.get(one) < Some(start));
         if !starts.is_empty() {
-            target
-                .append(log_start_appends(copies, &starts, MirrorState::Copying))
-                .await?;
+            target.append(log_start_appends(copies, &starts, MirrorState::Copying)).await?;
         }
         Ok(())
     }
@@ -402,13 +341,9 @@ impl Rounds {
 
 /// Whether Kafka Streams would give this name to an internal topic of the application `group`.
 fn is_streams_topic_of(group: &str, topic: &str) -> bool {
-    let rest = topic
-        .strip_prefix(group)
-        .filter(|rest| rest.starts_with('-'));
+    let rest = topic.strip_prefix(group).filter(|rest| rest.starts_with('-'));
     rest.is_some_and(|rest| {
-        ["-changelog", "-repartition", "-topic"]
-            .iter()
-            .any(|end| rest.ends_with(end))
+        ["-changelog", "-repartition", "-topic"].iter().any(|end| rest.ends_with(end))
     })
 }
 
@@ -422,10 +357,7 @@ pub(crate) fn log_start_appends(
         let probe = MirrorAppend::probe(state, find(copies, &partition.topic)?.source.clone());
         Some(Append {
             partition: partition.clone(),
-            tag: MirrorAppend {
-                log_start: *start,
-                ..probe
-            },
+            tag: MirrorAppend { log_start: *start, ..probe },
             batches: Bytes::new(),
         })
     });

@@ -79,10 +79,7 @@ impl Progress {
         };
         Self {
             clock: Arc::clone(mirror.clock()),
-            state: Arc::new(Mutex::new(State {
-                report,
-                ..State::default()
-            })),
+            state: Arc::new(Mutex::new(State { report, ..State::default() })),
             is_comparison_due: Arc::new(watch::Sender::new(false)),
         }
     }
@@ -116,17 +113,13 @@ impl Progress {
     /// Gives each entry the time of the earlier one with its topic and remedy, or else the current time. Returns the
     /// first new entries.
     fn date(&self, entries: &mut [MirrorProblem], earlier: &[MirrorProblem]) -> Vec<MirrorProblem> {
-        let earlier: BTreeMap<_, _> = earlier
-            .iter()
-            .map(|one| ((one.topic.clone(), &*one.remedy), one.since_ms))
-            .collect();
+        let earlier: BTreeMap<_, _> =
+            earlier.iter().map(|one| ((one.topic.clone(), &*one.remedy), one.since_ms)).collect();
         let mut new = Vec::new();
         for entry in entries {
             let since_ms = earlier.get(&(entry.topic.clone(), &*entry.remedy)).copied();
             entry.since_ms = since_ms.unwrap_or_else(|| self.clock.now_ms());
-            entry
-                .cause
-                .truncate(entry.cause.floor_char_boundary(MAX_CAUSE_BYTES));
+            entry.cause.truncate(entry.cause.floor_char_boundary(MAX_CAUSE_BYTES));
             if since_ms.is_none() && new.len() < MAX_LOGGED {
                 new.push(entry.clone());
             }
@@ -168,12 +161,8 @@ impl Progress {
         report.remaining_bytes = summary.remaining_bytes;
         report.copied_bytes += summary.copied_bytes;
         report.first_copy_count = summary.first_copy.len() as u64;
-        report.first_copy = summary
-            .first_copy
-            .iter()
-            .take(MAX_ENTRIES)
-            .map(ToString::to_string)
-            .collect();
+        report.first_copy =
+            summary.first_copy.iter().take(MAX_ENTRIES).map(ToString::to_string).collect();
         if let Some((then, bytes)) = state.samples.first().filter(|(then, _)| *then < now) {
             let rate = (report.copied_bytes - bytes) as f64 / (now - *then).as_secs_f64();
             report.bytes_per_second = rate as u64;
@@ -248,20 +237,12 @@ impl Progress {
 }
 
 fn merge_skipped(report: &mut MirrorReport, stored: MirrorReport, is_predecessor: bool) {
-    let own = if is_predecessor {
-        report.skipped_offsets
-    } else {
-        0
-    };
-    report.skipped_offsets = report
-        .skipped_offsets
-        .max(stored.skipped_offsets.saturating_add(own));
+    let own = if is_predecessor { report.skipped_offsets } else { 0 };
+    report.skipped_offsets = report.skipped_offsets.max(stored.skipped_offsets.saturating_add(own));
     report.skipped.extend(stored.skipped);
     report.skipped.sort_by_key(|entry| Reverse(entry.since_ms));
     let mut topics = BTreeSet::new();
-    report
-        .skipped
-        .retain(|entry| topics.insert(entry.topic.clone()));
+    report.skipped.retain(|entry| topics.insert(entry.topic.clone()));
     report.skipped.truncate(MAX_ENTRIES);
 }
 
@@ -299,11 +280,7 @@ mod tests {
             since_ms: *since_ms,
             ..problem(Some(topic), "", "")
         });
-        MirrorReport {
-            skipped_offsets,
-            skipped: entries.collect(),
-            ..MirrorReport::default()
-        }
+        MirrorReport { skipped_offsets, skipped: entries.collect(), ..MirrorReport::default() }
     }
 
     #[test]

@@ -56,9 +56,7 @@ impl Promotion {
         Self {
             topics: found.topic_names(),
             groups: found.group_ids(),
-            obstacles: problems
-                .map(|one| format!("{}; {}", one.cause, one.remedy))
-                .collect(),
+            obstacles: problems.map(|one| format!("{}; {}", one.cause, one.remedy)).collect(),
             is_blocked: found.findings.is_blocked,
             sealed: None,
             notes: found.findings.all_notes(),
@@ -103,11 +101,7 @@ pub async fn promote(
     execute: bool,
 ) -> Result<Promotion, MirrorError> {
     let groups = Groups::new(mirror);
-    let promoter = Promoter {
-        mirror,
-        part,
-        groups,
-    };
+    let promoter = Promoter { mirror, part, groups };
     let mut first = Box::pin(promoter.survey()).await?;
     if !execute {
         let (mut last, missing) = Box::pin(promoter.survey_again(&first)).await?;
@@ -117,9 +111,7 @@ pub async fn promote(
     let missing = Box::pin(first.check_omissions(mirror)).await?;
     if !first.findings.is_blocked {
         promoter.sleep_until(first.time + IDLE_BEFORE_SEALING).await;
-        let ends = mirror
-            .source_offsets(&first.partitions(), OffsetSpec::Latest)
-            .await?;
+        let ends = mirror.source_offsets(&first.partitions(), OffsetSpec::Latest).await?;
         require_equal(&mut first.findings, &first.at_source.ends, &ends, GROWS);
     }
     if !first.is_clear() {
@@ -150,16 +142,10 @@ impl Promoter<'_> {
     /// Returns what an interrupted command has sealed to `copying`.
     async fn unseal_leftovers(&self, survey: &Comparison) -> Result<(), ClientError> {
         let topics = Vec::from_iter(
-            survey
-                .topics
-                .iter()
-                .filter(|topic| topic.state == MirrorState::Sealed)
-                .cloned(),
+            survey.topics.iter().filter(|topic| topic.state == MirrorState::Sealed).cloned(),
         );
-        let groups = survey
-            .groups
-            .iter()
-            .filter(|copy| copy.owner == Owner::Mirror(MirrorState::Sealed));
+        let groups =
+            survey.groups.iter().filter(|copy| copy.owner == Owner::Mirror(MirrorState::Sealed));
         let groups = Vec::from_iter(groups.map(|copy| copy.source.id.clone()));
         set_states(&self.mirror.target, &topics, &groups, MirrorState::Copying).await
     }
@@ -183,10 +169,7 @@ impl Promoter<'_> {
         let target = &self.mirror.target;
         self.groups.claim(&first.groups).await?;
         set_states(target, &first.topics, &first.group_ids(), Sealed).await?;
-        first
-            .topics
-            .iter_mut()
-            .for_each(|topic| topic.state = Sealed);
+        first.topics.iter_mut().for_each(|topic| topic.state = Sealed);
         let source_ends = first.at_source.ends.clone();
         Box::pin(self.copy_up_to(first, &source_ends)).await?;
         if first.is_clear() {
@@ -201,16 +184,12 @@ impl Promoter<'_> {
                 *start = 0;
             }
         }
-        let ends = target
-            .append(log_start_appends(&first.topics, &starts, Sealed))
-            .await?;
+        let ends = target.append(log_start_appends(&first.topics, &starts, Sealed)).await?;
 
         let (mut last, missing) = Box::pin(self.survey_again(first)).await?;
         if last.is_clear() {
-            let differs = (
-                "ends at other offsets than its source",
-                "run the copier, which verifies it",
-            );
+            let differs =
+                ("ends at other offsets than its source", "run the copier, which verifies it");
             require_equal(&mut last.findings, &source_ends, &ends, differs);
             // This replaces what a copier wrote between the first survey and the seal.
             self.write_groups(&mut last, false).await;
@@ -242,12 +221,7 @@ impl Promoter<'_> {
         if group.positions.is_empty() {
             return Ok(());
         }
-        Box::pin(
-            self.groups
-                .target
-                .confirm(&group.id, &group.positions, state),
-        )
-        .await
+        Box::pin(self.groups.target.confirm(&group.id, &group.positions, state)).await
     }
 
     /// Verifies the copies and brings them to `ends`, the position topics last. Adds an obstacle if that fails.
@@ -269,18 +243,13 @@ impl Promoter<'_> {
             }
             return Ok(());
         }
-        let cause = format!(
-            "the last records were not copied and verified within {} s",
-            limit.as_secs()
-        );
+        let cause =
+            format!("the last records were not copied and verified within {} s", limit.as_secs());
         match copier.problems().first() {
-            Some(one) => found
+            Some(one) => found.findings.require(format!("{cause}: {}", one.cause), &one.remedy),
+            None => found
                 .findings
-                .require(format!("{cause}: {}", one.cause), &one.remedy),
-            None => found.findings.require(
-                cause,
-                "run the copier until the lag is small, or raise --timeout",
-            ),
+                .require(cause, "run the copier until the lag is small, or raise --timeout"),
         }
         Ok(())
     }

@@ -22,11 +22,8 @@ const FIRST_REPORT_DELAY: Duration = Duration::from_secs(2);
 /// `status` and health must be able to read the reports while a node is down.
 const REPORT_REPLICAS: i16 = 3;
 /// Small segments keep the topic short for its readers.
-const REPORT_SETTINGS: [(&str, &str); 3] = [
-    ("cleanup.policy", "compact"),
-    ("segment.bytes", "1048576"),
-    ("segment.ms", "600000"),
-];
+const REPORT_SETTINGS: [(&str, &str); 3] =
+    [("cleanup.policy", "compact"), ("segment.bytes", "1048576"), ("segment.ms", "600000")];
 
 /// A mirror that copies until it is dropped.
 #[derive(Debug)]
@@ -77,18 +74,11 @@ impl Mirror {
             child("positions", |mirror, copier, progress| {
                 positions::run(mirror, copier, progress).boxed()
             }),
-            child("access", |mirror, _, progress| {
-                access::run(mirror, progress).boxed()
-            }),
-            child("reporter", |mirror, _, progress| {
-                report(mirror, progress).boxed()
-            }),
+            child("access", |mirror, _, progress| access::run(mirror, progress).boxed()),
+            child("reporter", |mirror, _, progress| report(mirror, progress).boxed()),
         ];
         let supervisor = supervise(self, children).await?;
-        Ok(RunningMirror {
-            supervisor,
-            progress,
-        })
+        Ok(RunningMirror { supervisor, progress })
     }
 }
 
@@ -104,11 +94,7 @@ pub(crate) async fn supervise(
 }
 
 async fn report(mirror: Mirror, progress: Progress) {
-    mirror
-        .target
-        .endpoint
-        .client
-        .disable_auto_create(REPORT_TOPIC);
+    mirror.target.endpoint.client.disable_auto_create(REPORT_TOPIC);
     mirror.clock().sleep(FIRST_REPORT_DELAY).await;
     let key = progress.report().key();
     let mut producer = None;
@@ -116,12 +102,7 @@ async fn report(mirror: Mirror, progress: Progress) {
     loop {
         if written.is_multiple_of(REPORTS_PER_MERGE) {
             // Without the right to read the topic, only this copier's skipped offsets are reported.
-            let stored = mirror
-                .target
-                .endpoint
-                .admin()
-                .mirror_reports(REPORT_INTERVAL)
-                .await;
+            let stored = mirror.target.endpoint.admin().mirror_reports(REPORT_INTERVAL).await;
             if let Some(stored) = stored.into_iter().flatten().find(|one| one.key() == key) {
                 progress.keep_skipped(stored);
             }
@@ -163,14 +144,7 @@ async fn write_report(
     let report = progress.report();
     let json = serde_json::to_vec(&report)
         .map_err(|error| ClientError::InvalidConfig(error.to_string()))?;
-    producer
-        .send(
-            Record::to(REPORT_TOPIC)
-                .partition(0)
-                .key(report.key())
-                .value(json),
-        )
-        .await?;
+    producer.send(Record::to(REPORT_TOPIC).partition(0).key(report.key()).value(json)).await?;
     *kept = Some(producer);
     Ok(())
 }

@@ -101,39 +101,23 @@ impl Status {
     pub fn add_source_failure(&mut self, error: &dyn std::fmt::Display) {
         let remedy =
             "check both clusters and the mirror's rights, and fail over only if the source is lost";
-        self.problems.push(problem(
-            None,
-            format!("cannot compare the clusters: {error}"),
-            remedy,
-        ));
+        self.problems.push(problem(None, format!("cannot compare the clusters: {error}"), remedy));
     }
 
     /// The offsets that all copies lack, from the source or else from the copiers.
     pub fn lag(&self) -> Option<u64> {
-        let reported = self
-            .copiers
-            .iter()
-            .map(|one| one.lag)
-            .reduce(u64::saturating_add);
-        let measured = self
-            .lags
-            .as_ref()
-            .map(|lags| lags.values().copied().fold(0, u64::saturating_add));
+        let reported = self.copiers.iter().map(|one| one.lag).reduce(u64::saturating_add);
+        let measured =
+            self.lags.as_ref().map(|lags| lags.values().copied().fold(0, u64::saturating_add));
         measured.or(reported)
     }
 
     fn find_problems(&self, config: &MirrorConfig, now_ms: i64) -> Vec<MirrorProblem> {
         let mut problems = Vec::new();
-        let mut unattended = Vec::from_iter(
-            self.topics
-                .iter()
-                .filter(|topic| topic.state.is_read_only()),
-        );
+        let mut unattended =
+            Vec::from_iter(self.topics.iter().filter(|topic| topic.state.is_read_only()));
         let stopped = BTreeSet::from_iter(
-            unattended
-                .iter()
-                .filter(|one| one.error.is_some())
-                .map(|one| &one.name),
+            unattended.iter().filter(|one| one.error.is_some()).map(|one| &one.name),
         );
         for topic in &unattended {
             if let Some((cause, remedy)) = topic.error.as_deref().map(mirror::split_error) {
@@ -141,17 +125,10 @@ impl Status {
                 problems.push(problem(Some(&topic.name), cause, remedy));
             }
         }
-        let topics = self
-            .topics
-            .iter()
-            .map(|topic| ("topic", &topic.name, topic.state));
-        let groups = self
-            .groups
-            .iter()
-            .map(|group| ("group", &group.id, group.state));
-        if let Some((kind, name, _)) = topics
-            .chain(groups)
-            .find(|(_, _, state)| *state == MirrorState::Sealed)
+        let topics = self.topics.iter().map(|topic| ("topic", &topic.name, topic.state));
+        let groups = self.groups.iter().map(|group| ("group", &group.id, group.state));
+        if let Some((kind, name, _)) =
+            topics.chain(groups).find(|(_, _, state)| *state == MirrorState::Sealed)
         {
             let remedy =
                 "unless `odeon mirror promote` or `failover` is still running, run it again";
@@ -185,10 +162,7 @@ impl Status {
                     round_age_ms / 1000,
                     held.cause
                 );
-                problems.push(MirrorProblem {
-                    cause,
-                    ..held.clone()
-                });
+                problems.push(MirrorProblem { cause, ..held.clone() });
             }
         }
         if let Some(topic) = unattended.first() {
@@ -216,11 +190,8 @@ impl Status {
         let mut found = Box::pin(Comparison::read(mirror, &groups, &all, false)).await?;
         let lags = self.lags.insert(BTreeMap::new());
         for (partition, end) in &found.at_source.ends {
-            let position = found
-                .at_target
-                .ends
-                .get(partition)
-                .max(found.at_source.starts.get(partition));
+            let position =
+                found.at_target.ends.get(partition).max(found.at_source.starts.get(partition));
             let behind = end.saturating_sub(position.copied().unwrap_or(0)).max(0);
             let lag = lags.entry(partition.topic.to_string()).or_default();
             *lag = lag.saturating_add(behind.unsigned_abs());
@@ -230,9 +201,7 @@ impl Status {
         let findings = &mut found.findings;
         // The copier follows settings with a delay, and reports those that it cannot change.
         let outdated = outdated_settings(mirror, &found.topics).await?;
-        findings
-            .notes
-            .extend(outdated.into_iter().map(|one| one.cause));
+        findings.notes.extend(outdated.into_iter().map(|one| one.cause));
         for MirroredTopic { name, .. } in self.topics.iter().filter(|one| one.partition_count == 0)
         {
             findings.notes.push(format!(
@@ -241,16 +210,8 @@ impl Status {
             ));
         }
         // Members that moved now would start without positions. A first copy holds all groups back, and shows as lag.
-        if self
-            .copiers
-            .iter()
-            .all(|report| report.first_copy_count == 0)
-        {
-            for copy in found
-                .groups
-                .iter()
-                .filter(|copy| copy.owner == Owner::Nobody)
-            {
+        if self.copiers.iter().all(|report| report.first_copy_count == 0) {
+            for copy in found.groups.iter().filter(|copy| copy.owner == Owner::Nobody) {
                 let id = &copy.source.id;
                 let cause = format!("group '{id}' has no copy yet");
                 let remedy =
@@ -293,15 +254,11 @@ pub(crate) fn covers(report: &MirrorReport) -> impl Fn(&MirroredTopic) -> bool {
         ("topics.exclude", &report.selection.topics_exclude),
     ];
     let config = MirrorConfig::from_properties(
-        &lists
-            .map(|(key, list)| (key.to_owned(), list.join(",")))
-            .into(),
+        &lists.map(|(key, list)| (key.to_owned(), list.join(","))).into(),
     );
     move |topic| {
         topic.source.cluster_id == report.source_cluster_id
-            && config
-                .as_ref()
-                .is_ok_and(|config| config.selects_topic(&topic.name))
+            && config.as_ref().is_ok_and(|config| config.selects_topic(&topic.name))
     }
 }
 
@@ -321,11 +278,8 @@ mod tests {
     }
 
     fn causes(topic: MirroredTopic, report: Option<MirrorReport>) -> Vec<String> {
-        let status = Status {
-            topics: vec![topic],
-            copiers: Vec::from_iter(report),
-            ..Status::default()
-        };
+        let status =
+            Status { topics: vec![topic], copiers: Vec::from_iter(report), ..Status::default() };
         let problems = status.find_problems(&MirrorConfig::default(), NOW_MS);
         problems.into_iter().map(|one| one.cause).collect()
     }
@@ -343,48 +297,22 @@ mod tests {
 
     #[test]
     fn a_stopped_or_sealed_topic_is_reported_once() {
-        let stopped = MirroredTopic {
-            error: Some("diverged".to_owned()),
-            ..copy("t", MirrorState::Copying)
-        };
-        let reported = MirrorReport {
-            problems: vec![problem(Some("t"), "diverged", "")],
-            ..report()
-        };
-        assert_eq!(
-            causes(stopped, Some(reported)),
-            ["topic 't' is stopped: diverged"]
-        );
-        assert_eq!(
-            causes(copy("t", MirrorState::Sealed), Some(report())).len(),
-            1
-        );
+        let stopped =
+            MirroredTopic { error: Some("diverged".to_owned()), ..copy("t", MirrorState::Copying) };
+        let reported =
+            MirrorReport { problems: vec![problem(Some("t"), "diverged", "")], ..report() };
+        assert_eq!(causes(stopped, Some(reported)), ["topic 't' is stopped: diverged"]);
+        assert_eq!(causes(copy("t", MirrorState::Sealed), Some(report())).len(), 1);
     }
 
     #[test]
     fn a_held_round_is_a_problem_after_a_minute_unless_the_initial_copy_explains_it() {
-        let held = MirrorReport {
-            round_held_by: Some(problem(None, "t-0 hangs", "")),
-            ..report()
-        };
+        let held = MirrorReport { round_held_by: Some(problem(None, "t-0 hangs", "")), ..report() };
         let of = |report| causes(copy("t", MirrorState::Copying), Some(report));
-        assert_eq!(
-            of(held.clone()),
-            ["no positions were copied for 100 s: t-0 hangs"]
-        );
+        assert_eq!(of(held.clone()), ["no positions were copied for 100 s: t-0 hangs"]);
         assert!(
-            of(MirrorReport {
-                last_round_ms: Some(NOW_MS - 10_000),
-                ..held.clone()
-            })
-            .is_empty()
+            of(MirrorReport { last_round_ms: Some(NOW_MS - 10_000), ..held.clone() }).is_empty()
         );
-        assert!(
-            of(MirrorReport {
-                first_copy_count: 1,
-                ..held
-            })
-            .is_empty()
-        );
+        assert!(of(MirrorReport { first_copy_count: 1, ..held }).is_empty());
     }
 }

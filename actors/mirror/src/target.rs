@@ -86,19 +86,14 @@ impl Endpoint {
         &self,
     ) -> Result<BTreeMap<String, MirrorSource>, ClientError> {
         // These are the responses of release 0.1.2, which keeps no such list.
-        let unknown = [
-            ErrorCode::InvalidTopicException,
-            ErrorCode::TopicAuthorizationFailed,
-        ]
-        .map(Some);
+        let unknown =
+            [ErrorCode::InvalidTopicException, ErrorCode::TopicAuthorizationFailed].map(Some);
         let entries = match self.admin().topic_configs(mirror::DELETED).await {
             Err(error) if unknown.contains(&error.code()) => Vec::new(),
             entries => entries?,
         };
         let entries = entries.into_iter();
-        Ok(entries
-            .filter_map(|one| Some((one.name, MirrorSource::parse(&one.value?)?)))
-            .collect())
+        Ok(entries.filter_map(|one| Some((one.name, MirrorSource::parse(&one.value?)?))).collect())
     }
 }
 
@@ -197,17 +192,12 @@ impl Target {
         let mut by_broker = BTreeMap::<_, Vec<_>>::new();
         for append in appends {
             match metadata.leader(&append.partition) {
-                Ok(leader) => by_broker
-                    .entry(leader.broker)
-                    .or_default()
-                    .push(append.clone()),
+                Ok(leader) => by_broker.entry(leader.broker).or_default().push(append.clone()),
                 Err(error) => drop(results.insert(append.partition.clone(), Err(error))),
             }
         }
-        let calls: Vec<_> = by_broker
-            .into_iter()
-            .map(|(broker, led)| self.produce(broker, led))
-            .collect();
+        let calls: Vec<_> =
+            by_broker.into_iter().map(|(broker, led)| self.produce(broker, led)).collect();
         results.extend(join_all(calls).await.into_iter().flatten());
         Ok(results)
     }
@@ -250,10 +240,7 @@ impl Target {
             return Ok(connection);
         }
         let connection = self.connections.to(broker).await?;
-        let request = MetadataRequest {
-            topics: Some(Vec::new()),
-            ..Default::default()
-        };
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
         let timeout = self.endpoint.client.config().request_timeout;
         let response = connection.call(i16::MAX, &request, timeout).await?;
         self.endpoint.check_id(response.cluster_id.as_deref())?;
@@ -269,11 +256,7 @@ impl Target {
         let timeout = self.endpoint.client.config().request_timeout;
         let connection = self.connection(broker).await?;
         let mut results = PerPartition::new();
-        for topic in connection
-            .call(PRODUCE_VERSION, request, timeout)
-            .await?
-            .responses
-        {
+        for topic in connection.call(PRODUCE_VERSION, request, timeout).await?.responses {
             for one in topic.partition_responses {
                 let partition = TopicPartition::new(&*topic.name, one.index);
                 let result = check("append to", &partition, one.error_code, one.error_message);
@@ -292,9 +275,7 @@ pub(crate) fn abort_markers(
 ) -> Result<Vec<u8>, ClientError> {
     let mut batches = Vec::new();
     for (offset, open) in (first..).zip(open) {
-        let marker = ControlRecord::Abort {
-            coordinator_epoch: open.coordinator_epoch.max(0),
-        };
+        let marker = ControlRecord::Abort { coordinator_epoch: open.coordinator_epoch.max(0) };
         let mut batch = control_batch(marker, open.producer_id, open.producer_epoch, now_ms)?;
         batch.set_base_offset(offset);
         batches.extend_from_slice(&batch.to_bytes());
@@ -304,11 +285,8 @@ pub(crate) fn abort_markers(
 
 /// The settings that are set on the topic itself.
 pub(crate) fn own(settings: &[ConfigDetails]) -> ConfigMap {
-    let own = settings
-        .iter()
-        .filter(|one| one.source == ConfigSource::Topic);
-    own.filter_map(|one| Some((one.name.clone(), one.value.clone()?)))
-        .collect()
+    let own = settings.iter().filter(|one| one.source == ConfigSource::Topic);
+    own.filter_map(|one| Some((one.name.clone(), one.value.clone()?))).collect()
 }
 
 pub(crate) fn partition_count(topic: &Topic) -> i32 {

@@ -79,9 +79,7 @@ pub(crate) async fn run(mirror: Mirror, copier: Copier, progress: Progress) {
             memory = comparison.memory;
         }
         mirror.clock().sleep(MIN_INTERVAL).await;
-        progress
-            .comparison_due(interval.saturating_sub(MIN_INTERVAL))
-            .await;
+        progress.comparison_due(interval.saturating_sub(MIN_INTERVAL)).await;
     }
 }
 
@@ -94,11 +92,7 @@ fn planner(mirror: &Mirror) -> Planner<'_> {
 }
 
 fn no_assignments() -> Assignments {
-    Assignments {
-        topics: BTreeMap::new(),
-        schemas: Schemas::Ignored,
-        max_request_bytes: 0,
-    }
+    Assignments { topics: BTreeMap::new(), schemas: Schemas::Ignored, max_request_bytes: 0 }
 }
 
 /// The assignments of [`Copier::start`]. Nothing is changed.
@@ -121,9 +115,7 @@ pub(crate) async fn held_assignments(
                 assignments.schemas = planner.schemas(&pair);
             }
             let held = planner.held(&pair, given.get(&*pair.name).copied())?;
-            assignments
-                .topics
-                .extend(held.map(|held| (pair.name, Arc::new(held))));
+            assignments.topics.extend(held.map(|held| (pair.name, Arc::new(held))));
         }
     }
     Ok(assignments)
@@ -200,13 +192,10 @@ impl<'a> Comparison<'a> {
             }
             self.create().await?;
             if !reserved.is_empty()
-                && let Err(error) = target
-                    .admin()
-                    .alter_topic_configs(mirror::RESERVED, &reserved)
-                    .await
+                && let Err(error) =
+                    target.admin().alter_topic_configs(mirror::RESERVED, &reserved).await
             {
-                self.problems
-                    .push(request_problem(None, "reserve the names of copies", &error));
+                self.problems.push(request_problem(None, "reserve the names of copies", &error));
             }
         }
         if self.assignments.schemas == Schemas::Absent && listed.contains(SCHEMAS) {
@@ -276,8 +265,7 @@ impl<'a> Comparison<'a> {
             Step::Stopped(cause) => self.report_stopped(name, cause),
             Step::Sealed => {
                 let remedy = "if no promote or failover is running, run the interrupted one again";
-                self.problems
-                    .push(problem(Some(name), "the topic is sealed", remedy));
+                self.problems.push(problem(Some(name), "the topic is sealed", remedy));
                 self.repeat_within(SHORT_INTERVAL);
             }
             Step::Promoted => self.note_promoted(name),
@@ -301,29 +289,16 @@ impl<'a> Comparison<'a> {
     async fn take_over(&self, name: &str, source: &Side, copy: &Side) -> Result<(), MirrorError> {
         let complete_ms = Box::pin(take_over::check(self.mirror, name, source, copy)).await?;
         let marks = planner(self.mirror).marks(source, complete_ms);
-        let mut changes = marks
-            .map(|(key, value)| ConfigChange::Set(key, value))
-            .to_vec();
+        let mut changes = marks.map(|(key, value)| ConfigChange::Set(key, value)).to_vec();
         let mark = settings::mark_overrides(copy, &BTreeMap::new(), !source.is_compacted());
         changes.extend(mark.filter(|_| self.is_upgraded));
-        let obsolete = [
-            mirror::COMPACTED,
-            mirror::ERROR,
-            PROMOTED_END,
-            REGISTRY_OWNER,
-        ]
-        .into_iter();
+        let obsolete = [mirror::COMPACTED, mirror::ERROR, PROMOTED_END, REGISTRY_OWNER].into_iter();
         changes.extend(
             obsolete
                 .filter(|key| copy.own.contains_key(*key))
                 .map(|key| ConfigChange::Unset(key.to_owned())),
         );
-        self.mirror
-            .target
-            .endpoint
-            .admin()
-            .alter_topic_configs(name, &changes)
-            .await?;
+        self.mirror.target.endpoint.admin().alter_topic_configs(name, &changes).await?;
         tracing::info!(topic = name, "the mirror took over a topic of the target");
         Ok(())
     }
@@ -363,12 +338,9 @@ impl<'a> Comparison<'a> {
         }
         if !desired.ignored.is_empty() {
             let remedy = "check that the topic's applications do not depend on these settings";
-            self.ignored_settings
-                .push(problem(Some(name), desired.ignored.join(", "), remedy));
+            self.ignored_settings.push(problem(Some(name), desired.ignored.join(", "), remedy));
         }
-        self.assignments
-            .topics
-            .insert(name.to_owned(), Arc::new(assignment));
+        self.assignments.topics.insert(name.to_owned(), Arc::new(assignment));
     }
 
     async fn stop(&mut self, name: &str, cause: &str) {
@@ -394,16 +366,9 @@ impl<'a> Comparison<'a> {
     /// Explains why `--take-over` leaves a topic alone that was promoted before this copier started.
     fn note_promoted(&mut self, name: &str) {
         if self.mirror.config.take_over
-            && self
-                .earlier
-                .promoted
-                .as_ref()
-                .is_none_or(|all| all.contains(name))
+            && self.earlier.promoted.as_ref().is_none_or(|all| all.contains(name))
         {
-            self.memory
-                .promoted
-                .get_or_insert_default()
-                .insert(name.to_owned());
+            self.memory.promoted.get_or_insert_default().insert(name.to_owned());
             let remedy = "stop the copier, or delete the topic's setting odeon.mirror.state to make it a copy again";
             self.problems.push(problem(
                 Some(name),
@@ -417,8 +382,7 @@ impl<'a> Comparison<'a> {
         if error.is_retriable() {
             self.repeat_within(SHORT_INTERVAL);
         }
-        self.problems
-            .push(request_problem(Some(name), action, error));
+        self.problems.push(request_problem(Some(name), action, error));
     }
 
     fn repeat_within(&mut self, interval: Duration) {

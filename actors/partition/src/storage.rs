@@ -102,10 +102,7 @@ impl StorageState {
     async fn fill_reserves(&self) {
         if self.arguments.logs.lacks_reserve() {
             let logs = self.arguments.logs.clone();
-            self.arguments
-                .blocking
-                .run(move || logs.fill_reserves())
-                .await;
+            self.arguments.blocking.run(move || logs.fill_reserves()).await;
         }
     }
 
@@ -125,12 +122,7 @@ impl StorageState {
 
     /// Removes the directories that are due, and schedules the next round.
     async fn delete(&mut self, myself: &ActorRef<StorageMsg>) {
-        let StorageArguments {
-            logs,
-            clock,
-            blocking,
-            ..
-        } = &self.arguments;
+        let StorageArguments { logs, clock, blocking, .. } = &self.arguments;
         let began = clock.monotonic();
         if logs.next_deletion().is_some_and(|due| due <= began) {
             let logs = logs.clone();
@@ -208,15 +200,10 @@ impl Actor for Storage {
                 waiter.wait().await;
             }
         });
-        let (logs, to, clock) = (
-            arguments.logs.clone(),
-            myself.clone(),
-            arguments.clock.clone(),
-        );
+        let (logs, to, clock) = (arguments.logs.clone(), myself.clone(), arguments.clock.clone());
         let sealed = TaskGuard::spawn(async move {
             let mut waiter = Waiter::new();
-            logs.directories()
-                .for_each(|dir| waiter.register(dir.sealed()));
+            logs.directories().for_each(|dir| waiter.register(dir.sealed()));
             loop {
                 waiter.wait().await;
                 if to.cast(StorageMsg::Checkpoint).is_err() {
@@ -228,8 +215,7 @@ impl Actor for Storage {
         let (logs, to) = (arguments.logs.clone(), myself.clone());
         let damage = TaskGuard::spawn(async move {
             let mut waiter = Waiter::new();
-            logs.directories()
-                .for_each(|dir| waiter.register(dir.damage_found()));
+            logs.directories().for_each(|dir| waiter.register(dir.damage_found()));
             while to.cast(StorageMsg::Damaged).is_ok() {
                 waiter.wait().await;
             }
@@ -243,10 +229,7 @@ impl Actor for Storage {
             damage,
         ];
         let logs = arguments.logs.clone();
-        let scrubbing = arguments
-            .blocking
-            .run(move || Scrubbing::resume(&logs))
-            .await;
+        let scrubbing = arguments.blocking.run(move || Scrubbing::resume(&logs)).await;
         Ok(StorageState {
             _journals: journals::start(&arguments),
             arguments,

@@ -30,10 +30,7 @@ pub(crate) fn manager(disk: &SimDisk, clock: &SharedClock) -> Arc<LogManager> {
 pub(crate) fn new_writer(logs: &LogManager) -> LogWriter {
     let partition = TopicPartition::new("t", 0);
     let log = logs.create(&partition, Uuid::ONE, LogConfig::default());
-    let lease = Lease {
-        leader_epoch: 0,
-        incarnation: 1,
-    };
+    let lease = Lease { leader_epoch: 0, incarnation: 1 };
     log.unwrap().take_lease(lease).unwrap()
 }
 

@@ -29,10 +29,7 @@ pub struct Voter {
 
 impl Voter {
     pub(crate) fn replica(&self) -> ReplicaId {
-        ReplicaId {
-            node_id: self.node_id,
-            directory_id: self.directory_id,
-        }
+        ReplicaId { node_id: self.node_id, directory_id: self.directory_id }
     }
 }
 
@@ -150,10 +147,7 @@ impl std::fmt::Debug for QuorumConfig {
 
 impl QuorumConfig {
     /// A configuration with default timers and limits.
-    #[expect(
-        clippy::too_many_arguments,
-        reason = "each is a fact that has no default"
-    )]
+    #[expect(clippy::too_many_arguments, reason = "each is a fact that has no default")]
     pub fn new(
         node_id: i32,
         directory_id: Uuid,
@@ -185,10 +179,7 @@ impl QuorumConfig {
     }
 
     pub(crate) fn replica(&self) -> ReplicaId {
-        ReplicaId {
-            node_id: self.node_id,
-            directory_id: self.directory_id,
-        }
+        ReplicaId { node_id: self.node_id, directory_id: self.directory_id }
     }
 }
 

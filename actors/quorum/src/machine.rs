@@ -66,9 +66,7 @@ pub(crate) struct Machine {
 
 impl fmt::Debug for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Machine")
-            .field("applied", &self.applied)
-            .finish_non_exhaustive()
+        f.debug_struct("Machine").field("applied", &self.applied).finish_non_exhaustive()
     }
 }
 
@@ -76,9 +74,7 @@ impl fmt::Debug for Machine {
 fn guarded<T>(what: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let message = panic_message(panic.as_ref());
-        io::Error::other(format!(
-            "the metadata state machine panicked on {what}: {message}"
-        ))
+        io::Error::other(format!("the metadata state machine panicked on {what}: {message}"))
     })
 }
 
@@ -131,10 +127,7 @@ impl Machine {
         let inner = locks::get_mut(&mut self.inner);
         let applied = self.applied.map(|applied| applied.index);
         guarded(&format!("entry {index}"), || {
-            assert!(
-                applied < Some(index),
-                "the entries up to {applied:?} are already applied"
-            );
+            assert!(applied < Some(index), "the entries up to {applied:?} are already applied");
             inner.apply(index, term, &bytes)
         })?;
         self.applied = Some(id);
@@ -143,10 +136,7 @@ impl Machine {
     }
 
     fn meta(&self) -> SnapshotMeta {
-        SnapshotMeta {
-            last_log_id: self.applied,
-            last_membership: self.membership.clone(),
-        }
+        SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 }
 
@@ -182,9 +172,7 @@ impl RaftStateMachine<Types> for Machine {
         let inner = locks::get_mut(&mut self.inner);
         Builder {
             meta,
-            job: Mutex::new(Some(guarded("starting a snapshot", || {
-                inner.snapshot_job()
-            }))),
+            job: Mutex::new(Some(guarded("starting a snapshot", || inner.snapshot_job()))),
             snapshots: self.snapshots.clone(),
             space: self.space.clone(),
             blocking: self.blocking,
@@ -199,17 +187,11 @@ impl RaftStateMachine<Types> for Machine {
         let (snapshots, space) = (&self.snapshots, &self.space);
         // At a start the snapshot comes from the store itself.
         if snapshots.last_log_id() != meta.last_log_id {
-            snapshots
-                .save_when_there_is_space(space, self.blocking, meta, &snapshot)
-                .await?;
+            snapshots.save_when_there_is_space(space, self.blocking, meta, &snapshot).await?;
         }
-        let (index, term) = meta
-            .last_log_id
-            .map_or((0, 0), |id| (id.index, id.leader_id.term));
+        let (index, term) = meta.last_log_id.map_or((0, 0), |id| (id.index, id.leader_id.term));
         let inner = locks::get_mut(&mut self.inner);
-        guarded("restoring a snapshot", || {
-            inner.restore(index, term, &snapshot)
-        })?;
+        guarded("restoring a snapshot", || inner.restore(index, term, &snapshot))?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.bytes_since_snapshot = 0;

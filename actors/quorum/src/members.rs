@@ -323,17 +323,13 @@ fn follow(
     let added = BTreeMap::from([(replica, Endpoint(endpoint.to_owned()))]);
     // Replacing a voter's address is safe: every message names the replica that it is for, so no other node can
     // vote in its place.
-    let changes = vec![
-        ChangeMembers::RemoveNodes(older),
-        ChangeMembers::SetNodes(added),
-    ];
+    let changes = vec![ChangeMembers::RemoveNodes(older), ChangeMembers::SetNodes(added)];
     Ok(Some((ChangeMembers::Batch(changes), true)))
 }
 
 /// The other replicas that have the same node id as `replica`.
 fn namesakes(of: impl Iterator<Item = ReplicaId>, replica: ReplicaId) -> BTreeSet<ReplicaId> {
-    of.filter(|other| other.node_id == replica.node_id && *other != replica)
-        .collect()
+    of.filter(|other| other.node_id == replica.node_id && *other != replica).collect()
 }
 
 /// Fails if the replica is not replicating, or lags by more than `MAX_LAG` entries.

@@ -72,11 +72,7 @@ pub struct NoPeers;
 
 impl Peers for NoPeers {
     fn call(&self, to: i32, _: Bytes, _: Duration) -> CallFuture<Result<Bytes, CallError>> {
-        let error = CallError {
-            to,
-            why: "there are no peers".into(),
-            timed_out: false,
-        };
+        let error = CallError { to, why: "there are no peers".into(), timed_out: false };
         Box::pin(std::future::ready(Err(error)))
     }
 

@@ -106,10 +106,7 @@ pub struct Proposer {
 impl fmt::Debug for Proposer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (term, failure) = (self.session.term, self.session.failure.get());
-        f.debug_struct("Proposer")
-            .field("term", &term)
-            .field("failure", &failure)
-            .finish()
+        f.debug_struct("Proposer").field("term", &term).field("failure", &failure).finish()
     }
 }
 
@@ -155,11 +152,7 @@ impl Proposer {
             self.inbox.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             return self.refuse(ProposeError::Overloaded, done);
         }
-        let queued = Queued {
-            session: Arc::clone(&self.session),
-            entry,
-            done: Some(done),
-        };
+        let queued = Queued { session: Arc::clone(&self.session), entry, done: Some(done) };
         if let Err(error) = self.inbox.queue.try_send(queued) {
             self.inbox.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
             let (failure, queued) = match error {
@@ -224,22 +217,8 @@ pub(crate) fn inbox(
 ) -> (Inbox, Pump) {
     let (sender, queue) = mpsc::channel(max_queued.max(1));
     let queued_bytes = Arc::new(AtomicUsize::new(0));
-    let inbox = Inbox {
-        queue: sender,
-        queued_bytes: Arc::clone(&queued_bytes),
-        max_bytes,
-    };
-    (
-        inbox,
-        Pump {
-            raft,
-            own,
-            clock,
-            deadline,
-            queue,
-            queued_bytes,
-        },
-    )
+    let inbox = Inbox { queue: sender, queued_bytes: Arc::clone(&queued_bytes), max_bytes };
+    (inbox, Pump { raft, own, clock, deadline, queue, queued_bytes })
 }
 
 impl Pump {
@@ -265,9 +244,7 @@ impl Pump {
             }
         }
         self.queue.close();
-        let rest = held
-            .into_iter()
-            .chain(std::iter::from_fn(|| self.queue.try_recv().ok()));
+        let rest = held.into_iter().chain(std::iter::from_fn(|| self.queue.try_recv().ok()));
         for queued in rest.collect::<Vec<_>>() {
             queued.fail(ProposeError::Stopped);
         }

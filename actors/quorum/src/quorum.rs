@@ -122,15 +122,9 @@ impl Quorum {
             own,
             peers: Arc::clone(&config.peers),
         };
-        let raft = Raft::build(
-            own,
-            Arc::new(engine),
-            network.clone(),
-            store.clone(),
-            machine,
-        )
-        .await
-        .map_err(|fatal| StartError::Engine(fatal.to_string()))?;
+        let raft = Raft::build(own, Arc::new(engine), network.clone(), store.clone(), machine)
+            .await
+            .map_err(|fatal| StartError::Engine(fatal.to_string()))?;
         let max_snapshot_bytes = config.limits.max_snapshot_bytes;
         // A configured voter without entries has lost its log, and must request its vote again.
         let lost_log = store.is_empty() && config.contacts.contains(&own.node_id);
@@ -170,9 +164,7 @@ impl Quorum {
         limits: &Limits,
         wanted: Arc<Notify>,
     ) -> Self {
-        let Parts {
-            raft, own, clock, ..
-        } = &parts;
+        let Parts { raft, own, clock, .. } = &parts;
         let (role_sender, role) = watch::channel(QuorumRole::default());
         let (caught_up_sender, caught_up) = watch::channel(CaughtUp::new());
         let (failed_sender, failed) = (parts.failed.clone(), parts.failed.subscribe());
@@ -230,18 +222,9 @@ impl Quorum {
             spawn(surveyor.run(stopping.subscribe())),
             spawn(attendant.run(stopping.subscribe())),
         ];
-        let shared = Shared {
-            parts,
-            inbox,
-            members,
-            role,
-            failed,
-            stopping,
-            tasks: Mutex::new(tasks),
-        };
-        Self {
-            shared: Arc::new(shared),
-        }
+        let shared =
+            Shared { parts, inbox, members, role, failed, stopping, tasks: Mutex::new(tasks) };
+        Self { shared: Arc::new(shared) }
     }
 
     /// Proposes an entry that was decided in `expected_term`; returns its index once it is
@@ -299,13 +282,7 @@ impl Quorum {
     /// # Errors
     /// When the replica has ended.
     pub async fn take_snapshot(&self) -> Result<(), Stopped> {
-        self.shared
-            .parts
-            .raft
-            .trigger()
-            .snapshot()
-            .await
-            .map_err(|_| Stopped)
+        self.shared.parts.raft.trigger().snapshot().await.map_err(|_| Stopped)
     }
 
     /// Stops the replica: a leader resigns, pending proposals fail, and all writes are synced. Not cancel safe.

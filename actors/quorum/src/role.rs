@@ -174,9 +174,7 @@ impl Observer {
 }
 
 fn offset_behind(index: Option<u64>) -> i64 {
-    index.map_or(0, |index| {
-        i64::try_from(index).unwrap_or(i64::MAX).saturating_add(1)
-    })
+    index.map_or(0, |index| i64::try_from(index).unwrap_or(i64::MAX).saturating_add(1))
 }
 
 pub(crate) fn status(
@@ -188,17 +186,9 @@ pub(crate) fn status(
     let leading = is_leader_in(metrics, own);
     let membership = metrics.membership_config.membership();
     let progress = |replica: ReplicaId| {
-        let matched = metrics
-            .replication
-            .as_ref()
-            .and_then(|known| known.get(&replica));
-        let heard = metrics
-            .heartbeat
-            .as_ref()
-            .and_then(|known| known.get(&replica));
-        let age_ms = heard
-            .and_then(|at| at.as_ref())
-            .map(|at| at.elapsed().as_millis());
+        let matched = metrics.replication.as_ref().and_then(|known| known.get(&replica));
+        let heard = metrics.heartbeat.as_ref().and_then(|known| known.get(&replica));
+        let age_ms = heard.and_then(|at| at.as_ref()).map(|at| at.elapsed().as_millis());
         let own_line = replica == own;
         ReplicaProgress {
             node_id: replica.node_id,

@@ -59,11 +59,7 @@ impl RollbackGuard {
             true => Permission::Vote(None),
             false => Permission::Nothing,
         });
-        Self {
-            raft,
-            store,
-            permission,
-        }
+        Self { raft, store, permission }
     }
 
     pub(crate) fn may_follow(&self) -> bool {
@@ -119,16 +115,11 @@ impl Surveyor {
             let query =
                 |node| async move { Some((node, self.network.report_of(node, election).await?)) };
             let loads = |node| async move {
-                is_loading(&*self.network.peers, node, election)
-                    .await
-                    .then_some(node)
+                is_loading(&*self.network.peers, node, election).await.then_some(node)
             };
             let nodes = survey.nodes().into_iter();
-            let (reports, loading) = join(
-                join_all(nodes.clone().map(query)),
-                join_all(nodes.map(loads)),
-            )
-            .await;
+            let (reports, loading) =
+                join(join_all(nodes.clone().map(query)), join_all(nodes.map(loads))).await;
             survey.loading = loading.into_iter().flatten().collect();
             let now = self.clock.monotonic();
             // Time during which this process was stalled does not count against the others.
@@ -173,10 +164,7 @@ impl Surveyor {
 pub(crate) async fn enter_term(raft: &Raft, term: u64) -> Result<(), Fatal<Types>> {
     // The engine stores no term without a vote, so the vote goes to a node that cannot exist. The engine rejects the
     // request if it is already in this term or a later one.
-    let nonexistent = ReplicaId {
-        node_id: -1,
-        ..ReplicaId::default()
-    };
+    let nonexistent = ReplicaId { node_id: -1, ..ReplicaId::default() };
     let mut request = VoteRequest::new(Vote::new(term, nonexistent), Some(log_id(term, 0)));
     request.leadership_transfer = true;
     match raft.vote(request).await {

@@ -89,10 +89,7 @@ impl<F: Future> Future for Timeout<F> {
         if let Poll::Ready(output) = self.work.as_mut().poll(context) {
             return Poll::Ready(Ok(output));
         }
-        self.sleep
-            .as_mut()
-            .poll(context)
-            .map(|()| Err(clock::Elapsed))
+        self.sleep.as_mut().poll(context).map(|()| Err(clock::Elapsed))
     }
 }
 

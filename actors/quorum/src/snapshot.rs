@@ -76,11 +76,7 @@ pub(crate) fn verify(
             snapshot => newest = Some(snapshot?),
         }
     }
-    check_covers(
-        dir,
-        newest.as_ref().and_then(|(meta, _)| meta.last_log_id),
-        purged,
-    )?;
+    check_covers(dir, newest.as_ref().and_then(|(meta, _)| meta.last_log_id), purged)?;
     Ok(newest)
 }
 
@@ -89,11 +85,8 @@ impl SnapshotStore {
     /// kept.
     pub(crate) fn open(disk: SharedDisk, dir: &Path) -> io::Result<Self> {
         disk.create_dir_all(dir)?;
-        let mut names: Vec<String> = disk
-            .read_dir(dir)?
-            .into_iter()
-            .map(|entry| entry.name)
-            .collect();
+        let mut names: Vec<String> =
+            disk.read_dir(dir)?.into_iter().map(|entry| entry.name).collect();
         // Ascending by index, as the names are padded: the newest comes first.
         names.sort_unstable();
         names.reverse();
@@ -135,9 +128,7 @@ impl SnapshotStore {
 
     /// The last entry that the current snapshot covers.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
-        self.current()
-            .as_ref()
-            .and_then(|(meta, _)| meta.last_log_id)
+        self.current().as_ref().and_then(|(meta, _)| meta.last_log_id)
     }
 
     /// Reads the current snapshot.
@@ -157,15 +148,10 @@ impl SnapshotStore {
         if self.is_closed.load(Ordering::Relaxed) {
             return Err(io::Error::other("the replica has stopped"));
         }
-        if current
-            .as_ref()
-            .is_some_and(|(newest, _)| newest.last_log_id > meta.last_log_id)
-        {
+        if current.as_ref().is_some_and(|(newest, _)| newest.last_log_id > meta.last_log_id) {
             return Ok(());
         }
-        let (index, term) = meta
-            .last_log_id
-            .map_or((0, 0), |id| (id.index, id.leader_id.term));
+        let (index, term) = meta.last_log_id.map_or((0, 0), |id| (id.index, id.leader_id.term));
         let path = self.dir.join(format!("{index:020}-{term:010}{SUFFIX}"));
         let mut temporary = path.as_os_str().to_owned();
         temporary.push(".tmp");
@@ -177,15 +163,8 @@ impl SnapshotStore {
             rmp_serde::to_vec_named(&StoredSnapshotMeta::from(meta)).map_err(io::Error::other)?;
         let head = head(&meta_bytes, data)?;
         let file = self.disk.open(&temporary, OpenMode::CreateNew)?;
-        let slices = [
-            IoSlice::new(&head),
-            IoSlice::new(&meta_bytes),
-            IoSlice::new(data),
-        ];
-        if let Err(error) = file
-            .write_all_at(&slices, 0)
-            .and_then(|()| file.sync_data())
-        {
+        let slices = [IoSlice::new(&head), IoSlice::new(&meta_bytes), IoSlice::new(data)];
+        if let Err(error) = file.write_all_at(&slices, 0).and_then(|()| file.sync_data()) {
             // The log may need the space.
             let _ = self.disk.remove_file(&temporary);
             return Err(error);
@@ -215,16 +194,11 @@ impl SnapshotStore {
                 (self.clone(), space.clone(), meta.clone(), data.clone());
             let save = move || {
                 // An attempt that cannot succeed would only take the remaining space from others for a while.
-                let free = store
-                    .disk
-                    .space_bytes(&store.dir)
-                    .map_or(u64::MAX, |(free, _)| free);
+                let free = store.disk.space_bytes(&store.dir).map_or(u64::MAX, |(free, _)| free);
                 if data.len() as u64 > free.saturating_add(SpaceReserve::MAX_BYTES) {
                     return Err(io::ErrorKind::StorageFull.into());
                 }
-                shared
-                    .reserve
-                    .retry(is_out_of_space, || store.save(&meta, &data))
+                shared.reserve.retry(is_out_of_space, || store.save(&meta, &data))
             };
             match blocking.run(save).await {
                 Err(error) if space.may_wait(&error) => {
@@ -253,25 +227,19 @@ fn head(meta: &[u8], data: &[u8]) -> io::Result<[u8; HEAD_BYTES]> {
     head.extend_from_slice(&meta_len.to_le_bytes());
     head.extend_from_slice(&(data.len() as u64).to_le_bytes());
     head.extend_from_slice(&hasher.finalize().to_le_bytes());
-    head.try_into()
-        .map_err(|_| io::Error::other("a snapshot's head has one size"))
+    head.try_into().map_err(|_| io::Error::other("a snapshot's head has one size"))
 }
 
 fn read(disk: &SharedDisk, path: &Path) -> io::Result<(SnapshotMeta, Bytes)> {
     let bytes = Bytes::from(disk.read(path)?);
     let wrong = |what: &str| damaged(path, what);
-    let rest = bytes
-        .strip_prefix(MAGIC)
-        .ok_or_else(|| wrong("wrong magic bytes"))?;
-    let (meta_len, rest) = rest
-        .split_first_chunk::<4>()
-        .ok_or_else(|| wrong("the file is truncated"))?;
-    let (data_len, rest) = rest
-        .split_first_chunk::<8>()
-        .ok_or_else(|| wrong("the file is truncated"))?;
-    let (sum, rest) = rest
-        .split_first_chunk::<4>()
-        .ok_or_else(|| wrong("the file is truncated"))?;
+    let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| wrong("wrong magic bytes"))?;
+    let (meta_len, rest) =
+        rest.split_first_chunk::<4>().ok_or_else(|| wrong("the file is truncated"))?;
+    let (data_len, rest) =
+        rest.split_first_chunk::<8>().ok_or_else(|| wrong("the file is truncated"))?;
+    let (sum, rest) =
+        rest.split_first_chunk::<4>().ok_or_else(|| wrong("the file is truncated"))?;
     let meta_len = u32::from_le_bytes(*meta_len) as usize;
     let expected = u64::from_le_bytes(*data_len).checked_add(meta_len as u64);
     if expected != Some(rest.len() as u64) {
@@ -280,9 +248,7 @@ fn read(disk: &SharedDisk, path: &Path) -> io::Result<(SnapshotMeta, Bytes)> {
     if crc32fast::hash(rest) != u32::from_le_bytes(*sum) {
         return Err(wrong("checksum mismatch"));
     }
-    let meta_bytes = rest
-        .get(..meta_len)
-        .ok_or_else(|| wrong("the file is truncated"))?;
+    let meta_bytes = rest.get(..meta_len).ok_or_else(|| wrong("the file is truncated"))?;
     let stored: StoredSnapshotMeta =
         rmp_serde::from_slice(meta_bytes).map_err(|error| wrong(&error.to_string()))?;
     let meta = SnapshotMeta::try_from(stored).map_err(|error| wrong(&error))?;

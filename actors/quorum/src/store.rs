@@ -103,12 +103,7 @@ pub(crate) enum OpenError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("{path} belongs to {what} {found}, but this node is configured for {expected}")]
-    Foreign {
-        path: String,
-        what: &'static str,
-        found: String,
-        expected: String,
-    },
+    Foreign { path: String, what: &'static str, found: String, expected: String },
 }
 
 /// The cluster of the log in `dir`, if there are entries in it. Blocks.
@@ -148,12 +143,7 @@ impl LogStore {
             Some(state) => checked(state, dir, cluster_id, replica)?,
             None => {
                 let cluster_id = cluster_id.to_owned();
-                let state = HardState {
-                    cluster_id,
-                    replica,
-                    vote: None,
-                    purged: None,
-                };
+                let state = HardState { cluster_id, replica, vote: None, purged: None };
                 state.write(&disk, dir)?;
                 state
             }
@@ -185,13 +175,7 @@ impl LogStore {
             Blocking::Delayed(_) => Desk::task(writer, options.blocking),
             Blocking::Inline => Desk::inline(writer),
         };
-        Ok(Self {
-            index,
-            desk,
-            space,
-            options,
-            snapshots: None,
-        })
+        Ok(Self { index, desk, space, options, snapshots: None })
     }
 
     /// The disk space that the log shares with the snapshots.
@@ -233,9 +217,7 @@ impl LogStore {
             let _ = sender.send(outcome);
         };
         self.desk.send(change, Box::new(done));
-        receiver
-            .await
-            .map_err(|_| io::Error::other("the Raft log's writer has stopped"))?
+        receiver.await.map_err(|_| io::Error::other("the Raft log's writer has stopped"))?
     }
 
     async fn read(
@@ -254,10 +236,7 @@ impl LogStore {
 
 /// Durably creates a directory and its missing parents.
 fn make_dir(disk: &SharedDisk, dir: &Path) -> io::Result<()> {
-    let missing = dir
-        .ancestors()
-        .take_while(|ancestor| !disk.exists(ancestor))
-        .count();
+    let missing = dir.ancestors().take_while(|ancestor| !disk.exists(ancestor)).count();
     disk.create_dir_all(dir)?;
     // A directory that was there may have been made by a process that died before syncing it.
     for parent in dir.ancestors().skip(1).take(missing.max(1)) {
@@ -274,12 +253,7 @@ fn checked(
 ) -> Result<HardState, OpenError> {
     let foreign = |what, found: String, expected: String| {
         let path = dir.display().to_string();
-        Err(OpenError::Foreign {
-            path,
-            what,
-            found,
-            expected,
-        })
+        Err(OpenError::Foreign { path, what, found, expected })
     };
     if state.cluster_id != cluster_id {
         return foreign("cluster", state.cluster_id, cluster_id.to_owned());
@@ -321,10 +295,7 @@ impl RaftLogStorage<Types> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let index = lock(&self.index);
-        Ok(LogState {
-            last_purged_log_id: index.purged,
-            last_log_id: index.last(),
-        })
+        Ok(LogState { last_purged_log_id: index.purged, last_log_id: index.last() })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -352,24 +323,18 @@ impl RaftLogStorage<Types> for LogStore {
                 index.push(entry.clone(), None)?;
             }
         }
-        self.desk.send(
-            Change::Append(entries),
-            Box::new(|outcome| done.io_completed(outcome)),
-        );
+        self.desk.send(Change::Append(entries), Box::new(|outcome| done.io_completed(outcome)));
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        self.change(Change::Truncate(last.map(|last| last.index)))
-            .await
+        self.change(Change::Truncate(last.map(|last| last.index))).await
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         // Only in debug builds, because it waits for a snapshot that is being written.
         debug_assert!(
-            self.snapshots
-                .iter()
-                .all(|snapshots| snapshots.last_log_id() >= Some(upto)),
+            self.snapshots.iter().all(|snapshots| snapshots.last_log_id() >= Some(upto)),
             "no snapshot covers the purge up to {upto}"
         );
         self.change(Change::Purge(upto)).await

@@ -30,10 +30,7 @@ pub(crate) struct Recorded {
 
 impl Recorded {
     pub(crate) fn texts(&self) -> Vec<String> {
-        self.entries
-            .iter()
-            .map(|(_, entry)| String::from_utf8_lossy(entry).into())
-            .collect()
+        self.entries.iter().map(|(_, entry)| String::from_utf8_lossy(entry).into()).collect()
     }
 }
 
@@ -76,11 +73,7 @@ pub(crate) fn directory(node_id: i32) -> Uuid {
 }
 
 pub(crate) fn voter(node_id: i32) -> Voter {
-    Voter {
-        node_id,
-        directory_id: directory(node_id),
-        endpoint: format!("node{node_id}:9093"),
-    }
+    Voter { node_id, directory_id: directory(node_id), endpoint: format!("node{node_id}:9093") }
 }
 
 pub(crate) fn config(
@@ -111,10 +104,7 @@ pub(crate) fn alone(dir: &Path, recorder: &Recorder) -> QuorumConfig {
 pub(crate) async fn until(quorum: &Quorum, wanted: impl FnMut(&QuorumRole) -> bool) -> QuorumRole {
     let mut role = quorum.role();
     let found = tokio::time::timeout(Duration::from_secs(20), role.wait_for(wanted));
-    *found
-        .await
-        .expect("the role comes in time")
-        .expect("the quorum runs")
+    *found.await.expect("the role comes in time").expect("the quorum runs")
 }
 
 pub(crate) async fn ready(quorum: &Quorum) -> u64 {

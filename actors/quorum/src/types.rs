@@ -62,10 +62,7 @@ impl fmt::Debug for ReplicaId {
 #[cfg(test)]
 impl From<u64> for ReplicaId {
     fn from(id: u64) -> Self {
-        Self {
-            node_id: i32::try_from(id).unwrap(),
-            directory_id: Uuid::ONE,
-        }
+        Self { node_id: i32::try_from(id).unwrap(), directory_id: Uuid::ONE }
     }
 }
 
@@ -113,12 +110,7 @@ pub(crate) struct Proposal {
 
 impl fmt::Debug for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} bytes decided in term {}",
-            self.entry.len(),
-            self.expected_term
-        )
+        write!(f, "{} bytes decided in term {}", self.entry.len(), self.expected_term)
     }
 }
 
@@ -138,10 +130,7 @@ pub(crate) enum Outcome {
 }
 
 pub(crate) fn log_id(term: u64, index: u64) -> LogId {
-    LogId {
-        leader_id: CommittedLeader::new(term),
-        index,
-    }
+    LogId { leader_id: CommittedLeader::new(term), index }
 }
 
 /// The stored form of a log id.
@@ -155,10 +144,7 @@ pub(crate) struct StoredLogId {
 
 impl From<LogId> for StoredLogId {
     fn from(id: LogId) -> Self {
-        Self {
-            term: id.leader_id.term,
-            index: id.index,
-        }
+        Self { term: id.leader_id.term, index: id.index }
     }
 }
 
@@ -182,11 +168,7 @@ pub(crate) struct StoredVote {
 impl From<Vote> for StoredVote {
     fn from(vote: Vote) -> Self {
         let (term, voted_for) = (vote.leader_id.term, vote.leader_id.voted_for);
-        Self {
-            term,
-            voted_for,
-            committed: vote.committed,
-        }
+        Self { term, voted_for, committed: vote.committed }
     }
 }
 
@@ -213,14 +195,8 @@ impl From<&Membership> for StoredMembership {
     fn from(membership: &Membership) -> Self {
         let sets = membership.get_joint_config();
         Self {
-            voters: sets
-                .iter()
-                .map(|set| set.iter().copied().collect())
-                .collect(),
-            endpoints: membership
-                .nodes()
-                .map(|(id, at)| (*id, at.0.clone()))
-                .collect(),
+            voters: sets.iter().map(|set| set.iter().copied().collect()).collect(),
+            endpoints: membership.nodes().map(|(id, at)| (*id, at.0.clone())).collect(),
         }
     }
 }
@@ -232,16 +208,10 @@ impl TryFrom<StoredMembership> for Membership {
         if stored.voters.is_empty() && stored.endpoints.is_empty() {
             return Ok(Self::default());
         }
-        let sets: Vec<BTreeSet<ReplicaId>> = stored
-            .voters
-            .into_iter()
-            .map(|set| set.into_iter().collect())
-            .collect();
-        let nodes: BTreeMap<ReplicaId, Endpoint> = stored
-            .endpoints
-            .into_iter()
-            .map(|(id, at)| (id, Endpoint(at)))
-            .collect();
+        let sets: Vec<BTreeSet<ReplicaId>> =
+            stored.voters.into_iter().map(|set| set.into_iter().collect()).collect();
+        let nodes: BTreeMap<ReplicaId, Endpoint> =
+            stored.endpoints.into_iter().map(|(id, at)| (id, Endpoint(at))).collect();
         Self::new(sets, nodes).map_err(|error| format!("bad membership: {error}"))
     }
 }
@@ -278,21 +248,14 @@ impl From<Entry> for StoredEntry {
     fn from(entry: Entry) -> Self {
         let payload = match entry.payload {
             openraft::EntryPayload::Blank => StoredPayload::Blank,
-            openraft::EntryPayload::Normal(Proposal {
-                expected_term,
-                entry,
-            }) => StoredPayload::Proposal {
-                expected_term,
-                entry,
-            },
+            openraft::EntryPayload::Normal(Proposal { expected_term, entry }) => {
+                StoredPayload::Proposal { expected_term, entry }
+            }
             openraft::EntryPayload::Membership(membership) => {
                 StoredPayload::Membership(StoredMembership::from(&membership))
             }
         };
-        Self {
-            log_id: entry.log_id.into(),
-            payload,
-        }
+        Self { log_id: entry.log_id.into(), payload }
     }
 }
 
@@ -300,21 +263,14 @@ impl StoredEntry {
     pub(crate) fn into_entry(self) -> Result<Entry, String> {
         let payload = match self.payload {
             StoredPayload::Blank => openraft::EntryPayload::Blank,
-            StoredPayload::Proposal {
-                expected_term,
-                entry,
-            } => openraft::EntryPayload::Normal(Proposal {
-                expected_term,
-                entry,
-            }),
+            StoredPayload::Proposal { expected_term, entry } => {
+                openraft::EntryPayload::Normal(Proposal { expected_term, entry })
+            }
             StoredPayload::Membership(membership) => {
                 openraft::EntryPayload::Membership(membership.try_into()?)
             }
         };
-        Ok(Entry {
-            log_id: self.log_id.into(),
-            payload,
-        })
+        Ok(Entry { log_id: self.log_id.into(), payload })
     }
 }
 

@@ -30,9 +30,7 @@ pub(crate) fn highest(ids: &HighestIds, context: &str) -> i32 {
 
 /// Returns whether no context has a higher id in `other` than in `ids`.
 pub(crate) fn reach(ids: &HighestIds, other: &HighestIds) -> bool {
-    other
-        .iter()
-        .all(|(context, id)| highest(ids, context) >= *id)
+    other.iter().all(|(context, id)| highest(ids, context) >= *id)
 }
 
 fn events(state: &State) -> &[Value] {
@@ -43,10 +41,7 @@ fn events(state: &State) -> &[Value] {
 
 /// Other registries load the record only if it has a compatibility level.
 fn encode(ids: &HighestIds, events: &[Value]) -> Record {
-    let ids: Object = ids
-        .iter()
-        .map(|(context, id)| (context.clone(), json!(id)))
-        .collect();
+    let ids: Object = ids.iter().map(|(context, id)| (context.clone(), json!(id))).collect();
     let mut value = json!({"compatibilityLevel": "NONE", IDS_FIELD: ids, "subject": IDS_SUBJECT});
     if !events.is_empty() {
         value[EVENTS_FIELD] = events.into();

@@ -4,10 +4,7 @@
 //! that must be committed first. [`MemoryRegistry`] applies them directly. `Registry`, behind the feature `node`,
 //! appends them to the topic on the condition that no other change came first.
 
-#![cfg_attr(
-    not(feature = "node"),
-    allow(dead_code, reason = "only a node uses some of the state")
-)]
+#![cfg_attr(not(feature = "node"), allow(dead_code, reason = "only a node uses some of the state"))]
 
 mod ids;
 mod message;
@@ -35,12 +32,8 @@ pub struct MemoryRegistry(Mutex<state::State>);
 impl Transport for MemoryRegistry {
     fn request(&self, method: &str, path: &str, body: &[u8]) -> Result<(u16, Vec<u8>), String> {
         let mut state = odeon_kernel::locks::lock(&self.0);
-        let (response, records) = routes::decide(
-            &state,
-            &Request::new(method, path, body),
-            &Unrestricted,
-            usize::MAX,
-        );
+        let (response, records) =
+            routes::decide(&state, &Request::new(method, path, body), &Unrestricted, usize::MAX);
         for (key, value) in records {
             state.apply(&key, value.as_deref(), 0);
         }

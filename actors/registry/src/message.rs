@@ -21,11 +21,7 @@ pub struct Request {
 impl Request {
     /// A request with these fields.
     pub fn new(method: &str, target: &str, body: impl Into<Vec<u8>>) -> Self {
-        Self {
-            method: method.to_owned(),
-            target: target.to_owned(),
-            body: body.into(),
-        }
+        Self { method: method.to_owned(), target: target.to_owned(), body: body.into() }
     }
 }
 
@@ -51,11 +47,7 @@ impl Response {
     }
 
     pub(crate) fn text(body: String) -> Self {
-        Self {
-            status: 200,
-            body,
-            reports_absence: false,
-        }
+        Self { status: 200, body, reports_absence: false }
     }
 }
 

@@ -132,11 +132,7 @@ impl Registry {
             versions: state.versions.len(),
             bytes: state.bytes(),
             unreadable_records: state.unreadable.len(),
-            responses: self
-                .0
-                .responses
-                .each_ref()
-                .map(|count| count.load(Ordering::Relaxed)),
+            responses: self.0.responses.each_ref().map(|count| count.load(Ordering::Relaxed)),
             rejected_batches: self.0.rejected_batches.load(Ordering::Relaxed),
         }
     }
@@ -162,9 +158,8 @@ impl Registry {
                 clock.sleep(backoff.next_delay()).await;
             }
         });
-        let response = timeout(clock, TIMEOUT, attempts)
-            .await
-            .unwrap_or_else(|_| unavailable(&problem));
+        let response =
+            timeout(clock, TIMEOUT, attempts).await.unwrap_or_else(|_| unavailable(&problem));
         let class = usize::from(response.status >= 400) + usize::from(response.status >= 500);
         self.0.responses[class].fetch_add(1, Ordering::Relaxed);
         response
@@ -173,9 +168,8 @@ impl Registry {
     /// Returns `None` if the request must be decided again.
     async fn attempt(&self, job: &mut Job) -> Result<Option<Response>, String> {
         let (node, request) = (&self.0.node, &job.request);
-        let is_by_id = ["/schemas/ids/", "/schemas/guids/"]
-            .iter()
-            .any(|route| request.target.contains(route));
+        let is_by_id =
+            ["/schemas/ids/", "/schemas/guids/"].iter().any(|route| request.target.contains(route));
         if is_by_id && request.method == "GET" {
             // Catching up only finds a deletion sooner, because an id never changes its schema.
             let _ = timeout(&*node.clock, KNOWN_ID_TIMEOUT, self.catch_up(Command::End)).await;
@@ -200,11 +194,7 @@ impl Registry {
         {
             // Deciding again could delete a second "latest" version.
             let unknown = || unavailable("the leader changed, and the delete may have succeeded");
-            return Ok(Some(if response.status == 404 {
-                earlier.clone()
-            } else {
-                unknown()
-            }));
+            return Ok(Some(if response.status == 404 { earlier.clone() } else { unknown() }));
         }
         if records.is_empty() {
             return Ok(Some(response));
@@ -229,9 +219,7 @@ impl Registry {
                 format!("does not have {OWNER}=true")
             };
             let message = format!("The registry is read-only, because the topic {NAME} {reason}");
-            return Ok(self
-                .has_foreign_topic()
-                .then(|| Response::error(42205, message)));
+            return Ok(self.has_foreign_topic().then(|| Response::error(42205, message)));
         }
         if job.turn.is_none() {
             job.turn = Some(self.0.writing.clone().lock_owned().await);
@@ -244,10 +232,7 @@ impl Registry {
             return self.append(snapshot, &[skip]).await.map(|()| None);
         }
         let batch = leader::encode(records, node.clock.now_ms())?;
-        match leadership
-            .call(node, Command::Append { offset, batch })
-            .await
-        {
+        match leadership.call(node, Command::Append { offset, batch }).await {
             Ok(reply) if reply.is_conflict => Ok(None),
             result => {
                 if job.in_doubt.replace(response.clone()).is_none() {
@@ -263,10 +248,8 @@ impl Registry {
         let (snapshot, request, rights) =
             (snapshot.clone(), job.request.clone(), job.rights.clone());
         let (max_bytes, parses) = (self.max_bytes(), request.method == "POST");
-        self.offload(parses, move || {
-            routes::decide(&snapshot.state, &request, &*rights, max_bytes)
-        })
-        .await
+        self.offload(parses, move || routes::decide(&snapshot.state, &request, &*rights, max_bytes))
+            .await
     }
 
     async fn offload<T: Send + 'static>(
@@ -274,19 +257,14 @@ impl Registry {
         parses: bool,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let permit = self.0.workers[usize::from(parses)]
-            .clone()
-            .acquire_owned()
-            .await;
+        let permit = self.0.workers[usize::from(parses)].clone().acquire_owned().await;
         self.0.node.blocking.run(move || (work(), permit).0).await
     }
 
     /// Waits until the view reaches the end that the leader reports for `command`.
     async fn catch_up(&self, command: Command) -> Result<(), String> {
         let node = &self.0.node;
-        self.0
-            .is_used
-            .send_if_modified(|is_used| !std::mem::replace(is_used, true));
+        self.0.is_used.send_if_modified(|is_used| !std::mem::replace(is_used, true));
         let leadership = Leadership::of(&node.image.get());
         let end = match leadership {
             Some(leadership) => leadership.call(node, command).await?.end,
@@ -299,18 +277,11 @@ impl Registry {
         let is_over = |one: &Snapshot| {
             one.problem.is_some() || Leadership::of(&node.image.get()) != leadership
         };
-        match self
-            .0
-            .view
-            .watch()
-            .wait_for(|one| has_reached(one) || is_over(one))
-            .await
-        {
+        match self.0.view.watch().wait_for(|one| has_reached(one) || is_over(one)).await {
             Ok(snapshot) if has_reached(&snapshot) => Ok(()),
-            other => Err(other
-                .ok()
-                .and_then(|one| one.problem.clone())
-                .unwrap_or_else(leader::changed)),
+            other => {
+                Err(other.ok().and_then(|one| one.problem.clone()).unwrap_or_else(leader::changed))
+            }
         }
     }
 
@@ -374,11 +345,8 @@ impl Transport for LocalTransport {
     fn request(&self, method: &str, path: &str, body: &[u8]) -> Result<(u16, Vec<u8>), String> {
         let shared = self.0.upgrade().ok_or("the node has stopped")?;
         let image = shared.node.image.clone();
-        let (request, rights, (sender, receiver)) = (
-            Request::new(method, path, body),
-            self.1.clone(),
-            mpsc::channel(),
-        );
+        let (request, rights, (sender, receiver)) =
+            (Request::new(method, path, body), self.1.clone(), mpsc::channel());
         shared
             .runtime
             .clone()
@@ -391,10 +359,8 @@ impl Transport for LocalTransport {
             && image.get().topic(NAME).is_none()
         {
             // A 404 would make a sink discard every record of another registry.
-            return Err(
-                "the node's registry is empty; set schema.registry.url to use another one"
-                    .to_owned(),
-            );
+            return Err("the node's registry is empty; set schema.registry.url to use another one"
+                .to_owned());
         }
         Ok((response.status, response.body.into_bytes()))
     }

@@ -47,14 +47,10 @@ pub(crate) struct Key {
 /// Encodes a key. Only that of a schema has a version.
 pub(crate) fn key(kind: Kind, scope: &str, version: i32) -> Vec<u8> {
     let fields = match kind {
-        Kind::Schema => format!(
-            r#""subject":{},"version":{version},"magic":1"#,
-            json!(scope)
-        ),
-        Kind::Context => format!(
-            r#""tenant":"default","context":{},"magic":0"#,
-            json!(scope.trim_matches(':'))
-        ),
+        Kind::Schema => format!(r#""subject":{},"version":{version},"magic":1"#, json!(scope)),
+        Kind::Context => {
+            format!(r#""tenant":"default","context":{},"magic":0"#, json!(scope.trim_matches(':')))
+        }
         _ if scope.is_empty() => r#""magic":0"#.to_owned(),
         _ => format!(r#""subject":{},"magic":0"#, json!(scope)),
     };
@@ -81,12 +77,8 @@ pub(crate) struct Metadata {
 
 impl Metadata {
     fn strings(&self) -> impl Iterator<Item = &String> {
-        let tags = self
-            .tags
-            .iter()
-            .flat_map(|(path, tags)| [path].into_iter().chain(tags));
-        tags.chain(self.properties.iter().flat_map(<[_; 2]>::from))
-            .chain(&self.sensitive)
+        let tags = self.tags.iter().flat_map(|(path, tags)| [path].into_iter().chain(tags));
+        tags.chain(self.properties.iter().flat_map(<[_; 2]>::from)).chain(&self.sensitive)
     }
 }
 
@@ -109,17 +101,9 @@ pub(crate) struct Version {
     pub(crate) id: i32,
     #[serde(default, deserialize_with = "nullable")]
     pub(crate) schema_type: Format,
-    #[serde(
-        default,
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub(crate) references: Vec<Reference>,
-    #[serde(
-        default,
-        deserialize_with = "nullable",
-        skip_serializing_if = "is_default"
-    )]
+    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "is_default")]
     pub(crate) metadata: Metadata,
     pub(crate) schema: Arc<str>,
     #[serde(default)]
@@ -150,25 +134,14 @@ impl Version {
 
     /// The version that one of this version's references names.
     pub(crate) fn target(&self, reference: &Reference) -> VersionKey {
-        (
-            subject::qualify(self.context(), &reference.subject).into(),
-            reference.version,
-        )
+        (subject::qualify(self.context(), &reference.subject).into(), reference.version)
     }
 
     /// Whether the two can share an id.
     pub(crate) fn has_content_of(&self, other: &Self) -> bool {
-        (
-            self.schema_type,
-            &self.schema,
-            &self.references,
-            &self.metadata,
-        ) == (
-            other.schema_type,
-            &other.schema,
-            &other.references,
-            &other.metadata,
-        ) && self.rules() == other.rules()
+        (self.schema_type, &self.schema, &self.references, &self.metadata)
+            == (other.schema_type, &other.schema, &other.references, &other.metadata)
+            && self.rules() == other.rules()
     }
 
     pub(crate) fn rules(&self) -> Option<&Value> {
@@ -191,17 +164,10 @@ impl Version {
 
     /// An estimate of the memory that the version and its index entries take.
     pub(crate) fn bytes(&self) -> usize {
-        let names = self
-            .references
-            .iter()
-            .flat_map(|one| [&one.name, &one.subject]);
-        let strings = names
-            .chain(self.metadata.strings())
-            .map(|text| 128 + text.len());
-        let other = self
-            .other
-            .iter()
-            .map(|(name, value)| 128 + name.len() + value.to_string().len());
+        let names = self.references.iter().flat_map(|one| [&one.name, &one.subject]);
+        let strings = names.chain(self.metadata.strings()).map(|text| 128 + text.len());
+        let other =
+            self.other.iter().map(|(name, value)| 128 + name.len() + value.to_string().len());
         512 + self.subject.len() + self.schema.len() + strings.chain(other).sum::<usize>()
     }
 }
@@ -219,12 +185,5 @@ pub(crate) fn is_set(value: &Value) -> bool {
 
 pub(crate) fn guid_text(guid: u128) -> String {
     let hex = format!("{guid:032x}");
-    [
-        &hex[..8],
-        &hex[8..12],
-        &hex[12..16],
-        &hex[16..20],
-        &hex[20..],
-    ]
-    .join("-")
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }

@@ -66,9 +66,7 @@ pub(crate) fn decide(
 
 fn decode(text: &str) -> Result<String> {
     let decoded = percent_decode_str(text).decode_utf8();
-    Ok(decoded
-        .map_err(|_| Response::error(400, "The URL is not UTF-8"))?
-        .into_owned())
+    Ok(decoded.map_err(|_| Response::error(400, "The URL is not UTF-8"))?.into_owned())
 }
 
 fn reject<T>(code: u16, message: impl Display) -> Result<T> {
@@ -84,23 +82,13 @@ impl Call<'_> {
         if self.body.len() > MAX_REQUEST_BYTES {
             return reject(413, format!("The body exceeds {MAX_REQUEST_BYTES} bytes"));
         }
-        let (path, query) = request
-            .target
-            .split_once('?')
-            .unwrap_or((&request.target, ""));
+        let (path, query) = request.target.split_once('?').unwrap_or((&request.target, ""));
         for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
-            self.query
-                .push((decode(name)?, decode(&value.replace('+', " "))?));
+            self.query.push((decode(name)?, decode(&value.replace('+', " "))?));
         }
-        let path: Vec<_> = path
-            .trim_matches('/')
-            .split('/')
-            .map(decode)
-            .collect::<Result<_>>()?;
-        let response = self.route(
-            &request.method,
-            &path.iter().map(String::as_str).collect::<Vec<_>>(),
-        )?;
+        let path: Vec<_> = path.trim_matches('/').split('/').map(decode).collect::<Result<_>>()?;
+        let response =
+            self.route(&request.method, &path.iter().map(String::as_str).collect::<Vec<_>>())?;
         let sizes = self
             .records
             .iter()
@@ -137,11 +125,7 @@ impl Call<'_> {
                 self.test_compatibility(&self.qualify(name), rest.first().copied())
             }
             (_, [kind @ ("config" | "mode"), rest @ ..]) if rest.len() < 2 => {
-                let kind = if *kind == "mode" {
-                    Kind::Mode
-                } else {
-                    Kind::Config
-                };
+                let kind = if *kind == "mode" { Kind::Mode } else { Kind::Config };
                 self.route_setting(method, kind, &self.qualify(rest.first().unwrap_or(&"")))
             }
             _ => no_route(),
@@ -172,10 +156,7 @@ impl Call<'_> {
     }
 
     fn parameters<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.query
-            .iter()
-            .filter(move |pair| pair.0 == name)
-            .map(|pair| &*pair.1)
+        self.query.iter().filter(move |pair| pair.0 == name).map(|pair| &*pair.1)
     }
 
     fn parameter(&self, name: &'static str) -> Option<&str> {
@@ -183,15 +164,11 @@ impl Call<'_> {
     }
 
     fn flag(&self, name: &'static str) -> bool {
-        self.parameter(name)
-            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        self.parameter(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
     fn body<T: DeserializeOwned>(&self) -> Result<T> {
-        let body = self
-            .body
-            .strip_prefix("\u{feff}".as_bytes())
-            .unwrap_or(self.body);
+        let body = self.body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(self.body);
         serde_json::from_slice(body)
             .or_else(|error| reject(400, format!("The body is invalid: {error}")))
     }
@@ -199,10 +176,9 @@ impl Call<'_> {
     fn require(&self, right: Right, scope: &str) -> Result<()> {
         match subject::topic(scope) {
             topic if self.rights.allows(right, topic) => Ok(()),
-            Some(topic) => reject(
-                40301,
-                format!("Subject '{scope}' needs {right:?} on the topic {topic}"),
-            ),
+            Some(topic) => {
+                reject(40301, format!("Subject '{scope}' needs {right:?} on the topic {topic}"))
+            }
             None => reject(40301, format!("The request needs {right:?} on the cluster")),
         }
     }
@@ -237,10 +213,8 @@ impl Call<'_> {
         if kind != Kind::Context && !scope.is_empty() {
             value["subject"] = scope.into();
         }
-        self.records.push((
-            record::key(kind, scope, version),
-            Some(value.to_string().into_bytes()),
-        ));
+        self.records
+            .push((record::key(kind, scope, version), Some(value.to_string().into_bytes())));
     }
 
     /// Writes a tombstone for every spelling of a key. Otherwise a record would return after compaction.

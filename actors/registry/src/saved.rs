@@ -106,9 +106,8 @@ fn placed(state: &State, saved: &State) -> Vec<Version> {
         let mut version = Version::clone(one);
         if state.versions.get(key).is_some_and(|own| own.id != one.id) {
             let last_of = |of: &State| of.all(&key.0).next_back().map_or(0, |last| last.version);
-            let last = last_numbers
-                .entry(&key.0)
-                .or_insert_with(|| last_of(state).max(last_of(saved)));
+            let last =
+                last_numbers.entry(&key.0).or_insert_with(|| last_of(state).max(last_of(saved)));
             let mut same_id = state.with_id(one.context(), one.id);
             let known = same_id.find(|own| own.subject == one.subject);
             *last = last.saturating_add(known.is_none().into());
@@ -208,10 +207,7 @@ impl Union {
             }
             // Only its id and its schema count, and several versions may have one number.
             let number = i32::try_from(ambiguous.versions.len()).unwrap_or(i32::MAX);
-            ambiguous.insert(Version {
-                version: number,
-                ..version
-            });
+            ambiguous.insert(Version { version: number, ..version });
         }
         Self { state, ambiguous }
     }
@@ -219,9 +215,7 @@ impl Union {
     /// Lists the ids that are not imported, because nothing shows which of their schemas the records have.
     pub(crate) fn ambiguous_ids(&self) -> Option<String> {
         let versions = self.ambiguous.versions.values();
-        let ids: BTreeSet<_> = versions
-            .map(|one| format!("{}{}", one.context(), one.id))
-            .collect();
+        let ids: BTreeSet<_> = versions.map(|one| format!("{}{}", one.context(), one.id)).collect();
         (!ids.is_empty()).then(|| list(ids))
     }
 
@@ -277,10 +271,7 @@ impl Union {
     }
 
     fn check_contexts(&self, state: &State) -> Result<(), Rejection> {
-        let all = state
-            .highest_ids
-            .keys()
-            .chain(self.state.highest_ids.keys());
+        let all = state.highest_ids.keys().chain(self.state.highest_ids.keys());
         let named: BTreeSet<_> = all.filter(|context| context.starts_with(":.")).collect();
         if named.len() <= MAX_CONTEXTS {
             return Ok(());

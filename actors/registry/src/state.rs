@@ -44,8 +44,7 @@ pub(crate) struct State {
 
 fn find<T: Ord + Clone>(index: &Index<T>, value: T) -> impl Iterator<Item = &Version> {
     let from = index.range((value.clone(), (Arc::<str>::default(), i32::MIN))..);
-    from.take_while(move |(key, _)| key.0 == value)
-        .map(|(_, version)| &**version)
+    from.take_while(move |(key, _)| key.0 == value).map(|(_, version)| &**version)
 }
 
 pub(crate) fn keys_of(subject: &str) -> std::ops::RangeInclusive<VersionKey> {
@@ -73,9 +72,7 @@ impl State {
     ) -> Result<(), Box<dyn std::error::Error>> {
         let key: Key = serde_json::from_slice(raw)?;
         if key.seq.is_some() {
-            return Err(
-                "Redpanda wrote it; import its schemas through the REST API instead".into(),
-            );
+            return Err("Redpanda wrote it; import its schemas through the REST API instead".into());
         }
         let scope = match (key.keytype, key.context) {
             (Kind::Context, Some(context)) => subject::prefix(&context),
@@ -100,15 +97,10 @@ impl State {
                 let last = serde_json::from_slice::<Value>(value)?["version"]
                     .as_i64()
                     .ok_or("it has no version")?;
-                for version in self
-                    .clone()
-                    .live(&scope)
-                    .filter(|one| i64::from(one.version) <= last)
+                for version in
+                    self.clone().live(&scope).filter(|one| i64::from(one.version) <= last)
                 {
-                    self.insert(Version {
-                        deleted: true,
-                        ..version.clone()
-                    });
+                    self.insert(Version { deleted: true, ..version.clone() });
                 }
             }
             (Kind::ClearSubject, Some(_)) => {
@@ -138,8 +130,7 @@ impl State {
             Some(mut fields) => {
                 if let Some(ids) = fields.remove(IDS_FIELD).filter(|_| scope == IDS_SUBJECT) {
                     let ids: std::collections::BTreeMap<String, i32> = serde_json::from_value(ids)?;
-                    ids.iter()
-                        .for_each(|(context, id)| self.raise_id(context, *id));
+                    ids.iter().for_each(|(context, id)| self.raise_id(context, *id));
                 }
                 fields.retain(|name, value| {
                     !value.is_null() && !["subject", "ts", "offset"].contains(&&**name)
@@ -164,13 +155,10 @@ impl State {
         self.remove_from_indexes(&key, old);
         self.raise_id(version.context(), version.id);
         self.text_bytes += version.bytes();
-        self.by_id
-            .insert((version.id, key.clone()), version.clone());
-        self.by_guid
-            .insert((version.guid, key.clone()), version.clone());
+        self.by_id.insert((version.id, key.clone()), version.clone());
+        self.by_guid.insert((version.guid, key.clone()), version.clone());
         for reference in &version.references {
-            self.by_reference
-                .insert((version.target(reference), key.clone()), version.clone());
+            self.by_reference.insert((version.target(reference), key.clone()), version.clone());
         }
     }
 
@@ -188,8 +176,7 @@ impl State {
         self.by_id.remove(&(version.id, key.clone()));
         self.by_guid.remove(&(version.guid, key.clone()));
         for reference in &version.references {
-            self.by_reference
-                .remove(&(version.target(reference), key.clone()));
+            self.by_reference.remove(&(version.target(reference), key.clone()));
         }
     }
 
@@ -206,9 +193,7 @@ impl State {
     pub(crate) fn check_readable(&self) -> Result<(), String> {
         self.unreadable.get_min().map_or(Ok(()), |(key, reason)| {
             let key = String::from_utf8_lossy(key);
-            Err(format!(
-                "the record of _schemas with the key {key:.300} is unreadable: {reason}"
-            ))
+            Err(format!("the record of _schemas with the key {key:.300} is unreadable: {reason}"))
         })
     }
 
@@ -217,9 +202,7 @@ impl State {
         &'a self,
         subject: &str,
     ) -> impl DoubleEndedIterator<Item = &'a Version> + use<'a> {
-        self.versions
-            .range(keys_of(subject))
-            .map(|(_, version)| &**version)
+        self.versions.range(keys_of(subject)).map(|(_, version)| &**version)
     }
 
     pub(crate) fn live<'a>(
@@ -235,10 +218,7 @@ impl State {
         prefix: &str,
     ) -> impl Iterator<Item = &'a Version> + use<'a> {
         let prefix = Arc::<str>::from(prefix);
-        let from = self
-            .versions
-            .range((prefix.clone(), i32::MIN)..)
-            .map(|(_, version)| &**version);
+        let from = self.versions.range((prefix.clone(), i32::MIN)..).map(|(_, version)| &**version);
         from.take_while(move |version| version.subject.starts_with(&*prefix))
     }
 
@@ -266,36 +246,22 @@ impl State {
     }
 
     pub(crate) fn setting(&self, kind: Kind, scope: &str) -> Option<&Object> {
-        self.settings
-            .get(&(kind, scope.to_owned()))
-            .map(Arc::as_ref)
+        self.settings.get(&(kind, scope.to_owned())).map(Arc::as_ref)
     }
 
     /// The spellings of a key that the topic may have, ours last.
     pub(crate) fn spellings(&self, ours: Vec<u8>) -> Vec<Vec<u8>> {
-        let others = self
-            .spellings
-            .range((ours.clone(), Vec::new())..)
-            .take_while(|pair| pair.0 == ours);
-        others
-            .map(|pair| pair.1.clone())
-            .chain([ours.clone()])
-            .collect()
+        let others =
+            self.spellings.range((ours.clone(), Vec::new())..).take_while(|pair| pair.0 == ours);
+        others.map(|pair| pair.1.clone()).chain([ours.clone()]).collect()
     }
 
     /// The direct and indirect references of a version.
     pub(crate) fn imports<'a>(&'a self, version: &'a Version) -> Result<Imports<'a>, Error> {
         let mut imports = Vec::new();
         self.add_imports(version, 0, &mut BTreeSet::new(), &mut imports)?;
-        if imports
-            .iter()
-            .map(|(_, one)| one.schema.len())
-            .sum::<usize>()
-            > MAX_IMPORT_BYTES
-        {
-            return Err(Error::new(format!(
-                "its references exceed {MAX_IMPORT_BYTES} bytes"
-            )));
+        if imports.iter().map(|(_, one)| one.schema.len()).sum::<usize>() > MAX_IMPORT_BYTES {
+            return Err(Error::new(format!("its references exceed {MAX_IMPORT_BYTES} bytes")));
         }
         Ok(imports)
     }
@@ -317,10 +283,7 @@ impl State {
             if seen.insert(&reference.name) {
                 let key = version.target(reference);
                 let missing = || {
-                    Error::new(format!(
-                        "it refers to the missing version {} of '{}'",
-                        key.1, key.0
-                    ))
+                    Error::new(format!("it refers to the missing version {} of '{}'", key.1, key.0))
                 };
                 let target = self.versions.get(&key).ok_or_else(missing)?;
                 self.add_imports(target, depth + 1, seen, imports)?;
@@ -336,12 +299,7 @@ pub(crate) fn parse(
     imports: &Imports<'_>,
     strict: bool,
 ) -> Result<Schema, Error> {
-    let imports: Vec<_> = imports
-        .iter()
-        .map(|(name, one)| Import {
-            name,
-            text: &one.schema,
-        })
-        .collect();
+    let imports: Vec<_> =
+        imports.iter().map(|(name, one)| Import { name, text: &one.schema }).collect();
     Schema::parse(version.schema_type, &version.schema, &imports, strict)
 }

@@ -35,8 +35,6 @@ pub(crate) fn qualify(context: &str, subject: &str) -> String {
 
 /// The topic whose ACLs a subject has. A whole context has those of the cluster.
 pub(crate) fn topic(subject: &str) -> Option<&str> {
-    let topic = subject
-        .strip_suffix("-key")
-        .or_else(|| subject.strip_suffix("-value"));
+    let topic = subject.strip_suffix("-key").or_else(|| subject.strip_suffix("-value"));
     (!split(subject).1.is_empty()).then_some(topic.unwrap_or(subject))
 }

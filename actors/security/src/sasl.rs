@@ -85,11 +85,7 @@ pub struct Identity {
 impl Identity {
     /// Returns the identity of a user whose credential does not expire.
     pub fn user(name: &str) -> Self {
-        Self {
-            principal: format!("User:{name}"),
-            expires_ms: None,
-            is_delegated: false,
-        }
+        Self { principal: format!("User:{name}"), expires_ms: None, is_delegated: false }
     }
 }
 

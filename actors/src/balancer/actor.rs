@@ -92,12 +92,7 @@ impl Balancer {
             return state;
         }
         let before = node.balancer.get();
-        for problem in decision
-            .status
-            .problems
-            .iter()
-            .filter(|_| before.problems.is_empty())
-        {
+        for problem in decision.status.problems.iter().filter(|_| before.problems.is_empty()) {
             tracing::warn!("{problem}");
         }
         self.submit(&mut state, &image, decision.requests).await;
@@ -149,10 +144,7 @@ fn log(image: &MetadataImage, request: &BalancerRequest) {
     let Some(topic) = image.topic_by_id(topic_id) else {
         return;
     };
-    let (one, event) = match (
-        &request.step,
-        balancer_moves::in_progress(image, request.key),
-    ) {
+    let (one, event) = match (&request.step, balancer_moves::in_progress(image, request.key)) {
         (Step::Start(one), _) => (*one, "started"),
         (Step::End, Some(one)) => (one, "cancelled"),
         (Step::End | Step::Prefer(_), _) => return,

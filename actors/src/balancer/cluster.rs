@@ -78,16 +78,9 @@ impl<'a> Cluster<'a> {
         let obstacle = inputs.obstacle(key, image);
         let mut target = image.replicas.clone();
         target.retain(|id| !image.removing_replicas.contains(id));
-        let holders = image
-            .replicas
-            .iter()
-            .filter(|id| !image.adding_replicas.contains(id));
-        let mut lagging = Vec::from_iter(
-            holders
-                .clone()
-                .copied()
-                .filter(|id| !image.isr.contains(id)),
-        );
+        let holders = image.replicas.iter().filter(|id| !image.adding_replicas.contains(id));
+        let mut lagging =
+            Vec::from_iter(holders.clone().copied().filter(|id| !image.isr.contains(id)));
         for &id in &lagging {
             let name = TopicPartition::new(topic.name.clone(), index);
             if self.has_unusable_disk(inputs, id, &name, image) {
@@ -95,8 +88,7 @@ impl<'a> Cluster<'a> {
             }
         }
         lagging.retain(|_| obstacle.is_none());
-        self.down
-            .extend(holders.filter(|id| !inputs.image.is_active(**id)));
+        self.down.extend(holders.filter(|id| !inputs.image.is_active(**id)));
         self.indexes.insert(key, self.partitions.len());
         self.placements.push(Placement {
             is_fixed: obstacle.is_some() || image.isr.len() < image.replicas.len(),
@@ -104,11 +96,7 @@ impl<'a> Cluster<'a> {
             unfit: inputs.restrictions.unfit_for(&topic.name),
             ..Placement::new(topic.name.clone(), index, target)
         });
-        self.partitions.push(Partition {
-            key,
-            image,
-            obstacle,
-        });
+        self.partitions.push(Partition { key, image, obstacle });
     }
 
     /// Whether a live broker has a replica on a disk that has failed or is full.
@@ -137,17 +125,11 @@ impl<'a> Cluster<'a> {
 impl Inputs {
     pub(super) fn replica(&self, node: NodeId, key: Key) -> Option<&Replica> {
         let survey = self.surveys.get(&node)?.as_ref().ok()?;
-        survey
-            .replicas
-            .get(&key)
-            .filter(|one| survey.disks.contains_key(&one.disk))
+        survey.replicas.get(&key).filter(|one| survey.disks.contains_key(&one.disk))
     }
 
     fn obstacle(&self, key: Key, partition: &PartitionImage) -> Option<Obstacle> {
-        let mut replicas = partition
-            .replicas
-            .iter()
-            .filter_map(|id| self.replica(*id, key));
+        let mut replicas = partition.replicas.iter().filter_map(|id| self.replica(*id, key));
         if partition.is_reassigning() {
             let own = balancer_moves::in_progress(&self.image, key);
             Some(own.map_or(Obstacle::Reassignment, |_| Obstacle::OwnMove))
@@ -189,10 +171,7 @@ impl Inputs {
     fn disks(&self, survey: &Survey) -> Vec<Disk> {
         let named = |((topic_id, index), replica): (&Key, &Replica)| {
             let topic = self.image.topic_by_id(*topic_id)?;
-            Some((
-                TopicPartition::new(topic.name.clone(), *index),
-                replica.bytes,
-            ))
+            Some((TopicPartition::new(topic.name.clone(), *index), replica.bytes))
         };
         let disk = |(disk, (total, free)): (&usize, &(u64, u64))| {
             let held = survey.replicas.iter().filter(|(_, one)| one.disk == *disk);

@@ -44,9 +44,7 @@ impl Cluster<'_> {
             }
             for (index, shortage) in placement::decommission(&mut plan, node, &mut nodes) {
                 let cause = explain_shortage(shortage, &plan[index]);
-                left.entry((node, cause))
-                    .or_default()
-                    .push(plan[index].name());
+                left.entry((node, cause)).or_default().push(plan[index].name());
             }
         }
         let mut moves = self.moves_to(&plan, Reason::Repair);
@@ -85,11 +83,7 @@ impl Cluster<'_> {
         let mut plan = self.placements.clone();
         plan.iter_mut().for_each(|one| one.is_fixed = false);
         placement::relieve(&mut plan, &mut self.nodes.clone());
-        if self
-            .moves_to(&plan, Reason::Disk)
-            .iter()
-            .any(|(_, one)| one.from == node)
-        {
+        if self.moves_to(&plan, Reason::Disk).iter().any(|(_, one)| one.from == node) {
             return "Its partitions cannot move while they are reassigned or postponed, report lost records, or lack a \
                     leader or another in-sync replica. Resolve that first";
         }
@@ -119,9 +113,7 @@ impl Cluster<'_> {
         placement::even_leaders(&mut plan, &self.nodes.ids);
         let pairs = plan.iter().zip(&self.placements).zip(&self.partitions);
         let changed = pairs.filter(|((new, old), _)| new.replicas.first() != old.replicas.first());
-        changed
-            .map(|((new, _), one)| (one.key, new.replicas[0]))
-            .collect()
+        changed.map(|((new, _), one)| (one.key, new.replicas[0])).collect()
     }
 
     fn without(&self, held: &BTreeSet<Key>) -> Vec<Placement> {
@@ -136,11 +128,7 @@ impl Cluster<'_> {
     pub(super) fn is_uneven(&self, counted: fn(&[NodeId]) -> &[NodeId]) -> bool {
         let mut counts: BTreeMap<NodeId, usize> =
             self.nodes.ids.iter().map(|id| (*id, 0)).collect();
-        for node in self
-            .placements
-            .iter()
-            .flat_map(|one| counted(&one.replicas))
-        {
+        for node in self.placements.iter().flat_map(|one| counted(&one.replicas)) {
             counts.entry(*node).and_modify(|count| *count += 1);
         }
         let extremes = counts.values().max().zip(counts.values().min());
@@ -173,12 +161,7 @@ impl Cluster<'_> {
 
 fn explain_shortage(shortage: Shortage, partition: &Placement) -> &'static str {
     match shortage {
-        Shortage::Nodes
-            if partition
-                .unfit
-                .iter()
-                .any(|id| !partition.replicas.contains(id)) =>
-        {
+        Shortage::Nodes if partition.unfit.iter().any(|id| !partition.replicas.contains(id)) => {
             "The nodes that could take them are decommissioned or cannot use the remote store. Add a node, undrain \
              one, or repair its access to the store"
         }
@@ -212,11 +195,7 @@ fn explain(obstacle: Obstacle) -> Option<&'static str> {
 /// Names the first few partitions, with those of internal topics last.
 pub(super) fn list(mut partitions: Vec<TopicPartition>) -> String {
     partitions.sort_by_key(|one| (!is_user_topic(&one.topic), one.clone()));
-    let named: Vec<_> = partitions
-        .iter()
-        .take(NAMED)
-        .map(ToString::to_string)
-        .collect();
+    let named: Vec<_> = partitions.iter().take(NAMED).map(ToString::to_string).collect();
     match partitions.len() - named.len() {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),

@@ -63,16 +63,11 @@ impl Settings {
     pub(super) fn of(image: &MetadataImage, layers: BrokerLayers<'_>) -> Self {
         let number = |name| {
             let value = layers.value(name).and_then(|value| value.as_i64());
-            value
-                .expect("the setting is a number with a default")
-                .unsigned_abs()
+            value.expect("the setting is a number with a default").unsigned_abs()
         };
         let mode = balancer_mode::in_force(image, layers);
         let entries = layers.value(BalancerStatus::EXCLUDED_NODES);
-        let entries = entries
-            .as_ref()
-            .and_then(Value::as_list)
-            .unwrap_or_default();
+        let entries = entries.as_ref().and_then(Value::as_list).unwrap_or_default();
         let ids = entries.iter().map(|entry| entry.parse::<NodeId>());
         Self {
             mode: [Mode::Repair, Mode::Balance]

@@ -102,10 +102,7 @@ struct Term {
 
 impl State {
     pub(super) fn new(now: Duration) -> Self {
-        Self {
-            started_at: now,
-            ..Self::default()
-        }
+        Self { started_at: now, ..Self::default() }
     }
 
     /// Notes which brokers are up.
@@ -116,33 +113,20 @@ impl State {
 
     /// Discards what another controller may have outdated.
     pub(super) fn begin_term(&mut self, now: Duration) {
-        self.term = Term {
-            began_at: now,
-            unsettled_at: now,
-            ..Term::default()
-        };
+        self.term = Term { began_at: now, unsettled_at: now, ..Term::default() };
     }
 
     /// Whether the last round had these settings.
     pub(super) fn has_used(&self, settings: &Settings) -> bool {
-        self.term
-            .last
-            .as_ref()
-            .is_some_and(|(used, _)| used == settings)
+        self.term.last.as_ref().is_some_and(|(used, _)| used == settings)
     }
 
     /// Whether the interval has passed, the settings have changed, or a move has finished.
     pub(super) fn is_due(&self, image: &MetadataImage, settings: &Settings, now: Duration) -> bool {
         let has_finished = |key| balancer_moves::in_progress(image, key).is_none();
         !self.has_used(settings)
-            || self
-                .term
-                .last
-                .as_ref()
-                .is_some_and(|(_, at)| now >= *at + settings.interval)
-            || balancer_moves::recorded(image)
-                .into_iter()
-                .any(has_finished)
+            || self.term.last.as_ref().is_some_and(|(_, at)| now >= *at + settings.interval)
+            || balancer_moves::recorded(image).into_iter().any(has_finished)
     }
 
     /// Leaves a partition alone for a while, so that the others continue, and reports why.
@@ -164,10 +148,7 @@ impl State {
             self.term.stranded_at.clear();
             return Decision {
                 requests: Vec::new(),
-                status: BalancerStatus {
-                    problems,
-                    ..settings.status(off())
-                },
+                status: BalancerStatus { problems, ..settings.status(off()) },
             };
         }
         self.term.follow(inputs);
@@ -186,19 +167,12 @@ impl State {
         problems.append(&mut round.problems);
         problems.extend(self.term.postponements(&round.cluster));
         let status = BalancerStatus {
-            moves: round
-                .running
-                .iter()
-                .map(|(key, one)| round.describe(*key, *one))
-                .collect(),
+            moves: round.running.iter().map(|(key, one)| round.describe(*key, *one)).collect(),
             planned: round.waiting_repairs + self.term.queue.len(),
             problems,
             ..settings.status(summary)
         };
-        Decision {
-            requests: round.requests,
-            status,
-        }
+        Decision { requests: round.requests, status }
     }
 }
 
@@ -223,8 +197,7 @@ impl Term {
                 let Some((old, new)) = old.zip(new).filter(|(old, new)| old != new) else {
                     continue;
                 };
-                self.left_at
-                    .extend(old.difference(&new).map(|node| (*node, now)));
+                self.left_at.extend(old.difference(&new).map(|node| (*node, now)));
                 if balancer_moves::record_of(image, key).is_none() && !self.ended.contains(&key) {
                     self.held.insert(key, now);
                 }

@@ -63,14 +63,8 @@ pub(super) fn serve(node: &NodeHandle) {
 /// Describes the disks, and the next replicas after a key. Blocks.
 fn page(logs: &LogManager, routing: &RoutingTable, after: Option<Key>) -> Result<Survey, String> {
     let mut survey = Survey::default();
-    for (index, dir) in logs
-        .directories()
-        .enumerate()
-        .filter(|(_, dir)| !dir.is_offline())
-    {
-        let (free, total) = logs
-            .space_bytes(dir)
-            .ok_or("the free space of a disk is unknown")?;
+    for (index, dir) in logs.directories().enumerate().filter(|(_, dir)| !dir.is_offline()) {
+        let (free, total) = logs.space_bytes(dir).ok_or("the free space of a disk is unknown")?;
         survey.disks.insert(index, (total, free));
     }
     if survey.disks.is_empty() {
@@ -90,9 +84,7 @@ fn page(logs: &LogManager, routing: &RoutingTable, after: Option<Key>) -> Result
         };
         Some((key(log), replica))
     };
-    survey
-        .replicas
-        .extend(all.iter().filter_map(describe).take(PAGE));
+    survey.replicas.extend(all.iter().filter_map(describe).take(PAGE));
     Ok(survey)
 }
 
@@ -131,17 +123,10 @@ mod tests {
 
     #[test]
     fn a_full_page_of_the_largest_values_fits_in_a_message() {
-        let replica = Replica {
-            disk: 999,
-            bytes: u64::MAX,
-            end: Offset::MAX,
-            has_loss: true,
-        };
+        let replica = Replica { disk: 999, bytes: u64::MAX, end: Offset::MAX, has_loss: true };
         let entry = |index| ((Uuid([0xff; 16]), i32::MAX - index as i32), replica);
         let page = Survey {
-            disks: (0..1_000)
-                .map(|index| (index, (u64::MAX, u64::MAX)))
-                .collect(),
+            disks: (0..1_000).map(|index| (index, (u64::MAX, u64::MAX))).collect(),
             replicas: (0..PAGE).map(entry).collect(),
         };
         let encoded = encode(&page, MAX_MESSAGE_BYTES).unwrap();

@@ -34,10 +34,7 @@ fn lose(model: &mut Model, id: NodeId) {
 
 fn assert_problem(model: &Model, part: &str) {
     let problems = &model.status.problems;
-    assert!(
-        problems.iter().any(|one| one.contains(part)),
-        "{problems:?}"
-    );
+    assert!(problems.iter().any(|one| one.contains(part)), "{problems:?}");
 }
 
 fn assert_still(model: &mut Model, rounds: usize) {
@@ -54,10 +51,7 @@ fn a_lost_brokers_replicas_are_rebuilt_after_the_wait_also_across_failovers() {
         model.fail_over();
         model.run(1);
     }
-    assert_eq!(
-        [1, 2, 3, 4, 5].map(|id| model.count(id)),
-        [15, 15, 15, 15, 0]
-    );
+    assert_eq!([1, 2, 3, 4, 5].map(|id| model.count(id)), [15, 15, 15, 15, 0]);
     assert_eq!(model.started.len(), 12);
     assert!(model.status.summary.contains("odeon node decommission 5"));
 }
@@ -119,14 +113,8 @@ fn what_cannot_be_repaired_is_named_and_the_rest_is_repaired() {
     model.run(10);
     assert_problem(&model, "t-0 that are on node 1. They have no leader");
     assert_problem(&model, "t-2 that are on node 1. No other live node");
-    assert_problem(
-        &model,
-        "t-3 that are on node 1. The other nodes lack disk space",
-    );
-    assert_problem(
-        &model,
-        "t-4 that are on node 1. Their other replicas report lost",
-    );
+    assert_problem(&model, "t-3 that are on node 1. The other nodes lack disk space");
+    assert_problem(&model, "t-4 that are on node 1. Their other replicas report lost");
     assert_eq!(model.count(1), 4);
 }
 
@@ -157,20 +145,13 @@ fn a_repair_gives_up_a_rack_only_if_it_must_and_the_rack_is_restored_later() {
     assert_eq!(model.count(3), 0);
     model.broker(3).is_down = false;
     model.run(20);
-    assert!(
-        model
-            .partitions
-            .iter()
-            .all(|one| model.racks(&one.replicas) == 3)
-    );
+    assert!(model.partitions.iter().all(|one| model.racks(&one.replicas) == 3));
 }
 
 #[test]
 fn a_new_broker_gets_its_share_of_replicas_bytes_and_leaders_only_in_balance_mode() {
     let mut model = Model::new("repair", 3, 16);
-    model.partitions[12..]
-        .iter_mut()
-        .for_each(|one| one.size = 100);
+    model.partitions[12..].iter_mut().for_each(|one| one.size = 100);
     model.speed = 100;
     model.broker(4).capacity = 1_000;
     assert_still(&mut model, 10);
@@ -178,14 +159,7 @@ fn a_new_broker_gets_its_share_of_replicas_bytes_and_leaders_only_in_balance_mod
     model.run(30);
     assert_eq!([1, 2, 3, 4].map(|id| model.count(id)), [12; 4]);
     assert_eq!([1, 2, 3, 4].map(|id| model.used(id, true)), [390; 4]);
-    assert_eq!(
-        model
-            .partitions
-            .iter()
-            .filter(|one| one.replicas[0] == 4)
-            .count(),
-        4
-    );
+    assert_eq!(model.partitions.iter().filter(|one| one.replicas[0] == 4).count(), 4);
     assert_still(&mut model, 20);
 }
 
@@ -213,10 +187,7 @@ fn a_broker_of_an_older_release_or_at_its_limit_gets_no_more_replicas() {
     model.broker(4).is_old_release = true;
     assert_still(&mut model, 10);
     assert!(model.status.summary.contains("older release"));
-    assert_eq!(
-        model.status.problems, [""; 0],
-        "a rolling upgrade waits for health"
-    );
+    assert_eq!(model.status.problems, [""; 0], "a rolling upgrade waits for health");
     model.broker(4).is_old_release = false;
     model.run(20);
     assert_eq!(model.count(4), 4);
@@ -239,18 +210,8 @@ fn a_full_disk_is_relieved_once_although_its_files_are_deleted_later() {
 #[test]
 fn an_operators_reassignment_is_neither_changed_nor_undone() {
     let mut model = Model::new("balance", 3, 1);
-    model.partitions = vec![
-        Partition {
-            replicas: vec![2],
-            size: 10,
-            ..Partition::default()
-        };
-        2
-    ];
-    model
-        .partitions
-        .iter_mut()
-        .for_each(|one| one.moving = Some((2, 1, 0)));
+    model.partitions = vec![Partition { replicas: vec![2], size: 10, ..Partition::default() }; 2];
+    model.partitions.iter_mut().for_each(|one| one.moving = Some((2, 1, 0)));
     model.speed = 0;
     assert_still(&mut model, STALL * 2);
     model.speed = 10;
@@ -284,10 +245,7 @@ fn random_cluster(rng: &Rng) -> Model {
         one.replicas.truncate(1 + rng.below(5) as usize);
     }
     for id in 1..=brokers + rng.below(3) as NodeId {
-        model.broker(id).rack = "abc"
-            .chars()
-            .nth(rng.below(4) as usize)
-            .filter(|_| has_racks);
+        model.broker(id).rack = "abc".chars().nth(rng.below(4) as usize).filter(|_| has_racks);
         model.broker(id).condition.lacks_store = rng.below(10) == 0;
         let capacity = model.used(id, true) + 20 + rng.below(600);
         model.broker(id).capacity = capacity;
@@ -307,10 +265,7 @@ fn after_random_events_the_moves_end_and_whatever_remains_is_reported() {
             let id = 1 + rng.below(model.brokers.len() as u64) as NodeId;
             match rng.below(6) {
                 0 => model.broker(id).is_down = true,
-                1 | 2 => model
-                    .brokers
-                    .values_mut()
-                    .for_each(|one| one.is_down = false),
+                1 | 2 => model.brokers.values_mut().for_each(|one| one.is_down = false),
                 3 => model.broker(id).other_files = rng.below(model.brokers[&id].capacity),
                 4 => model.set("excluded.nodes", &id.to_string()),
                 _ => model.fail_over(),
@@ -325,10 +280,8 @@ fn after_random_events_the_moves_end_and_whatever_remains_is_reported() {
         model.run(30);
         model.fail_over();
         assert_still(&mut model, 15);
-        for (id, broker) in model
-            .brokers
-            .iter()
-            .filter(|(id, _)| !model.status.excluded.contains(id))
+        for (id, broker) in
+            model.brokers.iter().filter(|(id, _)| !model.status.excluded.contains(id))
         {
             let is_full = !broker.is_down && model.used(*id, true) * 100 > broker.capacity * 80;
             let is_wrong = is_full || broker.is_down && model.count(*id) > 0;

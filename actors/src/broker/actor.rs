@@ -186,11 +186,7 @@ impl Actor for BrokerActor {
             arguments.clock.clone(),
             arguments.blocking,
             arguments.data.clone(),
-            arguments
-                .config
-                .replication
-                .replica_selector_class
-                .is_some(),
+            arguments.config.replication.replica_selector_class.is_some(),
         );
         server.serve(&*arguments.mesh);
         handover::serve(&arguments);
@@ -270,9 +266,8 @@ impl BrokerState {
         let new = actions(self.arguments.node_id, &acted_on, &image);
         self.log_offline_replicas(&new);
         // Deletions run first, because a new topic may have the name of a deleted one.
-        let (deletions, others) = new
-            .into_iter()
-            .partition(|action| matches!(action, Action::Delete(_)));
+        let (deletions, others) =
+            new.into_iter().partition(|action| matches!(action, Action::Delete(_)));
         for actions in [deletions, others] {
             retries.extend(self.act_on_all(&wanted, actions).await);
         }
@@ -303,10 +298,8 @@ impl BrokerState {
     fn forget_offsets(&self, image: &MetadataImage) {
         let delta = MetadataDelta::between(&self.acted_on.get(), image);
         let gone = delta.deleted_topics.iter().map(|topic| &*topic.name);
-        let gone: Vec<String> = gone
-            .filter(|name| image.topic(name).is_none())
-            .map(str::to_owned)
-            .collect();
+        let gone: Vec<String> =
+            gone.filter(|name| image.topic(name).is_none()).map(str::to_owned).collect();
         if !gone.is_empty() {
             self.arguments.coordinators.groups.topics_deleted(&gone);
         }
@@ -323,12 +316,7 @@ impl BrokerState {
             Err(_) => BTreeSet::new(),
         };
         let followed = routing.followers().into_iter().map(|one| one.view);
-        for view in routing
-            .all()
-            .into_iter()
-            .map(|route| route.view)
-            .chain(followed)
-        {
+        for view in routing.all().into_iter().map(|route| route.view).chain(followed) {
             let which = Which {
                 topic: view.topic.clone(),
                 topic_id: view.topic_id,
@@ -338,9 +326,7 @@ impl BrokerState {
                 self.stop(&which).await;
             }
         }
-        arguments
-            .fetchers
-            .retain(|source| living.contains(&*fetcher::child_name(source)));
+        arguments.fetchers.retain(|source| living.contains(&*fetcher::child_name(source)));
         arguments.coordinators.forget_the_dead().await;
     }
 
@@ -374,9 +360,7 @@ impl BrokerState {
         let (node, suspension) = (self.arguments.node_id, self.arguments.routing.suspension());
         match &action {
             Action::Lead(which, partition) | Action::Follow(which, partition)
-                if suspension
-                    .as_ref()
-                    .is_some_and(|one| one.covers(node, partition)) =>
+                if suspension.as_ref().is_some_and(|one| one.covers(node, partition)) =>
             {
                 self.stop(which).await;
                 return Some(action);

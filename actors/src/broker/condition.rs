@@ -31,10 +31,7 @@ impl ConditionMonitor {
             partitions.any(|one| one.leader != id && one.isr.contains(&id))
         };
         Condition {
-            lacks_store: broker
-                .tiering
-                .as_ref()
-                .is_some_and(|store| store.is_unusable(&image)),
+            lacks_store: broker.tiering.as_ref().is_some_and(|store| store.is_unusable(&image)),
             cannot_append: count(&APPENDING) > 0,
             unreachable_leaders: self.remember(
                 count(&FETCHING),

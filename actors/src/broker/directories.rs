@@ -57,10 +57,7 @@ fn changed_directories(
     for changed in MetadataDelta::between(before, after).topics {
         directories.extend(changed.partitions.iter().filter_map(|index| {
             let noted = changed.topic.partition(*index)?.directory(node)?;
-            Some((
-                TopicPartition::new(changed.topic.name.clone(), *index),
-                noted,
-            ))
+            Some((TopicPartition::new(changed.topic.name.clone(), *index), noted))
         }));
     }
     directories
@@ -97,10 +94,7 @@ async fn report_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)
     for (name, directory) in news {
         let topic = image.topic(&name.topic);
         let partition = topic.and_then(|topic| topic.partition(name.partition));
-        match (
-            topic,
-            partition.and_then(|partition| partition.directory(node)),
-        ) {
+        match (topic, partition.and_then(|partition| partition.directory(node))) {
             (Some(topic), Some(noted)) if noted != *directory => {
                 replicas.push((topic.id, name.partition, *directory));
             }
@@ -112,12 +106,8 @@ async fn report_once(arguments: &BrokerArguments, news: &[(TopicPartition, Uuid)
     if replicas.is_empty() {
         return Duration::ZERO;
     }
-    let request = AssignDirectories {
-        broker_id: node,
-        broker_epoch: own.epoch,
-        replicas,
-        logs: Vec::new(),
-    };
+    let request =
+        AssignDirectories { broker_id: node, broker_epoch: own.epoch, replicas, logs: Vec::new() };
     match arguments.controller.assign_directories(request).await {
         Ok(()) => LATER,
         Err(refusal) => {
@@ -136,10 +126,7 @@ pub(super) async fn report_losses(arguments: &BrokerArguments, broker_epoch: Bro
     }
     // A log without a directory has no topic id. The image has it once it shows this registration.
     let image = arguments.image.get();
-    if image
-        .broker(arguments.node_id)
-        .is_none_or(|own| own.epoch < broker_epoch)
-    {
+    if image.broker(arguments.node_id).is_none_or(|own| own.epoch < broker_epoch) {
         return false;
     }
     let lost = losses.iter().filter_map(|(name, topic_id)| {

@@ -67,12 +67,7 @@ impl Handover {
             flag.store(true, Ordering::Release);
             done();
         });
-        Self {
-            log,
-            keeps_files,
-            is_done,
-            _task: task,
-        }
+        Self { log, keeps_files, is_done, _task: task }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -92,10 +87,8 @@ async fn send(
     }
     let image = arguments.image.get();
     let partition = image.partition_by_id(log.topic_id(), log.partition().partition);
-    let leader = partition
-        .filter(|one| one.has_leader())
-        .ok_or("the partition has no leader")?
-        .leader;
+    let leader =
+        partition.filter(|one| one.has_leader()).ok_or("the partition has no leader")?.leader;
     send_to(arguments, leader, log, ranges).await
 }
 
@@ -105,19 +98,10 @@ async fn send_to(
     log: &Log,
     ranges: Vec<Range<Offset>>,
 ) -> Result<(), String> {
-    let request = LostRecords {
-        topic_id: log.topic_id(),
-        partition: log.partition().partition,
-        ranges,
-    };
-    let sent = odeon_mesh::call(
-        &*arguments.mesh,
-        node,
-        SERVICE,
-        &request,
-        DEADLINE,
-        MAX_MESSAGE_BYTES,
-    );
+    let request =
+        LostRecords { topic_id: log.topic_id(), partition: log.partition().partition, ranges };
+    let sent =
+        odeon_mesh::call(&*arguments.mesh, node, SERVICE, &request, DEADLINE, MAX_MESSAGE_BYTES);
     sent.await.map_err(|error| format!("node {node}: {error}"))
 }
 
@@ -143,17 +127,12 @@ pub(super) async fn share(arguments: BrokerArguments) {
                 continue;
             };
             for &node in &partition.replicas {
-                let state = (
-                    image.broker(node).map(|broker| broker.epoch),
-                    log.lost_ranges(),
-                );
+                let state = (image.broker(node).map(|broker| broker.epoch), log.lost_ranges());
                 let is_peer = node != arguments.node_id && image.is_active(node);
                 if earlier.get(&(key, node)) == Some(&state)
                     || is_peer
                         && !state.1.is_empty()
-                        && send_to(&arguments, node, &log, state.1.clone())
-                            .await
-                            .is_ok()
+                        && send_to(&arguments, node, &log, state.1.clone()).await.is_ok()
                 {
                     sent.insert((key, node), state);
                 }
@@ -173,20 +152,14 @@ pub(super) fn serve(arguments: &BrokerArguments) {
     peer_reports::serve(arguments);
     // The mesh outlives the node, and must not keep its log directories locked.
     let logs = Arc::downgrade(&arguments.logs);
-    let (node, image, blocking) = (
-        arguments.node_id,
-        arguments.image.clone(),
-        arguments.blocking,
-    );
+    let (node, image, blocking) = (arguments.node_id, arguments.image.clone(), arguments.blocking);
     let receive = move |from: NodeId, request: LostRecords| {
         let (logs, image) = (logs.upgrade(), image.clone());
         async move {
             let find = || {
                 let image = image.get();
                 let topic = image.topic_by_id(request.topic_id)?;
-                topic
-                    .partition(request.partition)
-                    .filter(|one| one.replicas.contains(&node))?;
+                topic.partition(request.partition).filter(|one| one.replicas.contains(&node))?;
                 let log = logs
                     .as_ref()?
                     .get(&TopicPartition::new(topic.name.clone(), request.partition))?;
@@ -197,7 +170,7 @@ pub(super) fn serve(arguments: &BrokerArguments) {
             let accepted = peer_reports::stored(&log, from, true);
             if ranges.iter().any(|range| accepted.contains(range)) {
                 return Err(
-                    "the sender has not received the acceptance of this loss yet".to_owned(),
+                    "the sender has not received the acceptance of this loss yet".to_owned()
                 );
             }
             let known = log.lost_ranges();
@@ -206,15 +179,8 @@ pub(super) fn serve(arguments: &BrokerArguments) {
                 one == new || !new.is_empty() && one.start <= new.start && new.end <= one.end
             };
             ranges.retain(|new| !known.iter().any(|one| covers(one, new)));
-            let record = move || {
-                ranges
-                    .into_iter()
-                    .try_for_each(|range| log.record_loss(range))
-            };
-            blocking
-                .run(record)
-                .await
-                .map_err(|error| error.to_string())?;
+            let record = move || ranges.into_iter().try_for_each(|range| log.record_loss(range));
+            blocking.run(record).await.map_err(|error| error.to_string())?;
             // A replica that was moved meanwhile may have been removed without a handover.
             find().map(drop).ok_or_else(|| missing.to_owned())
         }

@@ -108,10 +108,7 @@ async fn send(
     replicas: &Replicas,
     due: &[Key],
 ) {
-    let Some(own) = image
-        .broker(arguments.node_id)
-        .filter(|own| own.is_active())
-    else {
+    let Some(own) = image.broker(arguments.node_id).filter(|own| own.is_active()) else {
         return;
     };
     let describe = |key: &Key| report(arguments, image, *key, !replicas.inherited.contains(key));
@@ -139,9 +136,7 @@ fn report(
 ) -> Option<LogReport> {
     let (topic_id, partition) = key;
     let followed = arguments.routing.follower(topic_id, partition)?;
-    let log = arguments
-        .logs
-        .get(&TopicPartition::new(followed.view.topic.clone(), partition));
+    let log = arguments.logs.get(&TopicPartition::new(followed.view.topic.clone(), partition));
     let log = log.filter(|log| !log.directory().is_offline())?;
     let (offsets, reader) = (log.view(), log.reader());
     let (start, end) = (offsets.log_start(), offsets.log_end());
@@ -154,10 +149,7 @@ fn report(
         start,
         high_watermark: offsets.high_watermark(),
         end,
-        epochs: epochs
-            .take_while(|(_, end)| *end > start)
-            .take(MAX_EPOCHS)
-            .collect(),
+        epochs: epochs.take_while(|(_, end)| *end > start).take(MAX_EPOCHS).collect(),
         lost_tail: log.lost_tail(),
         is_corrupt: log.damage().is_some(),
         is_verified,

@@ -33,11 +33,7 @@ pub fn list(image: &MetadataImage, routing: &RoutingTable, log: &Log) -> Vec<Rec
     let mut all = losses::of_replica(routing, log);
     for one in log.peer_losses() {
         if !one.is_accepted && !image.is_active(one.node) {
-            all.push(RecordLoss::new(
-                log.partition().clone(),
-                LossKind::Conflict,
-                one.offsets,
-            ));
+            all.push(RecordLoss::new(log.partition().clone(), LossKind::Conflict, one.offsets));
         }
     }
     all
@@ -51,10 +47,7 @@ pub fn accept(image: &MetadataImage, routing: &RoutingTable, log: &Log) -> Resul
     let lost = log.lost_ranges();
     log.change_peer_losses(|peers| {
         peers.retain(|one| one.is_accepted || image.is_active(one.node));
-        for node in replicas(image, log)
-            .into_iter()
-            .filter(|id| !image.is_active(*id))
-        {
+        for node in replicas(image, log).into_iter().filter(|id| !image.is_active(*id)) {
             peers.retain(|one| one.node != node || !lost.contains(&one.offsets));
             peers.extend(lost.iter().cloned().map(|offsets| PeerLoss {
                 node,
@@ -90,11 +83,7 @@ fn store(
     }
     log.change_peer_losses(|peers| {
         peers.retain(|one| one.node != node || one.is_accepted && !received.contains(&one.offsets));
-        peers.extend(conflict.map(|offsets| PeerLoss {
-            node,
-            is_accepted: false,
-            offsets,
-        }));
+        peers.extend(conflict.map(|offsets| PeerLoss { node, is_accepted: false, offsets }));
     })
 }
 
@@ -155,9 +144,7 @@ pub(super) fn serve(arguments: &BrokerArguments) {
     let receive = move |from: NodeId, request: Request| {
         let (logs, image) = (logs.upgrade(), image.get());
         async move {
-            let topic = image
-                .topic_by_id(request.topic_id)
-                .ok_or("the topic is unknown")?;
+            let topic = image.topic_by_id(request.topic_id).ok_or("the topic is unknown")?;
             let name = TopicPartition::new(topic.name.clone(), request.partition);
             let log = logs.ok_or("the broker has stopped")?.get(&name);
             let Some(log) = log.filter(|log| log.topic_id() == request.topic_id) else {

@@ -23,10 +23,7 @@ pub struct Which {
 impl Which {
     /// The name of its log and of its replica's actor.
     pub fn name(&self) -> TopicPartition {
-        TopicPartition {
-            topic: self.topic.clone(),
-            partition: self.partition,
-        }
+        TopicPartition { topic: self.topic.clone(), partition: self.partition }
     }
 }
 
@@ -71,10 +68,7 @@ pub fn actions(node: NodeId, before: &MetadataImage, after: &MetadataImage) -> V
     let removed = LazyCell::new(|| removals(node, after));
     for changed in &delta.topics {
         for partition in &changed.partitions {
-            let was = changed
-                .before
-                .as_ref()
-                .and_then(|topic| topic.partition(*partition));
+            let was = changed.before.as_ref().and_then(|topic| topic.partition(*partition));
             let Some(is) = changed.topic.partition(*partition) else {
                 continue;
             };
@@ -134,8 +128,7 @@ pub fn is_stray(
 /// Returns the replicas that the metadata has removed from `node`, each with the index of its latest removal.
 pub fn removals(node: NodeId, image: &MetadataImage) -> BTreeMap<(TopicId, &TopicPartition), u64> {
     let own = image.removals().filter(|one| one.broker == node);
-    own.map(|one| ((one.topic_id, &one.partition), one.index))
-        .collect()
+    own.map(|one| ((one.topic_id, &one.partition), one.index)).collect()
 }
 
 /// Whether the replica was in sync or an unfinished copy, and its removal was the only election since, and a clean one.
@@ -176,11 +169,7 @@ fn configured(delta: &MetadataDelta, after: &MetadataImage) -> Vec<Action> {
         topic: topic.name.clone(),
         topic_id: topic.id,
     };
-    if delta
-        .configs
-        .iter()
-        .any(|resource| resource.kind == ConfigResourceType::Broker)
-    {
+    if delta.configs.iter().any(|resource| resource.kind == ConfigResourceType::Broker) {
         return after.topics().map(action).collect();
     }
     delta

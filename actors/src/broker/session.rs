@@ -80,13 +80,13 @@ impl Session {
     async fn register(&mut self) -> bool {
         let arguments = &self.arguments;
         let mut features = odeon_metadata::broker_features(arguments.tiering.is_some());
-        features.extend([LOG_REPORTS_FEATURE, HANDOFF_FEATURE].map(|name| {
-            odeon_metadata::FeatureRange {
+        features.extend(
+            [LOG_REPORTS_FEATURE, HANDOFF_FEATURE].map(|name| odeon_metadata::FeatureRange {
                 name: name.to_owned(),
                 min: 0,
                 max: 1,
-            }
-        }));
+            }),
+        );
         features
             .extend([REPLICAS, METADATA, SCHEMAS].map(|kind| kind.feature(&arguments.properties)));
         features.extend(crate::balancer_mode::feature(&arguments.properties));
@@ -114,25 +114,19 @@ impl Session {
                     return false;
                 }
                 self.broker_epoch = epoch;
-                tracing::info!(
-                    broker_epoch = epoch,
-                    "broker registered with the controller"
-                );
+                tracing::info!(broker_epoch = epoch, "broker registered with the controller");
                 true
             }
             Err(refusal) => {
                 tracing::debug!(%refusal, "broker registration failed; retrying");
                 // The node reports a missing controller itself, and decides whether a rejection ends its start.
-                let is_rejected = !matches!(
-                    refusal.code,
-                    ErrorCode::NotController | ErrorCode::RequestTimedOut
-                );
+                let is_rejected =
+                    !matches!(refusal.code, ErrorCode::NotController | ErrorCode::RequestTimedOut);
                 let status = arguments.status.get();
                 if is_rejected && status.rejection.as_ref() != Some(&refusal) {
-                    arguments.status.publish(BrokerStatus {
-                        rejection: Some(refusal),
-                        ..(*status).clone()
-                    });
+                    arguments
+                        .status
+                        .publish(BrokerStatus { rejection: Some(refusal), ..(*status).clone() });
                 }
                 false
             }
@@ -181,30 +175,17 @@ impl Session {
     /// controller.
     fn check_session_timeout(&self) {
         let arguments = &self.arguments;
-        let silence = arguments
-            .clock
-            .monotonic()
-            .saturating_sub(self.last_response_at);
+        let silence = arguments.clock.monotonic().saturating_sub(self.last_response_at);
         let status = arguments.status.get();
-        let election_ms = arguments
-            .config
-            .quorum
-            .election_timeout_ms
-            .saturating_mul(4);
+        let election_ms = arguments.config.quorum.election_timeout_ms.saturating_mul(4);
         let election = Duration::from_millis(u64::try_from(election_ms).unwrap_or(0));
         let session = liveness(&arguments.properties).session_timeout;
         if status.unfenced && silence > session + election {
-            arguments.status.publish(BrokerStatus {
-                unfenced: false,
-                ..(*status).clone()
-            });
+            arguments.status.publish(BrokerStatus { unfenced: false, ..(*status).clone() });
         }
     }
 }
 
 fn offline_dirs(logs: &LogManager) -> Vec<Uuid> {
-    logs.directories()
-        .filter(|dir| dir.is_offline())
-        .map(|dir| dir.id())
-        .collect()
+    logs.directories().filter(|dir| dir.is_offline()).map(|dir| dir.id()).collect()
 }

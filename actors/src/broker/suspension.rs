@@ -36,17 +36,12 @@ pub(super) fn actions(own: NodeId, routing: &RoutingTable, image: &MetadataImage
     let running = led.chain(routing.followers().into_iter().map(|one| one.view));
     let actions = running.filter_map(|view| {
         let partition = image.partition_by_id(view.topic_id, view.partition)?;
-        let which = Which {
-            topic: view.topic.clone(),
-            topic_id: view.topic_id,
-            partition: view.partition,
-        };
-        suspension
-            .covers(own, partition)
-            .then(|| match partition.leader == own {
-                true => Action::Lead(which, partition.clone()),
-                false => Action::Follow(which, partition.clone()),
-            })
+        let which =
+            Which { topic: view.topic.clone(), topic_id: view.topic_id, partition: view.partition };
+        suspension.covers(own, partition).then(|| match partition.leader == own {
+            true => Action::Lead(which, partition.clone()),
+            false => Action::Follow(which, partition.clone()),
+        })
     });
     actions.collect()
 }
@@ -106,10 +101,7 @@ fn serve(arguments: &BrokerArguments) {
     let respond = handler(move |caller, _| {
         let image = image.get();
         let is_fenced = image.broker(caller).is_none_or(|broker| broker.fenced);
-        let response = encode(
-            &is_fenced.then_some(image.position().index),
-            MAX_MESSAGE_BYTES,
-        );
+        let response = encode(&is_fenced.then_some(image.position().index), MAX_MESSAGE_BYTES);
         std::future::ready(response.map_err(|error| error.to_string()))
     });
     arguments.mesh.register(FENCED_AT, respond);
@@ -123,11 +115,8 @@ async fn ask_brokers(arguments: &BrokerArguments, exited: &BTreeSet<NodeId>) -> 
         return None;
     }
     let deadline = liveness(&arguments.properties).session_timeout;
-    let others: Vec<_> = image
-        .brokers()
-        .map(|broker| broker.id)
-        .filter(|id| *id != own.id)
-        .collect();
+    let others: Vec<_> =
+        image.brokers().map(|broker| broker.id).filter(|id| *id != own.id).collect();
     let ask = |id| arguments.mesh.call(id, FENCED_AT, Bytes::new(), deadline);
     let responses = join_all(others.iter().copied().map(ask)).await;
     let mut unreachable = BTreeSet::new();

@@ -27,11 +27,7 @@ fn empty() -> MetadataImage {
 
 fn topic(replicas: &[i32], leader: i32) -> Vec<MetadataRecord> {
     vec![
-        MetadataRecord::Topic(TopicRecord {
-            name: "t".into(),
-            topic_id: ID,
-            ..Default::default()
-        }),
+        MetadataRecord::Topic(TopicRecord { name: "t".into(), topic_id: ID, ..Default::default() }),
         MetadataRecord::Partition(PartitionRecord {
             partition_id: 0,
             topic_id: ID,
@@ -55,11 +51,7 @@ fn change(leader: i32, isr: &[i32]) -> MetadataRecord {
 }
 
 fn which() -> Which {
-    Which {
-        topic: "t".into(),
-        topic_id: ID,
-        partition: 0,
-    }
+    Which { topic: "t".into(), topic_id: ID, partition: 0 }
 }
 
 fn held(image: &MetadataImage) -> Arc<PartitionImage> {
@@ -69,10 +61,7 @@ fn held(image: &MetadataImage) -> Arc<PartitionImage> {
 #[test]
 fn a_new_image_reports_only_the_changed_logs_unless_a_broker_has_changed() {
     let register = |broker_id| {
-        MetadataRecord::RegisterBroker(RegisterBrokerRecord {
-            broker_id,
-            ..Default::default()
-        })
+        MetadataRecord::RegisterBroker(RegisterBrokerRecord { broker_id, ..Default::default() })
     };
     let mut records = topic(&[1, 2], -1);
     records.push(register(NODE));
@@ -95,10 +84,8 @@ fn a_new_image_reports_only_the_changed_logs_unless_a_broker_has_changed() {
     assert_eq!(step(vec![second]), (vec![1], 2, 1));
     assert_eq!(step(vec![register(2)]), (vec![0, 1], 2, 1));
     assert_eq!(step(vec![change(2, &[2])]), (vec![], 1, 0));
-    let delete = MetadataRecord::RemoveTopic(RemoveTopicRecord {
-        topic_id: ID,
-        ..Default::default()
-    });
+    let delete =
+        MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: ID, ..Default::default() });
     assert_eq!(step(vec![delete]), (vec![], 0, 0));
 }
 
@@ -164,10 +151,8 @@ fn a_replica_that_is_taken_away_is_deleted_and_one_that_is_added_follows() {
 #[test]
 fn a_deleted_topic_takes_its_files_along_and_its_successor_starts_anew() {
     let before = apply(&empty(), topic(&[1], 1));
-    let gone = MetadataRecord::RemoveTopic(RemoveTopicRecord {
-        topic_id: ID,
-        ..Default::default()
-    });
+    let gone =
+        MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: ID, ..Default::default() });
     let after = apply(&before, vec![gone]);
     assert_eq!(actions(NODE, &before, &after), [Action::Delete(which())]);
 }
@@ -184,15 +169,9 @@ fn a_topics_settings_reach_its_leaders_and_the_brokers_settings_reach_all() {
             ..Default::default()
         })
     };
-    let configure = Action::Configure {
-        topic: "t".into(),
-        topic_id: ID,
-    };
+    let configure = Action::Configure { topic: "t".into(), topic_id: ID };
     let topic_set = apply(&before, vec![set(2, "t")]);
-    assert_eq!(
-        actions(NODE, &before, &topic_set),
-        std::slice::from_ref(&configure)
-    );
+    assert_eq!(actions(NODE, &before, &topic_set), std::slice::from_ref(&configure));
     let broker_set = apply(&before, vec![set(4, "")]);
     assert_eq!(actions(NODE, &before, &broker_set), [configure]);
 }

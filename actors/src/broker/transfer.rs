@@ -37,9 +37,7 @@ pub async fn elect_preferred(
     partitions: Option<Vec<Name>>,
 ) -> Result<Vec<ElectionResult>, Refusal> {
     // An empty request brings this node's metadata up to date with a reordering that another broker has handled.
-    controller
-        .elect_leaders(Election::Preferred, Some(Vec::new()))
-        .await?;
+    controller.elect_leaders(Election::Preferred, Some(Vec::new())).await?;
     let image = image.get();
     let mut names = partitions.unwrap_or_else(|| with_other_leader(&image));
     let (mut keys, mut behind) = (Vec::new(), BTreeSet::new());
@@ -59,16 +57,9 @@ pub async fn elect_preferred(
         }
     }
     let name_of = |(id, index): Key| Some((image.topic_by_id(id)?.name.to_string(), index));
-    behind.extend(
-        prepare(mesh, &image, &keys)
-            .await
-            .into_iter()
-            .filter_map(name_of),
-    );
+    behind.extend(prepare(mesh, &image, &keys).await.into_iter().filter_map(name_of));
     names.retain(|name| !behind.contains(name));
-    let mut results = controller
-        .elect_leaders(Election::Preferred, Some(names))
-        .await?;
+    let mut results = controller.elect_leaders(Election::Preferred, Some(names)).await?;
     results.extend(behind.into_iter().map(|(topic, partition)| {
         ElectionResult {
             topic,
@@ -115,12 +106,7 @@ pub(crate) async fn prepare(mesh: &dyn Mesh, image: &MetadataImage, keys: &[Key]
             ));
         }
     }
-    join_all(calls)
-        .await
-        .into_iter()
-        .flatten()
-        .flatten()
-        .collect()
+    join_all(calls).await.into_iter().flatten().flatten().collect()
 }
 
 pub(super) fn serve(arguments: &BrokerArguments) {
@@ -135,10 +121,7 @@ pub(super) fn serve(arguments: &BrokerArguments) {
                 waits.push(timeout(&*clock, CATCH_UP_TIME, catch_up(&routing, *key)));
             }
             let results = join_all(waits).await;
-            let behind = keys
-                .into_iter()
-                .zip(results)
-                .filter(|(_, result)| result.is_err());
+            let behind = keys.into_iter().zip(results).filter(|(_, result)| result.is_err());
             Ok::<_, String>(Vec::from_iter(behind.map(|(key, _)| key)))
         }
     };

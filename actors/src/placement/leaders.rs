@@ -8,9 +8,7 @@ use super::Placement;
 use super::load::{Candidate, Goal, Load};
 
 fn load(partitions: &[Placement], nodes: &BTreeSet<NodeId>) -> Load {
-    Load::new(partitions, nodes.iter().copied(), |replicas| {
-        replicas.get(..1).unwrap_or_default()
-    })
+    Load::new(partitions, nodes.iter().copied(), |replicas| replicas.get(..1).unwrap_or_default())
 }
 
 fn candidates(partition: &Placement) -> Vec<Candidate> {
@@ -21,9 +19,7 @@ fn candidates(partition: &Placement) -> Vec<Candidate> {
         rack_gain: 0,
         keeps_leader: false,
     });
-    followers
-        .filter(|one| !partition.unfit.contains(&one.to))
-        .collect()
+    followers.filter(|one| !partition.unfit.contains(&one.to)).collect()
 }
 
 fn promote(partition: &mut Placement, node: NodeId) {
@@ -64,10 +60,7 @@ fn balance_through_chains(partitions: &mut [Placement], mut totals: BTreeMap<Nod
     for (index, partition) in partitions.iter().enumerate() {
         record(&mut handovers, partition, index, !partition.is_fixed);
     }
-    while let Some(chain) = totals
-        .keys()
-        .find_map(|from| chain(&handovers, &totals, *from))
-    {
+    while let Some(chain) = totals.keys().find_map(|from| chain(&handovers, &totals, *from)) {
         for (index, to) in chain {
             let partition = &mut partitions[index];
             *totals.entry(partition.replicas[0]).or_default() -= 1;
@@ -95,10 +88,7 @@ fn chain(
     totals: &BTreeMap<NodeId, i64>,
     start: NodeId,
 ) -> Option<Vec<(usize, NodeId)>> {
-    let (mut queue, mut seen) = (
-        VecDeque::from([(start, Vec::new())]),
-        BTreeSet::from([start]),
-    );
+    let (mut queue, mut seen) = (VecDeque::from([(start, Vec::new())]), BTreeSet::from([start]));
     while let Some((node, chain)) = queue.pop_front() {
         if totals[&start] - totals[&node] >= 2 {
             return Some(chain);

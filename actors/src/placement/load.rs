@@ -60,11 +60,7 @@ impl Load {
         fullest.sort_by_key(|node| Reverse(totals[node]));
         let (sum, count) = (totals.values().sum::<i64>(), fullest.len().max(1) as i64);
         let quota = |(rank, node)| (node, sum / count + i64::from(rank < sum % count));
-        Self {
-            quotas: (0..).zip(fullest).map(quota).collect(),
-            totals,
-            topics,
-        }
+        Self { quotas: (0..).zip(fullest).map(quota).collect(), totals, topics }
     }
 
     /// Makes moves until none serves the goal, first those that even out a topic. Returns their number.
@@ -101,8 +97,7 @@ impl Load {
 
     fn is_even(&self) -> bool {
         let (most, fewest) = (self.totals.values().max(), self.totals.values().min());
-        most.zip(fewest)
-            .is_none_or(|(most, fewest)| most - fewest <= 1)
+        most.zip(fewest).is_none_or(|(most, fewest)| most - fewest <= 1)
     }
 
     /// Chooses one of a partition's candidates, and counts it as made.

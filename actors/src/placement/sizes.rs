@@ -103,10 +103,7 @@ fn relieve_disk(
 pub(crate) fn even_bytes(partitions: &mut [Placement], nodes: &mut Nodes) -> usize {
     let mut totals = Totals::new(partitions);
     let mut ids = Vec::from_iter(nodes.ids.iter().copied());
-    let mean = ids
-        .iter()
-        .map(|id| totals.bytes(*id) / ids.len() as u64)
-        .sum::<u64>();
+    let mean = ids.iter().map(|id| totals.bytes(*id) / ids.len() as u64).sum::<u64>();
     let tolerance = SIGNIFICANT_BYTES.max(mean / 10);
     let mut moves = 0;
     loop {
@@ -114,11 +111,7 @@ pub(crate) fn even_bytes(partitions: &mut [Placement], nodes: &mut Nodes) -> usi
         ids.sort_by_key(|id| Reverse(totals.bytes(*id)));
         for &heavy in &ids {
             for &light in ids.iter().rev() {
-                let pair = Pair {
-                    heavy,
-                    light,
-                    tolerance,
-                };
+                let pair = Pair { heavy, light, tolerance };
                 moves += pair.swap(partitions, nodes, &mut totals);
             }
         }
@@ -137,9 +130,7 @@ struct Pair {
 impl Pair {
     /// The difference in bytes, if it is too large.
     fn gap(&self, totals: &Totals) -> Option<u64> {
-        let gap = totals
-            .bytes(self.heavy)
-            .checked_sub(totals.bytes(self.light))?;
+        let gap = totals.bytes(self.heavy).checked_sub(totals.bytes(self.light))?;
         (gap > self.tolerance).then_some(gap)
     }
 

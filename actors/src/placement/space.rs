@@ -56,9 +56,7 @@ impl Disk {
 
     pub(crate) fn used_percent(&self) -> u64 {
         let used = u128::from(self.total_bytes.saturating_sub(self.free_bytes));
-        (used * 100)
-            .checked_div(self.total_bytes.into())
-            .unwrap_or(0) as u64
+        (used * 100).checked_div(self.total_bytes.into()).unwrap_or(0) as u64
     }
 
     pub(crate) fn size_of(&self, partition: &TopicPartition) -> Option<u64> {
@@ -87,10 +85,7 @@ impl Disk {
 fn file_systems(directories: Vec<Disk>) -> Vec<Disk> {
     let mut disks: Vec<Disk> = Vec::new();
     for directory in directories {
-        match disks
-            .iter_mut()
-            .find(|disk| disk.shares_space_with(&directory))
-        {
+        match disks.iter_mut().find(|disk| disk.shares_space_with(&directory)) {
             Some(disk) => {
                 disk.free_bytes = disk.free_bytes.min(directory.free_bytes);
                 disk.replica_bytes += directory.replica_bytes;
@@ -119,10 +114,7 @@ impl Space {
     /// Describes disks that count as full above `max_percent`.
     pub fn new(disks: BTreeMap<NodeId, Vec<Disk>>, max_percent: i64) -> Self {
         Self {
-            disks: disks
-                .into_iter()
-                .map(|(node, all)| (node, file_systems(all)))
-                .collect(),
+            disks: disks.into_iter().map(|(node, all)| (node, file_systems(all))).collect(),
             max_percent,
             incoming: BTreeMap::new(),
             slots: BTreeMap::new(),
@@ -133,12 +125,7 @@ impl Space {
     /// Gives each partition the size of its largest replica, and sets space aside for its replicas that are smaller.
     pub fn measure(&mut self, partitions: &mut [Placement]) {
         let mut largest: BTreeMap<&TopicPartition, u64> = BTreeMap::new();
-        for (name, bytes) in self
-            .disks
-            .values()
-            .flatten()
-            .flat_map(|disk| &disk.replicas)
-        {
+        for (name, bytes) in self.disks.values().flatten().flat_map(|disk| &disk.replicas) {
             let known = largest.entry(name).or_default();
             *known = (*known).max(*bytes);
         }
@@ -174,14 +161,8 @@ impl Space {
     /// The disks of a node that need a relief. One that has begun continues until the disk is well below the limit,
     /// because lagging replicas grow when they catch up.
     pub(crate) fn full_disks(&self, node: NodeId) -> impl Iterator<Item = &Disk> {
-        let level = if self.closed.contains(&node) {
-            Level::Relief
-        } else {
-            Level::Full
-        };
-        self.disks(node)
-            .iter()
-            .filter(move |disk| self.excess(disk, level) > 0)
+        let level = if self.closed.contains(&node) { Level::Relief } else { Level::Full };
+        self.disks(node).iter().filter(move |disk| self.excess(disk, level) > 0)
     }
 
     /// By how many bytes a disk is above a level.
@@ -192,9 +173,7 @@ impl Space {
     /// Whether a node's disks stay below a level with `bytes` and all that is on its way.
     pub(crate) fn stays_below(&self, node: NodeId, bytes: u64, level: Level) -> bool {
         let added = self.incoming.get(&node).copied().unwrap_or(0) + i128::from(bytes);
-        self.disks(node)
-            .iter()
-            .all(|disk| self.excess(disk, level) + added <= 0)
+        self.disks(node).iter().all(|disk| self.excess(disk, level) + added <= 0)
     }
 
     /// Whether a node can take another replica.

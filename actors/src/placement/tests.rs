@@ -19,13 +19,7 @@ fn no_racks(nodes: NodeId) -> Racks {
 }
 
 fn racks(names: &str) -> Racks {
-    (1..)
-        .zip(
-            names
-                .chars()
-                .map(|name| (name != '?').then(|| name.to_string())),
-        )
-        .collect()
+    (1..).zip(names.chars().map(|name| (name != '?').then(|| name.to_string()))).collect()
 }
 
 /// Nodes with unlimited space.
@@ -46,20 +40,14 @@ fn rebalance(partitions: &mut [Placement], racks: &Racks) {
 /// Nodes with one disk each, on which partition `n` takes `sizes[n]`. All numbers are MiB.
 fn with_disks(partitions: &mut [Placement], sizes: &[u64], capacities: &[u64]) -> Nodes {
     let disk = |(node, capacity): (NodeId, &u64)| {
-        let held = partitions
-            .iter()
-            .zip(sizes)
-            .filter(|(one, _)| one.replicas.contains(&node));
+        let held = partitions.iter().zip(sizes).filter(|(one, _)| one.replicas.contains(&node));
         let held: BTreeMap<_, _> = held.map(|(one, size)| (one.name(), size << 20)).collect();
         let free = (capacity << 20) - held.values().sum::<u64>();
         (node, vec![Disk::new(capacity << 20, free, held)])
     };
     let mut space = Space::new((1..).zip(capacities).map(disk).collect(), 80);
     space.measure(partitions);
-    Nodes {
-        space,
-        ..nodes(&no_racks(capacities.len() as NodeId))
-    }
+    Nodes { space, ..nodes(&no_racks(capacities.len() as NodeId)) }
 }
 
 fn mebibytes(partitions: &[Placement], nodes: NodeId) -> Vec<u64> {
@@ -75,22 +63,12 @@ fn lists(partitions: &[Placement]) -> Vec<&[NodeId]> {
 }
 
 fn replica_counts(partitions: &[Placement], nodes: NodeId) -> Vec<usize> {
-    let count = |node| {
-        lists(partitions)
-            .iter()
-            .filter(|one| one.contains(&node))
-            .count()
-    };
+    let count = |node| lists(partitions).iter().filter(|one| one.contains(&node)).count();
     (1..=nodes).map(count).collect()
 }
 
 fn leader_counts(partitions: &[Placement], nodes: NodeId) -> Vec<usize> {
-    let count = |node| {
-        lists(partitions)
-            .iter()
-            .filter(|one| one[0] == node)
-            .count()
-    };
+    let count = |node| lists(partitions).iter().filter(|one| one[0] == node).count();
     (1..=nodes).map(count).collect()
 }
 
@@ -100,21 +78,14 @@ fn spread(counts: &[usize]) -> usize {
 
 fn copies(before: &[Placement], after: &[Placement]) -> usize {
     let added = |(old, new): (&Placement, &Placement)| {
-        new.replicas
-            .iter()
-            .filter(|id| !old.replicas.contains(id))
-            .count()
+        new.replicas.iter().filter(|id| !old.replicas.contains(id)).count()
     };
     before.iter().zip(after).map(added).sum()
 }
 
 #[test]
 fn a_fourth_node_gets_a_quarter_of_each_topic() {
-    let before = [
-        round_robin("__consumer_offsets", 48),
-        round_robin("orders", 12),
-    ]
-    .concat();
+    let before = [round_robin("__consumer_offsets", 48), round_robin("orders", 12)].concat();
     let mut after = before.clone();
     rebalance(&mut after, &no_racks(4));
     assert_eq!(copies(&before, &after), 45);
@@ -154,10 +125,7 @@ fn a_drained_node_is_the_last_choice_after_those_that_are_in_sync() {
         let isr = isrs[one.partition as usize];
         (Some(isr[0]), isr)
     });
-    assert_eq!(
-        lists(&partitions),
-        [&[3, 2, 1][..], &[2, 1, 3], &[2, 1], &[1]]
-    );
+    assert_eq!(lists(&partitions), [&[3, 2, 1][..], &[2, 1, 3], &[2, 1], &[1]]);
 }
 
 #[test]
@@ -189,16 +157,9 @@ fn a_decommissioned_node_is_replaced_in_its_rack_or_by_the_node_with_the_fewest(
     let before = topic("t", [vec![1, 2], vec![2, 1], vec![2, 3]]);
     let plan = |racks: &Racks, live: &[NodeId]| {
         let mut after = before.clone();
-        let mut nodes = Nodes {
-            ids: live.iter().copied().collect(),
-            ..nodes(racks)
-        };
+        let mut nodes = Nodes { ids: live.iter().copied().collect(), ..nodes(racks) };
         let left = decommission(&mut after, 1, &mut nodes);
-        if left.is_empty() {
-            Ok(after)
-        } else {
-            Err(left)
-        }
+        if left.is_empty() { Ok(after) } else { Err(left) }
     };
     let after = plan(&no_racks(4), &[1, 2, 3, 4]).unwrap();
     assert_eq!(lists(&after), [[4, 2], [2, 3], [2, 3]]);
@@ -239,10 +200,7 @@ fn a_decommissioned_nodes_replicas_go_where_bytes_are_fewest_and_only_where_they
     };
     assert_eq!(plan(&[100, 1_000, 1_000]), (vec![0, 90, 53], vec![]));
     assert_eq!(plan(&[100, 1_000, 50]), (vec![0, 110, 33], vec![]));
-    assert_eq!(
-        plan(&[100, 100, 30]),
-        (vec![30, 90, 23], vec![(1, Shortage::Space)])
-    );
+    assert_eq!(plan(&[100, 100, 30]), (vec![30, 90, 23], vec![(1, Shortage::Space)]));
 }
 
 #[test]
@@ -260,11 +218,7 @@ fn directories_on_one_file_system_are_relieved_once_and_equal_disks_each() {
         let mut partitions = topic("t", vec![vec![1]; 324]);
         let directory = |(index, held): (u64, &[Placement])| {
             let sizes = held.iter().map(|one| (one.name(), 1 << 20)).collect();
-            Disk::new(
-                total_mib << 20,
-                ((total_mib * 19 / 100) << 20) + index,
-                sizes,
-            )
+            Disk::new(total_mib << 20, ((total_mib * 19 / 100) << 20) + index, sizes)
         };
         let directories = (0..).zip(partitions.chunks(81)).map(directory).collect();
         let mut nodes = nodes(&no_racks(2));
@@ -286,10 +240,7 @@ fn no_plan_gives_an_unfit_node_a_replica_or_a_leadership() {
     assert_eq!(leader_counts(&partitions, 4), [3, 0, 3, 0]);
     drain(&mut partitions, 1, |_| (None, &[1, 2, 3]));
     assert_eq!(leader_counts(&partitions, 4), [0, 0, 6, 0]);
-    assert_eq!(
-        decommission(&mut partitions, 1, &mut nodes(&no_racks(4))).len(),
-        6
-    );
+    assert_eq!(decommission(&mut partitions, 1, &mut nodes(&no_racks(4))).len(), 6);
     assert_eq!(replica_counts(&partitions, 4), [6, 6, 6, 0]);
 }
 
@@ -299,15 +250,11 @@ fn cluster() -> impl Strategy<Value = (NodeId, Vec<Placement>)> {
         let order = Just((1..=old).collect::<Vec<_>>()).prop_shuffle();
         let topics = prop::collection::vec((1..=3usize, prop::collection::vec(order, 1..16)), 1..5);
         topics.prop_map(move |topics| {
-            let partitions = topics
-                .into_iter()
-                .enumerate()
-                .flat_map(|(name, (factor, orders))| {
-                    let lists = orders
-                        .into_iter()
-                        .map(|order| order.into_iter().take(factor).collect());
-                    topic(&name.to_string(), lists)
-                });
+            let partitions = topics.into_iter().enumerate().flat_map(|(name, (factor, orders))| {
+                let lists =
+                    orders.into_iter().map(|order| order.into_iter().take(factor).collect());
+                topic(&name.to_string(), lists)
+            });
             (old + new, partitions.collect())
         })
     })

@@ -176,8 +176,7 @@ impl State {
                     return self.acquire(owner, &scan, demand, reply, now_ms);
                 };
                 deliveries.is_dirty = true;
-                self.queued
-                    .push(Pending::Acquire(owner, scan, demand, reply));
+                self.queued.push(Pending::Acquire(owner, scan, demand, reply));
             }
             Message::Acknowledge(owner, acknowledgements, reply) => {
                 match self.acknowledge(owner, &acknowledgements, now_ms) {
@@ -254,12 +253,9 @@ impl State {
 
     fn publish(&self) {
         let (view, state) = (&self.registration.view, self.deliveries.as_ref());
-        view.locked
-            .store(state.map_or(0, Deliveries::locked), Relaxed);
-        view.waiting
-            .store(state.map_or(0, Deliveries::waiting), Relaxed);
-        view.archiving
-            .store(state.map_or(0, Deliveries::archiving), Relaxed);
+        view.locked.store(state.map_or(0, Deliveries::locked), Relaxed);
+        view.waiting.store(state.map_or(0, Deliveries::waiting), Relaxed);
+        view.archiving.store(state.map_or(0, Deliveries::archiving), Relaxed);
         let next = state.map(|state| state.next_offset(&self.config).unwrap_or(Offset::MAX));
         view.publish_next_offset(next.unwrap_or(UNLOADED));
     }
@@ -280,16 +276,12 @@ impl State {
             return;
         }
         self.covered = take(&mut self.queued);
-        let (shares, view) = (
-            self.registration.shares.clone(),
-            self.registration.view.clone(),
-        );
+        let (shares, view) = (self.registration.shares.clone(), self.registration.view.clone());
         let Some(deliveries) = &mut self.deliveries else {
             if !self.covered.is_empty() {
                 let config = self.config.clone();
                 let work = async move { Message::Loaded(load(&shares, &view, &config).await) };
-                self.storing
-                    .start(&self.registration, MAX_STORE_BACKOFF, work);
+                self.storing.start(&self.registration, MAX_STORE_BACKOFF, work);
             }
             return;
         };
@@ -305,11 +297,7 @@ impl State {
                 "a queue without a dead letter topic dropped records after their last delivery"
             );
         }
-        let max_letters = if self.archiving.task.is_some() {
-            0
-        } else {
-            MAX_DEAD_LETTERS
-        };
+        let max_letters = if self.archiving.task.is_some() { 0 } else { MAX_DEAD_LETTERS };
         let letters: Vec<_> = deliveries.dead_letters().take(max_letters).collect();
         let snapshot = take(&mut deliveries.is_dirty).then(|| deliveries.snapshot());
         if snapshot.is_none() && letters.is_empty() && self.covered.is_empty() {
@@ -317,14 +305,13 @@ impl State {
         }
         self.writing_since_ms = snapshot.is_some().then_some(now_ms);
         let version = self.version.advance();
-        self.storing
-            .start(&self.registration, MAX_STORE_BACKOFF, async move {
-                let result = match snapshot {
-                    Some(snapshot) => shares.store.write(&view.key, version, snapshot).await,
-                    None => shares.store.verify(&view.key, version).await,
-                };
-                Message::Stored(result.map(|()| letters))
-            });
+        self.storing.start(&self.registration, MAX_STORE_BACKOFF, async move {
+            let result = match snapshot {
+                Some(snapshot) => shares.store.write(&view.key, version, snapshot).await,
+                None => shares.store.verify(&view.key, version).await,
+            };
+            Message::Stored(result.map(|()| letters))
+        });
     }
 
     fn confirm(&mut self, now_ms: i64) {
@@ -361,10 +348,7 @@ impl State {
                 ErrorCode::UnknownTopicOrPartition,
                 "The share group does not exist, or has no state for the partition.",
             ),
-            code => Refusal::new(
-                code,
-                "The share group's state could not be loaded or stored.",
-            ),
+            code => Refusal::new(code, "The share group's state could not be loaded or stored."),
         };
         (self.deliveries, self.archiving) = (None, Attempts::default());
         for pending in take(&mut self.queued) {
@@ -398,9 +382,7 @@ impl State {
         let report_ms = self.retrying.as_ref().map(|(_, due_ms)| *due_ms);
         let at_ms = at_ms.into_iter().chain(report_ms).min();
         self.alarm
-            .set(&self.registration.shares.node.clock, at_ms, move || {
-                view.send(Message::Check)
-            });
+            .set(&self.registration.shares.node.clock, at_ms, move || view.send(Message::Check));
     }
 }
 

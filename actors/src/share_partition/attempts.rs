@@ -59,13 +59,8 @@ impl Attempts {
         self.task = None;
         self.failures = self.failures.saturating_add(1);
         let (group, log) = (&actor.view.key.group, &actor.view.log);
-        let stall = self
-            .stall
-            .get_or_insert_with(|| actor.shares.node.stalls.track(kind));
-        stall.fail(
-            format_args!("group {group:.200} in {}-{}", log.topic, log.partition),
-            error,
-        );
+        let stall = self.stall.get_or_insert_with(|| actor.shares.node.stalls.track(kind));
+        stall.fail(format_args!("group {group:.200} in {}-{}", log.topic, log.partition), error);
         stall.lapse_after(ABANDONED_AFTER);
     }
 }

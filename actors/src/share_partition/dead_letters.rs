@@ -47,9 +47,7 @@ pub fn check_dead_letter_topic(node: &ShareContext, name: &str) -> Result<(), St
         ));
     }
     if node.image.get().topic(name).is_some() && !node.topic_config(name).accepts_dead_letters {
-        return Err(format!(
-            "The dead letter topic {name} needs {ENABLE_KEY}=true."
-        ));
+        return Err(format!("The dead letter topic {name} needs {ENABLE_KEY}=true."));
     }
     Ok(())
 }
@@ -90,12 +88,8 @@ impl DeadLetterWriter {
         };
         let topic = self.topic(name).await?;
         let _permit = self.attempts.acquire().await;
-        let append = Box::pin(self.append(
-            view,
-            &topic,
-            config.dead_letter_copy_record,
-            letters.to_vec(),
-        ));
+        let append =
+            Box::pin(self.append(view, &topic, config.dead_letter_copy_record, letters.to_vec()));
         let appended = timeout(&*self.node.clock, ATTEMPT_TIMEOUT, append).await;
         let count = appended
             .unwrap_or_else(|elapsed| Err(elapsed.to_string()))
@@ -113,16 +107,12 @@ impl DeadLetterWriter {
             return Ok(topic);
         }
         let mut cause = None;
-        if node
-            .broker_text("errors.deadletterqueue.auto.create.topics.enable")
-            .as_deref()
+        if node.broker_text("errors.deadletterqueue.auto.create.topics.enable").as_deref()
             == Some("true")
             && !node.image.get().is_reserved_for_copy(name)
         {
             let mut topic = NewTopic::automatic(name, None);
-            topic
-                .configs
-                .push((ENABLE_KEY.to_owned(), Some("true".to_owned())));
+            topic.configs.push((ENABLE_KEY.to_owned(), Some("true".to_owned())));
             // After a success, the next attempt finds the topic.
             cause = match node.controller.create_topics(vec![topic], false).await {
                 Ok(mut created) => created.pop().and_then(|topic| topic.message),
@@ -130,9 +120,7 @@ impl DeadLetterWriter {
             };
         }
         let cause = cause.as_deref().unwrap_or("Create it.");
-        Err(format!(
-            "The dead letter topic {name} does not exist. {cause}"
-        ))
+        Err(format!("The dead letter topic {name} does not exist. {cause}"))
     }
 
     async fn append(
@@ -163,15 +151,10 @@ impl DeadLetterWriter {
         );
         let (batch, count) = {
             let _permit = self.building.acquire().await;
-            let built = node
-                .blocking
-                .run(move || batch.build(&letters, source.records))
-                .await;
+            let built = node.blocking.run(move || batch.build(&letters, source.records)).await;
             built.map_err(|error| error.to_string())?
         };
-        self.transfer
-            .append(topic, log.partition % topic.partition_count().max(1), batch)
-            .await?;
+        self.transfer.append(topic, log.partition % topic.partition_count().max(1), batch).await?;
         Ok(count)
     }
 
@@ -180,10 +163,7 @@ impl DeadLetterWriter {
         if let Some(remote) = &self.node.tiering
             && offset < log.reader.view().local_start()
         {
-            return remote
-                .read(log, offset, READ_BYTES)
-                .await
-                .map_err(|error| error.to_string());
+            return remote.read(log, offset, READ_BYTES).await.map_err(|error| error.to_string());
         }
         // A delivered record is committed, even if a new leader's high watermark is still below it.
         let read = log.reader.read_aside(

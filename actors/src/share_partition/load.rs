@@ -36,9 +36,8 @@ pub(super) async fn load(
     let (mut version, stored) = shares.store.load(key, log.leader_epoch).await?;
     let start = match stored.start_offset {
         Some(start) => start,
-        None => first_offset(&shares.node, log, config.share_auto_offset_reset)
-            .await
-            .map_err(|error| {
+        None => first_offset(&shares.node, log, config.share_auto_offset_reset).await.map_err(
+            |error| {
                 tracing::warn!(
                     group,
                     topic,
@@ -47,7 +46,8 @@ pub(super) async fn load(
                     "failed to find a share group's start offset"
                 );
                 ErrorCode::KafkaStorageError
-            })?,
+            },
+        )?,
     };
     let mut deliveries = Deliveries::restore(start, &stored.ranges, config);
     let log_end = log.log_end_offset();
@@ -61,10 +61,7 @@ pub(super) async fn load(
         );
     }
     if std::mem::take(&mut deliveries.is_dirty) || stored.start_offset.is_none() {
-        shares
-            .store
-            .write(key, version.advance(), deliveries.snapshot())
-            .await?;
+        shares.store.write(key, version.advance(), deliveries.snapshot()).await?;
     }
     if log.leader_epoch > 0 && has_other_brokers(&shares.node.image.get()) {
         shares.node.clock.sleep(LEASE).await;
@@ -91,11 +88,6 @@ async fn first_offset(
         }
     }
     let reader = log.reader.clone();
-    let found = node
-        .blocking
-        .run(move || reader.offset_for_timestamp(timestamp, end))
-        .await;
-    Ok(found
-        .map_err(|error| error.to_string())?
-        .map_or(end, |found| found.offset))
+    let found = node.blocking.run(move || reader.offset_for_timestamp(timestamp, end)).await;
+    Ok(found.map_err(|error| error.to_string())?.map_or(end, |found| found.offset))
 }

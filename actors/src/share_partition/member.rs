@@ -128,12 +128,7 @@ pub struct ShareMember {
 impl ShareMember {
     pub(super) fn new(id: Owner, view: Arc<ShareView>, clock: SharedClock) -> Self {
         view.members.fetch_add(1, SeqCst);
-        Self {
-            id,
-            view,
-            clock,
-            is_verified: AtomicBool::new(false),
-        }
+        Self { id, view, clock, is_verified: AtomicBool::new(false) }
     }
 
     /// The partition's log.
@@ -181,11 +176,7 @@ impl ShareMember {
     /// Whether a fetch would find records or an error.
     pub fn is_ready(&self, read_committed: bool) -> bool {
         let log = self.log();
-        let end = if read_committed {
-            log.last_stable_offset()
-        } else {
-            log.high_watermark()
-        };
+        let end = if read_committed { log.last_stable_offset() } else { log.high_watermark() };
         !self.next_offset().is_ok_and(|offset| offset >= end)
     }
 
@@ -206,8 +197,7 @@ impl ShareMember {
     /// # Errors
     /// As [`Self::next_offset`] and [`Self::verify`].
     pub async fn acquire(&self, scan: Scan, demand: Demand) -> Result<Acquired, Refusal> {
-        self.call_for_fetch(|reply| Message::Acquire(self.id, scan, demand, reply))
-            .await
+        self.call_for_fetch(|reply| Message::Acquire(self.id, scan, demand, reply)).await
     }
 
     /// Applies disjoint acknowledgements, and waits until they are stored.
@@ -238,9 +228,7 @@ impl ShareMember {
     }
 
     async fn call<T>(&self, message: impl FnOnce(Reply<T>) -> Message) -> Result<T, Refusal> {
-        self.view
-            .wait_until(|| self.view.actor.get().is_some())
-            .await;
+        self.view.wait_until(|| self.view.actor.get().is_some()).await;
         let (reply, replied) = oneshot::channel();
         self.view.send(message(reply));
         replied.await.unwrap_or_else(|_| Err(not_leader()))
@@ -250,8 +238,7 @@ impl ShareMember {
 impl Drop for ShareMember {
     fn drop(&mut self) {
         self.view.members.fetch_sub(1, SeqCst);
-        self.view
-            .send(Message::Release(self.id, oneshot::channel().0));
+        self.view.send(Message::Release(self.id, oneshot::channel().0));
     }
 }
 

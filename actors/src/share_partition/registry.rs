@@ -87,32 +87,22 @@ impl SharePartitions {
 
     /// Adds a member to a partition that this node leads. If the actor cannot start, the member's calls fail.
     pub fn join(self: &Arc<Self>, group: &Arc<str>, log: Arc<PartitionView>) -> ShareMember {
-        let key = ShareKey {
-            group: group.clone(),
-            topic_id: log.topic_id,
-            partition: log.partition,
-        };
+        let key =
+            ShareKey { group: group.clone(), topic_id: log.topic_id, partition: log.partition };
         let (id, clock) = (self.next_id.fetch_add(1, Relaxed), self.node.clock.clone());
         let mut running = lock(&self.running);
         if let Some(view) = running.get(&key).filter(|view| !view.is_closed()) {
             return ShareMember::new(id, view.clone(), clock);
         }
         // The number distinguishes the actor from a predecessor that is still stopping.
-        let name = format!(
-            "SharePartition {group:.64} {}-{} #{id}",
-            log.topic, log.partition
-        );
+        let name = format!("SharePartition {group:.64} {}-{} #{id}", log.topic, log.partition);
         let view = Arc::new(ShareView::new(key.clone(), log));
         running.insert(key, view.clone());
         drop(running);
         let member = ShareMember::new(id, view.clone(), clock);
         let mut charge = self.node.groups.limit().charge();
         charge.set(ACTOR_BYTES);
-        let registration = Registration {
-            _charge: charge,
-            shares: self.clone(),
-            view,
-        };
+        let registration = Registration { _charge: charge, shares: self.clone(), view };
         let child = ChildSpec::temporary(name, move |parent| async move {
             Ok(spawn_counted(SharePartition, registration, parent).await?)
         });
@@ -139,19 +129,10 @@ impl SharePartitions {
         ShareStatistics {
             partitions: running.len(),
             locked: running.values().map(|view| view.locked.load(Relaxed)).sum(),
-            waiting: running
-                .values()
-                .map(|view| view.waiting.load(Relaxed))
-                .sum(),
-            pending_dead_letters: running
-                .values()
-                .map(|view| view.archiving.load(Relaxed))
-                .sum(),
+            waiting: running.values().map(|view| view.waiting.load(Relaxed)).sum(),
+            pending_dead_letters: running.values().map(|view| view.archiving.load(Relaxed)).sum(),
             written_dead_letters: self.dead_letters.written.load(Relaxed),
-            acknowledged: self
-                .acknowledged
-                .each_ref()
-                .map(|count| count.load(Relaxed)),
+            acknowledged: self.acknowledged.each_ref().map(|count| count.load(Relaxed)),
             expired: self.expired.load(Relaxed),
             deleted: self.deleted.load(Relaxed),
         }
@@ -205,10 +186,7 @@ impl Drop for Registration {
     fn drop(&mut self) {
         self.view.close();
         let mut running = lock(&self.shares.running);
-        if running
-            .get(&self.view.key)
-            .is_some_and(|view| Arc::ptr_eq(view, &self.view))
-        {
+        if running.get(&self.view.key).is_some_and(|view| Arc::ptr_eq(view, &self.view)) {
             running.remove(&self.view.key);
         }
     }

@@ -113,11 +113,7 @@ impl Span {
     /// The part of the span that lies in `offsets`.
     fn clip(&self, offsets: &Range<Offset>) -> Option<Self> {
         let (start, end) = (self.start.max(offsets.start), self.end.min(offsets.end));
-        (start < end).then_some(Self {
-            start,
-            end,
-            ..*self
-        })
+        (start < end).then_some(Self { start, end, ..*self })
     }
 
     fn lock(&self) -> Option<(Owner, i64)> {
@@ -228,10 +224,7 @@ impl Deliveries {
     ) -> i64 {
         let mut released = 0;
         for span in &mut self.spans {
-            if span
-                .lock()
-                .is_some_and(|(owner, until_ms)| selects(owner, until_ms))
-            {
+            if span.lock().is_some_and(|(owner, until_ms)| selects(owner, until_ms)) {
                 span.fail(false, now_ms, config, &mut self.dropped);
                 released += span.len();
             }
@@ -252,11 +245,7 @@ impl Deliveries {
             _ => None,
         });
         spans.flat_map(|(offsets, deliveries, is_rejected)| {
-            offsets.map(move |offset| DeadLetter {
-                offset,
-                deliveries,
-                is_rejected,
-            })
+            offsets.map(move |offset| DeadLetter { offset, deliveries, is_rejected })
         })
     }
 
@@ -264,10 +253,7 @@ impl Deliveries {
     pub(super) fn archive(&mut self, letters: &[DeadLetter]) {
         for letter in letters {
             let is_rejected = letter.is_rejected;
-            self.finish(
-                letter.offset..letter.offset + 1,
-                Status::Archiving { is_rejected },
-            );
+            self.finish(letter.offset..letter.offset + 1, Status::Archiving { is_rejected });
         }
         self.compact();
     }
@@ -298,18 +284,12 @@ impl Deliveries {
     /// The number of offsets before `log_start` that the next acquisition skips although they are unfinished.
     pub(super) fn deleted(&self, log_start: Offset) -> i64 {
         let offsets = 0..log_start;
-        let available = self
-            .within(&offsets)
-            .filter(|span| span.status == Status::Available);
+        let available = self.within(&offsets).filter(|span| span.status == Status::Available);
         available.map(|span| span.len()).sum::<i64>() + (log_start - self.end).max(0)
     }
 
     fn count(&self, selects: impl Fn(&Span) -> bool) -> i64 {
-        self.spans
-            .iter()
-            .filter(|span| selects(span))
-            .map(Span::len)
-            .sum()
+        self.spans.iter().filter(|span| selects(span)).map(Span::len).sum()
     }
 
     /// The first unfinished offset.
@@ -320,9 +300,7 @@ impl Deliveries {
     /// The parts of the spans that lie in `offsets`.
     fn within(&self, offsets: &Range<Offset>) -> impl Iterator<Item = Span> {
         let first = self.spans.partition_point(|span| span.end <= offsets.start);
-        self.spans[first..]
-            .iter()
-            .map_while(move |span| span.clip(offsets))
+        self.spans[first..].iter().map_while(move |span| span.clip(offsets))
     }
 
     /// Splits the span that contains `offset`, and returns the number of spans before that offset.
@@ -331,10 +309,7 @@ impl Deliveries {
         let Some(span) = self.spans.get_mut(index).filter(|span| span.start < offset) else {
             return index;
         };
-        let rest = Span {
-            start: offset,
-            ..*span
-        };
+        let rest = Span { start: offset, ..*span };
         span.end = offset;
         self.spans.insert(index + 1, rest);
         index + 1
@@ -352,11 +327,7 @@ impl Deliveries {
     /// Finishes those of `offsets` that have `status`.
     fn finish(&mut self, offsets: Range<Offset>, status: Status) {
         let mut has_changed = false;
-        for span in self
-            .isolate(&offsets)
-            .iter_mut()
-            .filter(|span| span.status == status)
-        {
+        for span in self.isolate(&offsets).iter_mut().filter(|span| span.status == status) {
             (span.status, has_changed) = (Status::Finished, true);
         }
         self.is_dirty |= has_changed;

@@ -85,11 +85,7 @@ struct Inputs {
 
 /// Returns whether the view's leader still runs, and its topic is still tiered under `owner`.
 pub(super) fn is_current(view: &PartitionView, owner: Uuid) -> bool {
-    !view.is_closed()
-        && view
-            .reader
-            .tiering()
-            .is_some_and(|tiering| tiering.owner == owner)
+    !view.is_closed() && view.reader.tiering().is_some_and(|tiering| tiering.owner == owner)
 }
 
 impl ArchiverState {
@@ -98,9 +94,7 @@ impl ArchiverState {
             let Some(tiering) = route.view.reader.tiering() else {
                 continue;
             };
-            let running = self
-                .workers
-                .get(&(route.view.topic_id, route.view.partition));
+            let running = self.workers.get(&(route.view.topic_id, route.view.partition));
             if !running.is_some_and(|one| {
                 Arc::ptr_eq(&one.view, &route.view) && one.owner == tiering.owner
             }) {
@@ -114,23 +108,11 @@ impl ArchiverState {
         let (view, wake) = (route.view.clone(), Arc::new(Notify::new()));
         let key = (view.topic_id, view.partition);
         self.workers.remove(&key);
-        let published = Published {
-            leader_epoch: view.leader_epoch,
-            ..Published::default()
-        };
+        let published = Published { leader_epoch: view.leader_epoch, ..Published::default() };
         lock(&self.context.storage.0.partitions).insert(key, published);
         let task =
             TaskGuard::spawn(Worker::new(self.context.clone(), route, owner).run(wake.clone()));
-        self.workers.insert(
-            key,
-            Running {
-                view,
-                owner,
-                seen: Inputs::default(),
-                wake,
-                task,
-            },
-        );
+        self.workers.insert(key, Running { view, owner, seen: Inputs::default(), wake, task });
     }
 
     fn wake_workers(&mut self) {
@@ -143,11 +125,7 @@ impl ArchiverState {
                 return false;
             }
             let (view, stable) = (&running.view, running.view.last_stable_offset());
-            let mut bases = view
-                .reader
-                .segments()
-                .into_iter()
-                .map(|one| one.base_offset);
+            let mut bases = view.reader.segments().into_iter().map(|one| one.base_offset);
             let inputs = Inputs {
                 is_checked,
                 may_delete: storage.may_delete(view.topic_id) == Ok(true),
@@ -199,17 +177,8 @@ impl Actor for Archiver {
             "remote.log.manager.copy.max.bytes.per.second",
         );
         let manifests = Semaphore::new(CONCURRENT_MANIFESTS);
-        let context = Arc::new(Context {
-            node,
-            storage,
-            uploads,
-            manifests,
-        });
-        Ok(ArchiverState {
-            context,
-            workers: BTreeMap::new(),
-            tasks,
-        })
+        let context = Arc::new(Context { node, storage, uploads, manifests });
+        Ok(ArchiverState { context, workers: BTreeMap::new(), tasks })
     }
 
     async fn handle(

@@ -25,16 +25,9 @@ impl RemotePartition {
         own: &Manifest,
         log_end: Offset,
     ) -> Result<(), TieringError> {
-        let mut sequence = self
-            .branch_names()
-            .await?
-            .last()
-            .map_or(0, |last| last.sequence);
+        let mut sequence = self.branch_names().await?.last().map_or(0, |last| last.sequence);
         let existing = self.branches().await?;
-        let next = Manifest {
-            number: replaced.number + 1,
-            ..own.clone()
-        };
+        let next = Manifest { number: replaced.number + 1, ..own.clone() };
         if existing
             .last()
             .is_some_and(|last| last.number == next.number && last.segments == next.segments)
@@ -45,10 +38,7 @@ impl RemotePartition {
         for manifest in [replaced, &next] {
             sequence = sequence.saturating_add(1);
             self.store
-                .create(
-                    &self.branch_key(BranchName { sequence, end }),
-                    manifest.encode(),
-                )
+                .create(&self.branch_key(BranchName { sequence, end }), manifest.encode())
                 .await?;
         }
         tracing::warn!(
@@ -64,15 +54,9 @@ impl RemotePartition {
     pub(super) async fn branch_names(&self) -> Result<Vec<BranchName>, StoreError> {
         let parse = |name: &String| {
             let (sequence, end) = name.split_once('-')?;
-            Some(BranchName {
-                sequence: sequence.parse().ok()?,
-                end: end.parse().ok()?,
-            })
+            Some(BranchName { sequence: sequence.parse().ok()?, end: end.parse().ok()? })
         };
-        let names = self
-            .store
-            .list(&format!("{}/{BRANCHES}", self.directory))
-            .await?;
+        let names = self.store.list(&format!("{}/{BRANCHES}", self.directory)).await?;
         let mut names: Vec<_> = names.iter().filter_map(parse).collect();
         names.sort_unstable();
         Ok(names)
@@ -99,9 +83,6 @@ impl RemotePartition {
     }
 
     pub(super) fn branch_key(&self, name: BranchName) -> String {
-        format!(
-            "{}/{BRANCHES}/{}-{}",
-            self.directory, name.sequence, name.end
-        )
+        format!("{}/{BRANCHES}/{}-{}", self.directory, name.sequence, name.end)
     }
 }

@@ -157,12 +157,7 @@ impl Cache {
         let span = self
             .cached_index(segment)
             .map(|meta| Span::new(segment, &meta, offset, chunks.chunk_bytes(now)));
-        let download = Download {
-            view: view.clone(),
-            segment: *segment,
-            offset,
-            id,
-        };
+        let download = Download { view: view.clone(), segment: *segment, offset, id };
         let chunk = Chunk {
             id,
             end: span.as_ref().map_or(segment.end_offset, |span| span.end),
@@ -188,12 +183,7 @@ impl Cache {
     }
 
     async fn fill(&self, download: &Download, span: Option<Span>) -> Result<(), TieringError> {
-        let Download {
-            view,
-            segment,
-            offset,
-            ..
-        } = download;
+        let Download { view, segment, offset, .. } = download;
         let span = match span {
             Some(span) => span,
             None => {
@@ -218,10 +208,7 @@ impl Cache {
         });
         self.change(download, |chunk| {
             (chunk.end, chunk.used_at) = (content.span.end, self.now());
-            chunk.state = State::Ready {
-                content,
-                _memory: memory,
-            };
+            chunk.state = State::Ready { content, _memory: memory };
         });
         Ok(())
     }
@@ -240,14 +227,10 @@ impl Cache {
         if offset < view.log_start_offset() || view.is_closed() {
             return;
         }
-        self.storage
-            .counters()
-            .read_errors
-            .fetch_add(1, Ordering::Relaxed);
+        self.storage.counters().read_errors.fetch_add(1, Ordering::Relaxed);
         tracing::warn!(partition = %view.reader.partition(), offset, %error, "failed to read from remote storage");
-        self.storage.publish(view, |published| {
-            published.note_failed_read(offset, error, self.now())
-        });
+        self.storage
+            .publish(view, |published| published.note_failed_read(offset, error, self.now()));
     }
 
     /// Downloads and verifies a span. The caller holds a download permit.
@@ -263,10 +246,7 @@ impl Cache {
             0 => Bytes::new(),
             _ => self.storage.store().get(&key, span.range()).await?,
         };
-        self.storage
-            .counters()
-            .downloaded_bytes
-            .fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        self.storage.counters().downloaded_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         let verified = self.blocking.run(move || span.verify(bytes)).await;
         verified.map_err(|reason| TieringError::corrupt(&key, reason))
     }
@@ -289,10 +269,7 @@ impl Cache {
             return Ok(meta);
         }
         let meta = self.storage.partition(view).meta(segment).await?;
-        let meta = Arc::new(SegmentMeta {
-            producers: Vec::new(),
-            ..meta
-        });
+        let meta = Arc::new(SegmentMeta { producers: Vec::new(), ..meta });
         let mut indexes = lock(&self.indexes);
         indexes.retain(|(cached, _)| cached != segment);
         indexes.push_back((*segment, meta.clone()));
@@ -337,10 +314,7 @@ impl Actor for RemoteCache {
                 node.clock.sleep(TICK).await;
             }
         });
-        Ok(CacheState {
-            cache,
-            _timer: timer,
-        })
+        Ok(CacheState { cache, _timer: timer })
     }
 
     async fn handle(
@@ -353,16 +327,9 @@ impl Actor for RemoteCache {
         cache.downloads.refresh();
         let mut chunks = lock(&cache.chunks);
         chunks.evict(cache.now());
-        let held = chunks
-            .all
-            .values()
-            .filter(|one| !matches!(one.state, State::Queued));
+        let held = chunks.all.values().filter(|one| !matches!(one.state, State::Queued));
         let bytes = held.map(|one| one.bytes).sum::<usize>() + index_bytes(&lock(&cache.indexes));
-        cache
-            .storage
-            .counters()
-            .cache_bytes
-            .store(bytes as u64, Ordering::Relaxed);
+        cache.storage.counters().cache_bytes.store(bytes as u64, Ordering::Relaxed);
         Ok(())
     }
 }

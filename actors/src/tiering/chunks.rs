@@ -61,18 +61,12 @@ pub(super) struct Chunks {
 
 impl Chunks {
     pub(super) fn new(capacity: usize) -> Self {
-        Self {
-            capacity,
-            all: BTreeMap::new(),
-        }
+        Self { capacity, all: BTreeMap::new() }
     }
 
     /// Returns the chunk that covers an offset, and notes that it is still needed.
     pub(super) fn find(&mut self, (partition, offset): Key, now: Duration) -> Option<&mut Chunk> {
-        let (_, chunk) = self
-            .all
-            .range_mut((partition, 0)..=(partition, offset))
-            .next_back()?;
+        let (_, chunk) = self.all.range_mut((partition, 0)..=(partition, offset)).next_back()?;
         if chunk.end <= offset {
             return None;
         }
@@ -84,10 +78,7 @@ impl Chunks {
 
     /// Returns the number and the size of the chunks that readers are about to read.
     fn demand(&self, now: Duration) -> (usize, usize) {
-        let unread = self
-            .all
-            .values()
-            .filter(|one| !one.is_consumed && now < one.used_at + HOLD);
+        let unread = self.all.values().filter(|one| !one.is_consumed && now < one.used_at + HOLD);
         unread.fold((0, 0), |(count, bytes), one| (count + 1, bytes + one.bytes))
     }
 
@@ -121,11 +112,7 @@ impl Chunks {
             });
             // Of the unread chunks, those that were not downloaded go first.
             let rank = |one: &Chunk| {
-                (
-                    !one.is_consumed,
-                    matches!(one.state, State::Ready { .. }),
-                    one.used_at,
-                )
+                (!one.is_consumed, matches!(one.state, State::Ready { .. }), one.used_at)
             };
             let Some((&key, victim)) = evictable.min_by_key(|(_, one)| rank(one)) else {
                 break;

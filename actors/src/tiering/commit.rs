@@ -31,10 +31,7 @@ pub struct RemotePartition {
 impl RemotePartition {
     /// Makes no request.
     pub fn new(store: SharedStore, topic_id: TopicId, partition: PartitionId) -> Self {
-        Self {
-            store,
-            directory: format!("{topic_id}/{partition}"),
-        }
+        Self { store, directory: format!("{topic_id}/{partition}") }
     }
 
     /// Returns the key of a segment's records.
@@ -53,10 +50,7 @@ impl RemotePartition {
 
     /// Lists the numbers of the manifests, in ascending order.
     pub(super) async fn manifest_numbers(&self) -> Result<Vec<u64>, StoreError> {
-        let names = self
-            .store
-            .list(&format!("{}/manifest", self.directory))
-            .await?;
+        let names = self.store.list(&format!("{}/manifest", self.directory)).await?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| name.parse().ok()).collect();
         numbers.sort_unstable();
         Ok(numbers)
@@ -86,10 +80,7 @@ impl RemotePartition {
         let bytes = self.store.get(&key, 0..MANIFEST_BYTES_MAX).await?;
         match Manifest::decode(&bytes) {
             Ok(manifest) if manifest.number == number => Ok(manifest),
-            Ok(_) => Err(TieringError::corrupt(
-                &key,
-                "it is a copy of another manifest",
-            )),
+            Ok(_) => Err(TieringError::corrupt(&key, "it is a copy of another manifest")),
             Err(reason) if envelope::is_newer(&bytes) => {
                 Err(TieringError::Other(format!("cannot read {key}: {reason}")))
             }
@@ -103,10 +94,7 @@ impl RemotePartition {
     /// `Store`, or `Corrupt`.
     pub async fn meta(&self, segment: &RemoteSegment) -> Result<SegmentMeta, TieringError> {
         let key = self.meta_key(segment);
-        let bytes = self
-            .store
-            .get(&key, 0..u64::from(segment.meta_bytes))
-            .await?;
+        let bytes = self.store.get(&key, 0..u64::from(segment.meta_bytes)).await?;
         SegmentMeta::decode(&bytes, segment).map_err(|reason| TieringError::corrupt(&key, reason))
     }
 
@@ -195,13 +183,8 @@ impl RemotePartition {
                 if manifest.log_start > name.end {
                     keys.push(self.branch_key(name));
                 } else {
-                    listed.extend(
-                        self.branch(name)
-                            .await?
-                            .segments
-                            .iter()
-                            .map(RemoteSegment::name),
-                    );
+                    listed
+                        .extend(self.branch(name).await?.segments.iter().map(RemoteSegment::name));
                 }
             }
         }

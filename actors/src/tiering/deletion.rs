@@ -38,21 +38,14 @@ pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
             continue;
         }
         for topics in pending.chunks(CONCURRENT_TOPICS) {
-            let deletions: Vec<_> = topics
-                .iter()
-                .map(|topic| complete(&node, &storage, *topic))
-                .collect();
+            let deletions: Vec<_> =
+                topics.iter().map(|topic| complete(&node, &storage, *topic)).collect();
             let results = join_all(deletions).await;
             for (topic @ (topic_id, _), result) in topics.iter().zip(results) {
-                let stall = stalls
-                    .entry(*topic)
-                    .or_insert_with(|| node.stalls.track(&DELETING));
+                let stall = stalls.entry(*topic).or_insert_with(|| node.stalls.track(&DELETING));
                 stall.record(format_args!("topic id {topic_id}"), &result);
                 if let Err(error) = result {
-                    storage
-                        .counters()
-                        .upload_errors
-                        .fetch_add(1, Ordering::Relaxed);
+                    storage.counters().upload_errors.fetch_add(1, Ordering::Relaxed);
                     tracing::warn!(%topic_id, %error, "failed to delete a topic from remote storage; retrying");
                 }
             }
@@ -63,11 +56,7 @@ pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
 
 fn assigned(node: &TieringContext) -> Vec<(TopicId, Uuid)> {
     let image = node.image.get();
-    let lowest = image
-        .brokers()
-        .filter(|broker| !broker.fenced)
-        .map(|broker| broker.id)
-        .min();
+    let lowest = image.brokers().filter(|broker| !broker.fenced).map(|broker| broker.id).min();
     match lowest == Some(node.node_id) {
         true => remote_deletions(&image),
         false => Vec::new(),
@@ -85,16 +74,12 @@ async fn complete(
         if !storage.may_delete(topic_id)? {
             let first = RemotePartition::new(storage.store().clone(), topic_id, 0);
             let manifest = first.load_or_rebuild().await?;
-            return manifest
-                .check_writer(owner, LeaderEpoch::MAX)
-                .map(|()| false);
+            return manifest.check_writer(owner, LeaderEpoch::MAX).map(|()| false);
         }
         delete_topic(storage.store(), topic_id, owner).await?;
         // The second pass finds what the topic's last leaders had in flight.
         node.clock.sleep(PAUSE).await;
-        delete_topic(storage.store(), topic_id, owner)
-            .await
-            .map(|()| true)
+        delete_topic(storage.store(), topic_id, owner).await.map(|()| true)
     };
     match deleted.await {
         Ok(false) => return Ok(()),
@@ -104,14 +89,9 @@ async fn complete(
         }
         Err(error) => return Err(error),
     }
-    let finished = node
-        .controller
-        .finish_remote_deletion(topic_id, owner)
-        .await;
+    let finished = node.controller.finish_remote_deletion(topic_id, owner).await;
     finished.map_err(|refusal| {
-        TieringError::Other(format!(
-            "the controller did not record the deletion: {refusal}"
-        ))
+        TieringError::Other(format!("the controller did not record the deletion: {refusal}"))
     })
 }
 
@@ -140,10 +120,7 @@ pub(super) async fn delete_topic(
         let manifest = partition.load_or_rebuild().await?;
         manifest.check_writer(owner, LeaderEpoch::MAX)?;
     }
-    let nothing = Manifest {
-        log_start: Offset::MAX,
-        ..Manifest::default()
-    };
+    let nothing = Manifest { log_start: Offset::MAX, ..Manifest::default() };
     // The files go before the last manifest that marks the deletion, so that a restore never sees half a topic.
     for partition in &partitions {
         let mut objects = partition.unlisted(&nothing).await?;

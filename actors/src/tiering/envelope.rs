@@ -51,8 +51,6 @@ pub(super) fn is_newer(bytes: &[u8]) -> bool {
 pub(super) fn check_version(version: u8) -> Result<(), String> {
     match version {
         VERSION => Ok(()),
-        _ => Err(format!(
-            "it has format version {version}, but this release reads only {VERSION}"
-        )),
+        _ => Err(format!("it has format version {version}, but this release reads only {VERSION}")),
     }
 }

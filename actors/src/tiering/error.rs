@@ -70,25 +70,16 @@ impl TieringError {
     }
 
     pub(super) fn needs_take_over(&self) -> bool {
-        matches!(
-            self,
-            Self::Fenced(_) | Self::OtherOwner(_) | Self::ReadOnly | Self::Diverged(_)
-        )
+        matches!(self, Self::Fenced(_) | Self::OtherOwner(_) | Self::ReadOnly | Self::Diverged(_))
     }
 
     /// Returns whether an object is missing or corrupt, so that a retry cannot succeed.
     pub(super) fn is_bad_object(&self) -> bool {
-        matches!(
-            self,
-            Self::Corrupt { .. } | Self::Store(StoreError::NotFound(_))
-        )
+        matches!(self, Self::Corrupt { .. } | Self::Store(StoreError::NotFound(_)))
     }
 
     pub(super) fn corrupt(key: &str, reason: impl ToString) -> Self {
-        Self::Corrupt {
-            key: key.to_owned(),
-            reason: reason.to_string(),
-        }
+        Self::Corrupt { key: key.to_owned(), reason: reason.to_string() }
     }
 }
 

@@ -28,9 +28,7 @@ impl Expiry {
     pub(super) async fn run(self) {
         let node = &self.context.node;
         loop {
-            node.clock
-                .sleep(node.duration("remote.log.manager.task.interval.ms"))
-                .await;
+            node.clock.sleep(node.duration("remote.log.manager.task.interval.ms")).await;
             if !is_planted(Bug::OutageStopsRetention)
                 && let Err(error) = self.apply().await
                 && !self.route.view.is_closed()
@@ -62,9 +60,7 @@ impl Expiry {
             // As for other topics, this setting gives the operator time to raise the retention after a restore.
             (log.retention_ms, log.retention_bytes) = (None, None);
         }
-        log.log_start = self
-            .raise_log_start(plan::log_start(&manifest, &log, now_ms))
-            .await?;
+        log.log_start = self.raise_log_start(plan::log_start(&manifest, &log, now_ms)).await?;
         Ok(Some(log))
     }
 
@@ -76,10 +72,7 @@ impl Expiry {
             return Ok(None);
         };
         let reader = view.reader.clone();
-        let closed = node
-            .blocking
-            .run(move || reader.closed_segments(now_ms))
-            .await?;
+        let closed = node.blocking.run(move || reader.closed_segments(now_ms)).await?;
         let active = view.reader.segments().pop();
         let active_base = active.map_or(0, |active| active.base_offset);
         let deletes = config.cleanup_policy.delete;
@@ -92,9 +85,7 @@ impl Expiry {
             active_base,
             active_bytes: active.map_or(0, |active| active.size_bytes),
             retention_ms: Some(config.retention_ms).filter(|ms| deletes && *ms >= 0),
-            retention_bytes: u64::try_from(config.retention_bytes)
-                .ok()
-                .filter(|_| deletes),
+            retention_bytes: u64::try_from(config.retention_bytes).ok().filter(|_| deletes),
             tiering,
         }))
     }

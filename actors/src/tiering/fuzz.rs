@@ -23,11 +23,7 @@ pub fn fuzz_objects(data: &[u8]) {
     if let Ok(heartbeat) = Heartbeat::decode(&framed(b"ODHB\x01")) {
         assert_eq!(Heartbeat::decode(&heartbeat.encode()), Ok(heartbeat));
     }
-    let segment = RemoteSegment {
-        end_offset: 100,
-        size_bytes: 200,
-        ..RemoteSegment::default()
-    };
+    let segment = RemoteSegment { end_offset: 100, size_bytes: 200, ..RemoteSegment::default() };
     if let Ok(meta) = SegmentMeta::decode(&framed(b"ODSM\x01"), &segment) {
         for offset in 0..100 {
             let span = Span::new(&segment, &meta, offset, 100);
@@ -41,10 +37,7 @@ pub fn fuzz_objects(data: &[u8]) {
         max_timestamp: 0,
         checksum: envelope::checksum(data),
     };
-    let meta = SegmentMeta {
-        blocks: vec![block],
-        ..SegmentMeta::default()
-    };
+    let meta = SegmentMeta { blocks: vec![block], ..SegmentMeta::default() };
     if let Ok(content) = Span::new(&segment, &meta, 0, 0).verify(Bytes::copy_from_slice(data)) {
         assert!(content.read(1, 100, 2).records.len() <= 100);
     }

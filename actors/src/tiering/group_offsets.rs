@@ -69,9 +69,7 @@ impl GroupOffsets {
         names
             .retain(|name| with_later && (owner.is_zero() || name.starts_with(&owner.to_string())));
         for name in names {
-            for (group, offsets) in Self::read(store, &format!("{directory}/{name}"))
-                .await?
-                .groups
+            for (group, offsets) in Self::read(store, &format!("{directory}/{name}")).await?.groups
             {
                 groups.entry(group).or_default().extend(offsets);
             }

@@ -86,11 +86,7 @@ impl Published {
 
 impl FailedRead {
     fn duration(&self, now: Duration) -> Duration {
-        let end = if self.error.is_bad_object() {
-            now
-        } else {
-            self.times.end
-        };
+        let end = if self.error.is_bad_object() { now } else { self.times.end };
         end.saturating_sub(self.times.start)
     }
 
@@ -165,19 +161,12 @@ impl RemoteStorage {
 
     /// Returns why the last store check failed, if it did. The node writes nothing until a check passes.
     pub fn problem(&self) -> Option<String> {
-        lock(&self.0.check)
-            .as_ref()?
-            .as_ref()
-            .err()
-            .map(ToString::to_string)
+        lock(&self.0.check).as_ref()?.as_ref().err().map(ToString::to_string)
     }
 
     pub(super) fn checked(&self) -> Result<(), TieringError> {
-        let pending = || {
-            Err(TieringError::Other(
-                "remote storage is still being checked".to_owned(),
-            ))
-        };
+        let pending =
+            || Err(TieringError::Other("remote storage is still being checked".to_owned()));
         lock(&self.0.check).clone().unwrap_or_else(pending)
     }
 
@@ -193,29 +182,19 @@ impl RemoteStorage {
         let known_end = stats.remote_end_offset.or(view.reader.view().tiered_end());
         let uploaded = known_end.unwrap_or(0).max(log_start);
         let segments = view.reader.segments();
-        let pending = segments
-            .windows(2)
-            .filter(|pair| pair[1].base_offset > uploaded);
+        let pending = segments.windows(2).filter(|pair| pair[1].base_offset > uploaded);
         stats.upload_lag_bytes = pending.map(|pair| pair[0].size_bytes).sum();
         let now = self.0.clock.monotonic();
-        let failed_read = published
-            .unreadable
-            .filter(|one| one.offset >= log_start && one.is_current(now));
+        let failed_read =
+            published.unreadable.filter(|one| one.offset >= log_start && one.is_current(now));
         let readable_end = manifest.map_or(0, Manifest::next_offset).max(log_start);
         stats.is_unreadable = failed_read.is_some()
             || (published.error.is_some() && readable_end < stats.local_start_offset);
-        stats.needs_take_over = published
-            .error
-            .as_ref()
-            .is_some_and(TieringError::needs_take_over);
+        stats.needs_take_over = published.error.as_ref().is_some_and(TieringError::needs_take_over);
         let reads = failed_read.as_ref().map(|one| one.duration(now));
         let since = [published.failing_since, *lock(&self.0.check_failing_since)];
-        let longest = since
-            .into_iter()
-            .flatten()
-            .map(|since| now.saturating_sub(since))
-            .chain(reads)
-            .max();
+        let longest =
+            since.into_iter().flatten().map(|since| now.saturating_sub(since)).chain(reads).max();
         stats.failing_ms =
             u64::try_from(longest.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
         let error = published.error.or(failed_read.map(|one| one.error));

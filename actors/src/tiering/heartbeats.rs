@@ -47,10 +47,7 @@ impl RemoteStorage {
         if self.0.clock.monotonic() < ownership.valid_until {
             return Ok(ownership.exclusive.contains(&topic));
         }
-        ownership
-            .error
-            .clone()
-            .map_or(Ok(false), |error| Err(error.into()))
+        ownership.error.clone().map_or(Ok(false), |error| Err(error.into()))
     }
 }
 
@@ -88,9 +85,8 @@ struct Exchange {
 
 /// Exchanges heartbeats indefinitely, while the cluster has objects in the store.
 pub(super) async fn run(node: TieringContext, storage: RemoteStorage) {
-    let interval = node
-        .duration("remote.log.manager.task.interval.ms")
-        .clamp(TICK, LEASE_MAX / MISSED);
+    let interval =
+        node.duration("remote.log.manager.task.interval.ms").clamp(TICK, LEASE_MAX / MISSED);
     let (clock, mut image) = (node.clock.clone(), node.image.clone());
     let mut exchange = Exchange {
         node,
@@ -143,9 +139,7 @@ impl Exchange {
             };
             let is_older_twin = first.get(key) == Some(&node.node_id);
             let now = node.clock.monotonic();
-            if self
-                .peers
-                .observe(key, &bytes, is_older_twin, &self.topics.all, now)
+            if self.peers.observe(key, &bytes, is_older_twin, &self.topics.all, now)
                 && let Err(error) = store.delete(key).await
             {
                 tracing::debug!(%error, "failed to delete the heartbeat of a stopped broker; will retry");
@@ -166,9 +160,7 @@ impl Exchange {
             }
             Err(_) => {}
         }
-        ownership
-            .exclusive
-            .retain(|topic| !self.peers.may_use(topic));
+        ownership.exclusive.retain(|topic| !self.peers.may_use(topic));
         ownership.error = result.err();
     }
 
@@ -188,10 +180,7 @@ impl Exchange {
             );
             self.node.stalls.track(&SHARED)
         });
-        stall.fail(
-            topic,
-            format_args!("a broker outside this cluster has written {heartbeat}"),
-        );
+        stall.fail(topic, format_args!("a broker outside this cluster has written {heartbeat}"));
     }
 }
 
@@ -203,10 +192,7 @@ fn peer(node: &TieringContext, name: &str) -> Option<(String, NodeId)> {
     let current = if id == node.node_id {
         Some(node.incarnation_id)
     } else {
-        node.image
-            .get()
-            .broker(id)
-            .map(|broker| broker.incarnation_id)
+        node.image.get().broker(id).map(|broker| broker.incarnation_id)
     };
     (current != Some(incarnation)).then(|| (format!("{DIRECTORY}/{name}"), id))
 }

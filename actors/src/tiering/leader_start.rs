@@ -61,10 +61,7 @@ impl StartingLeader {
         let view = self.log.view();
         let is_uncommitted = self.is_replicated
             && lineage.shared_end >= view.high_watermark()
-            && !self
-                .log
-                .reader()
-                .continues(&manifest.epoch_entries(), manifest.next_offset());
+            && !self.log.reader().continues(&manifest.epoch_entries(), manifest.next_offset());
         match lineage.relation {
             Relation::Continues => return self.may_have_lost,
             Relation::Diverged if !is_uncommitted => return false,
@@ -108,20 +105,14 @@ impl RemoteStorage {
             }
             Access::Foreign | Access::Writer(_) => {}
         }
-        let comparison = Comparison {
-            remote: &remote,
-            reader,
-            blocking: leader.blocking,
-            known: None,
-        };
+        let comparison =
+            Comparison { remote: &remote, reader, blocking: leader.blocking, known: None };
         let lineage = comparison.run(&manifest).await?;
         if !leader.continues_at_tiered_end(&manifest, lineage, access) {
             return Ok(None);
         }
-        if let Some(&(epoch, _)) = manifest
-            .epochs
-            .last()
-            .filter(|last| last.0 > leader.leader_epoch)
+        if let Some(&(epoch, _)) =
+            manifest.epochs.last().filter(|last| last.0 > leader.leader_epoch)
         {
             // The store is from a later recovery than this one. A take-over raises this cluster's epochs.
             return Err(TieringError::Fenced(epoch));
@@ -169,10 +160,8 @@ async fn archived(
         },
     };
     if !archived.head.is_valid() {
-        let key = last.map_or_else(
-            || remote.manifest_key(manifest.number),
-            |last| remote.meta_key(last),
-        );
+        let key =
+            last.map_or_else(|| remote.manifest_key(manifest.number), |last| remote.meta_key(last));
         return Err(TieringError::corrupt(
             &key,
             "its offsets or its producer snapshot are invalid",

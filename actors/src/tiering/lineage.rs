@@ -40,10 +40,8 @@ impl Lineage {
     /// Returns an anchor with which the next comparison continues where this one has ended.
     pub(super) fn anchor(&self, manifest: &Manifest) -> Option<Anchor> {
         let segment = manifest.segments_from(self.shared_end - 1).first()?;
-        (self.shared_end > manifest.log_start).then_some(Anchor {
-            segment_id: segment.attempt,
-            end: self.shared_end,
-        })
+        (self.shared_end > manifest.log_start)
+            .then_some(Anchor { segment_id: segment.attempt, end: self.shared_end })
     }
 }
 
@@ -98,10 +96,7 @@ impl Comparison<'_> {
         {
             shared_end = end;
         }
-        let lineage = |relation, shared_end| Lineage {
-            relation,
-            shared_end,
-        };
+        let lineage = |relation, shared_end| Lineage { relation, shared_end };
         let mut from = shared_end.max(manifest.log_start);
         for segment in manifest.segments_from(from) {
             // Retention may have continued.
@@ -138,9 +133,7 @@ impl Comparison<'_> {
         }
         let compared = async {
             let meta = self.remote.meta(segment).await?;
-            let first = meta
-                .blocks
-                .partition_point(|block| block.end_offset <= from);
+            let first = meta.blocks.partition_point(|block| block.end_offset <= from);
             for block in &meta.blocks[first..] {
                 let end = block.end_offset.min(view.log_end());
                 if from < end
@@ -172,19 +165,13 @@ impl Comparison<'_> {
     ) -> Result<Option<Offset>, TieringError> {
         let reader = self.reader.clone();
         let size = block.size_bytes as usize;
-        let (checksum, local) = self
-            .blocking
-            .run(move || read_local(&reader, from..end, size))
-            .await?;
+        let (checksum, local) =
+            self.blocking.run(move || read_local(&reader, from..end, size)).await?;
         if checksum == block.checksum || local.is_empty() {
             return Ok(None);
         }
         let (key, start) = (self.remote.log_key(segment), u64::from(block.position));
-        let bytes = self
-            .remote
-            .store
-            .get(&key, start..start + u64::from(block.size_bytes))
-            .await?;
+        let bytes = self.remote.store.get(&key, start..start + u64::from(block.size_bytes)).await?;
         if envelope::checksum(&bytes) != block.checksum {
             return Ok(Some(from));
         }
@@ -199,10 +186,7 @@ fn read_local(
     offsets: Range<Offset>,
     size: usize,
 ) -> Result<(u64, Vec<BatchHeader>), LogError> {
-    let Range {
-        start: mut offset,
-        end,
-    } = offsets;
+    let Range { start: mut offset, end } = offsets;
     let (mut kept, mut all) = (Vec::new(), Vec::new());
     while offset < end {
         let read = match reader.read_verified(offset, READ_BYTES, Offset::MAX) {
@@ -225,10 +209,7 @@ fn read_local(
 }
 
 fn headers(bytes: Bytes) -> Vec<BatchHeader> {
-    split_batches(bytes)
-        .flatten()
-        .map(|(header, _)| header)
-        .collect()
+    split_batches(bytes).flatten().map(|(header, _)| header).collect()
 }
 
 /// Returns the first offset of two batches that overlap and differ. Replicas of a topic that was compacted before it
@@ -236,21 +217,14 @@ fn headers(bytes: Bytes) -> Vec<BatchHeader> {
 pub(super) fn first_conflict(local: &[BatchHeader], remote: &[BatchHeader]) -> Option<Offset> {
     let identity = |of: &BatchHeader| {
         let producer = (of.producer_id, of.producer_epoch, of.base_sequence);
-        (
-            of.base_offset,
-            of.last_offset_delta,
-            of.partition_leader_epoch,
-            producer,
-        )
+        (of.base_offset, of.last_offset_delta, of.partition_leader_epoch, producer)
     };
     let is_as_written = |batch: &BatchHeader| {
         batch.record_count - 1 == batch.last_offset_delta && batch.delete_horizon_ms().is_none()
     };
     local.iter().find_map(|own| {
         let at = remote.partition_point(|other| other.last_offset() < own.base_offset);
-        let other = remote
-            .get(at)
-            .filter(|other| other.base_offset <= own.last_offset())?;
+        let other = remote.get(at).filter(|other| other.base_offset <= own.last_offset())?;
         let is_compacted = !is_as_written(own) || !is_as_written(other);
         let is_same = identity(own) == identity(other) && (is_compacted || own.crc == other.crc);
         (!is_same).then_some(own.base_offset.min(other.base_offset))

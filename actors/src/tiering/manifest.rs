@@ -58,10 +58,7 @@ pub struct RemoteSegment {
 impl RemoteSegment {
     /// Returns the name of its objects, without the extension.
     pub fn name(&self) -> String {
-        format!(
-            "{:020}-{}-{:016x}",
-            self.base_offset, self.leader_epoch, self.attempt
-        )
+        format!("{:020}-{}-{:016x}", self.base_offset, self.leader_epoch, self.attempt)
     }
 
     /// Returns a [name](Self::name) with the fields that it contains, or `None` if it is no segment's.
@@ -117,28 +114,18 @@ impl Manifest {
 
     /// Returns the size of all segments.
     pub fn size_bytes(&self) -> u64 {
-        self.segments
-            .iter()
-            .map(|one| u64::from(one.size_bytes))
-            .sum()
+        self.segments.iter().map(|one| u64::from(one.size_bytes)).sum()
     }
 
     /// Returns the segments that end after `offset`.
     pub fn segments_from(&self, offset: Offset) -> &[RemoteSegment] {
-        &self.segments[self
-            .segments
-            .partition_point(|one| one.end_offset <= offset)..]
+        &self.segments[self.segments.partition_point(|one| one.end_offset <= offset)..]
     }
 
     /// Returns the leader epochs in the log's form.
     pub fn epoch_entries(&self) -> Vec<EpochEntry> {
         let epochs = self.epochs.iter();
-        epochs
-            .map(|&(epoch, start_offset)| EpochEntry {
-                epoch,
-                start_offset,
-            })
-            .collect()
+        epochs.map(|&(epoch, start_offset)| EpochEntry { epoch, start_offset }).collect()
     }
 
     /// Returns the stored form.
@@ -164,15 +151,9 @@ impl Manifest {
         if self.log_start < 0 || self.number == u64::MAX || !self.segments.iter().all(is_valid) {
             return Err("an offset or a size is out of range");
         }
-        let starts_late = self
-            .segments
-            .first()
-            .is_some_and(|first| first.base_offset > self.log_start);
-        if starts_late
-            || !self
-                .segments
-                .is_sorted_by(|a, b| a.end_offset == b.base_offset)
-        {
+        let starts_late =
+            self.segments.first().is_some_and(|first| first.base_offset > self.log_start);
+        if starts_late || !self.segments.is_sorted_by(|a, b| a.end_offset == b.base_offset) {
             return Err("its segments have a gap or overlap");
         }
         if !self.epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1) {

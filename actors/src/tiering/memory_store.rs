@@ -60,10 +60,7 @@ impl MemoryStore {
     /// Returns another client of the same bucket, with its own faults.
     #[must_use]
     pub fn client(&self) -> Self {
-        Self {
-            faults: Arc::default(),
-            ..self.clone()
-        }
+        Self { faults: Arc::default(), ..self.clone() }
     }
 
     /// Replaces this client's faults.
@@ -94,18 +91,13 @@ impl MemoryStore {
         let faults = self.faults();
         let jitter = Duration::from_micros(self.rng.below(faults.jitter.as_micros() as u64));
         self.clock.sleep(faults.latency + jitter).await;
-        while self
-            .faults()
-            .stalled_suffix
-            .is_some_and(|suffix| key.ends_with(suffix))
-        {
+        while self.faults().stalled_suffix.is_some_and(|suffix| key.ends_with(suffix)) {
             self.clock.sleep(Duration::from_millis(50)).await;
         }
         let fail = |percent: u64| match self.rng.below(100) < percent {
-            true => Err(StoreError::Failed {
-                key: key.to_owned(),
-                reason: "injected fault".to_owned(),
-            }),
+            true => {
+                Err(StoreError::Failed { key: key.to_owned(), reason: "injected fault".to_owned() })
+            }
             false => Ok(()),
         };
         fail(faults.failure_percent)?;
@@ -119,9 +111,7 @@ impl MemoryStore {
 impl Store for MemoryStore {
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         self.request(key, |objects| {
-            let bytes = objects
-                .get(key)
-                .ok_or_else(|| StoreError::NotFound(key.to_owned()))?;
+            let bytes = objects.get(key).ok_or_else(|| StoreError::NotFound(key.to_owned()))?;
             let within = |position: u64| position.min(bytes.len() as u64) as usize;
             Ok(bytes.slice(within(range.start)..within(range.end)))
         })
@@ -148,11 +138,7 @@ impl Store for MemoryStore {
     }
 
     fn upload(&self, key: &str) -> Box<dyn Upload> {
-        Box::new(MemoryUpload {
-            store: self.clone(),
-            key: key.to_owned(),
-            bytes: Vec::new(),
-        })
+        Box::new(MemoryUpload { store: self.clone(), key: key.to_owned(), bytes: Vec::new() })
     }
 
     async fn list(&self, directory: &str) -> Result<Vec<String>, StoreError> {

@@ -38,10 +38,7 @@ pub struct OffsetArchiver {
 impl OffsetArchiver {
     /// Describes the actor to its supervisor.
     pub fn child_spec(node: &TieringContext, store: &SharedStore) -> ChildSpec {
-        let actor = Self {
-            node: node.clone(),
-            store: store.clone(),
-        };
+        let actor = Self { node: node.clone(), store: store.clone() };
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
         ChildSpec::task("OffsetArchiver", move || actor.clone().run().map(Ok)).backoff(backoff)
     }
@@ -68,9 +65,7 @@ impl OffsetArchiver {
                     continue;
                 };
                 let objects = objects(&image, partition, groups);
-                if let Err(error) = self
-                    .write(objects, written.entry(partition).or_default())
-                    .await
+                if let Err(error) = self.write(objects, written.entry(partition).or_default()).await
                 {
                     tracing::warn!(%error, "failed to write committed offsets to tiered storage; will retry");
                     outcome = Err(error);
@@ -105,9 +100,7 @@ impl OffsetArchiver {
 }
 
 fn has_tiered_topic(image: &MetadataImage) -> bool {
-    image
-        .topics()
-        .any(|topic| owner_of(image, &topic.name).is_some())
+    image.topics().any(|topic| owner_of(image, &topic.name).is_some())
 }
 
 /// Returns a coordinator's objects by key: one for each writable tiered topic in which it has offsets.
@@ -121,13 +114,10 @@ fn objects(
         for (name, offsets) in group.offsets {
             let writer = owner_of(image, &name).and_then(|owner| writer_of(image, owner));
             if let Some((topic, owner)) = image.topic(&name).zip(writer) {
-                let object = objects
-                    .entry(GroupOffsets::key(topic.id, owner, coordinator))
-                    .or_default();
+                let object =
+                    objects.entry(GroupOffsets::key(topic.id, owner, coordinator)).or_default();
                 object.owner = owner;
-                object
-                    .groups
-                    .insert(group.id.to_string(), offsets.into_iter().collect());
+                object.groups.insert(group.id.to_string(), offsets.into_iter().collect());
             }
         }
     }

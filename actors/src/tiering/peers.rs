@@ -74,8 +74,7 @@ pub(super) struct Peers(BTreeMap<String, Peer>);
 impl Peers {
     /// Forgets the peers whose heartbeats are gone, or that have joined this cluster.
     pub(super) fn retain(&mut self, is_listed: impl Fn(&str) -> bool) {
-        self.0
-            .retain(|key, peer| is_listed(key) || peer.is_permanent());
+        self.0.retain(|key, peer| is_listed(key) || peer.is_permanent());
     }
 
     /// Notes a heartbeat, and returns whether its lease has ended. An unreadable one stands for all `own` topics.
@@ -117,9 +116,7 @@ impl Peers {
 
     /// Returns whether a peer that may be running has the topic.
     pub(super) fn may_use(&self, topic: &TopicId) -> bool {
-        self.0
-            .values()
-            .any(|peer| peer.counts() && peer.topics.contains(topic))
+        self.0.values().any(|peer| peer.counts() && peer.topics.contains(topic))
     }
 
     /// Returns the key of a peer that has certainly run beside this node, and one of the `own` topics that it has.

@@ -34,10 +34,7 @@ pub(super) fn log_start(manifest: &Manifest, log: &LocalLog, now_ms: i64) -> Off
         |base_offset: Offset, bytes: u64| if base_offset < tiered_end { 0 } else { bytes };
     // Remote segments that the manifest lacks may have newer timestamps than the local ones.
     let has_unknown = tiered_end.max(start) < log.local_start;
-    let local = log
-        .closed
-        .iter()
-        .filter(|one| one.end_offset > tiered_end.max(start));
+    let local = log.closed.iter().filter(|one| one.end_offset > tiered_end.max(start));
     let segments: Vec<(Offset, u64, i64)> = remote
         .iter()
         .map(|one| (one.end_offset, u64::from(one.size_bytes), one.newest_ms))
@@ -45,24 +42,16 @@ pub(super) fn log_start(manifest: &Manifest, log: &LocalLog, now_ms: i64) -> Off
             (
                 one.end_offset,
                 counted(one.base_offset, one.size_bytes),
-                if has_unknown && !one.is_aged_out {
-                    now_ms
-                } else {
-                    one.newest_ms
-                },
+                if has_unknown && !one.is_aged_out { now_ms } else { one.newest_ms },
             )
         }))
         .collect();
     let size =
         segments.iter().map(|one| one.1).sum::<u64>() + counted(log.active_base, log.active_bytes);
-    let mut excess = log
-        .retention_bytes
-        .map_or(0, |limit| size.saturating_sub(limit));
+    let mut excess = log.retention_bytes.map_or(0, |limit| size.saturating_sub(limit));
     for (end_offset, bytes, newest_ms) in segments {
         let is_surplus = excess > 0 && excess >= bytes;
-        let is_old = log
-            .retention_ms
-            .is_some_and(|limit| now_ms.saturating_sub(newest_ms) > limit);
+        let is_old = log.retention_ms.is_some_and(|limit| now_ms.saturating_sub(newest_ms) > limit);
         if end_offset > log.high_watermark || !(is_surplus || is_old) {
             break;
         }

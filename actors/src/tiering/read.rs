@@ -50,10 +50,8 @@ impl RemoteStorage {
                 // The Archiver is about to raise the log start.
                 return Ok(RemoteRead::Pending);
             }
-            let segment = manifest
-                .segments_from(offset)
-                .first()
-                .ok_or(TieringError::Missing(offset))?;
+            let segment =
+                manifest.segments_from(offset).first().ok_or(TieringError::Missing(offset))?;
             let Some(content) = cache.get(view, segment, offset)? else {
                 return Ok(RemoteRead::Pending);
             };
@@ -67,12 +65,7 @@ impl RemoteStorage {
             {
                 return Ok(RemoteRead::Local(local_start));
             }
-            cache.advance(
-                view,
-                &manifest,
-                offset,
-                !content.has_records_from(read.next_offset),
-            );
+            cache.advance(view, &manifest, offset, !content.has_records_from(read.next_offset));
             if content.has_records_from(offset) {
                 let aborted = content.aborted(offset..read.next_offset);
                 return Ok(RemoteRead::Records(read, aborted));
@@ -99,22 +92,14 @@ impl RemoteStorage {
             let (log_start, log_end) = (view.log_start_offset(), view.high_watermark());
             if offset < log_start {
                 let partition = view.reader.partition().clone();
-                return Err(LogError::OffsetOutOfRange {
-                    partition,
-                    offset,
-                    log_start,
-                    log_end,
-                }
-                .into());
+                return Err(
+                    LogError::OffsetOutOfRange { partition, offset, log_start, log_end }.into()
+                );
             }
             match self.try_read(view, offset, max_bytes, log_end)? {
-                RemoteRead::Records(
-                    LogRead {
-                        too_large_bytes: Some(bytes),
-                        ..
-                    },
-                    _,
-                ) => max_bytes = bytes,
+                RemoteRead::Records(LogRead { too_large_bytes: Some(bytes), .. }, _) => {
+                    max_bytes = bytes
+                }
                 RemoteRead::Records(read, _) => return Ok(read),
                 RemoteRead::Local(offset) => {
                     return Ok(view

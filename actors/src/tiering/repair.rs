@@ -54,16 +54,12 @@ impl RemotePartition {
             manifest.epochs.clone_from(&base.epochs);
             manifest.segments.clone_from(&base.segments);
         }
-        let set_aside: BTreeSet<u64> = branches
-            .iter()
-            .flat_map(|one| &one.segments)
-            .map(|one| one.attempt)
-            .collect();
+        let set_aside: BTreeSet<u64> =
+            branches.iter().flat_map(|one| &one.segments).map(|one| one.attempt).collect();
         let objects = BTreeSet::from_iter(self.store.list(&self.directory).await?);
         let mut found = Vec::new();
-        for (name, mut segment) in objects
-            .iter()
-            .filter_map(|object| RemoteSegment::parse(object.strip_suffix(".meta")?))
+        for (name, mut segment) in
+            objects.iter().filter_map(|object| RemoteSegment::parse(object.strip_suffix(".meta")?))
         {
             if segment.base_offset < manifest.next_offset()
                 || set_aside.contains(&segment.attempt)
@@ -71,10 +67,8 @@ impl RemotePartition {
             {
                 continue;
             }
-            let bytes = self
-                .store
-                .get(&self.meta_key(&segment), 0..u64::from(META_BYTES_MAX))
-                .await?;
+            let bytes =
+                self.store.get(&self.meta_key(&segment), 0..u64::from(META_BYTES_MAX)).await?;
             if SegmentMeta::describe(&bytes, &mut segment).is_some() {
                 found.push(segment);
             }

@@ -42,10 +42,7 @@ async fn concurrently<'a, T>(
 ) -> Result<Vec<T>> {
     let mut results = Vec::new();
     while results.len() < count {
-        let next: Vec<_> = (results.len()..count)
-            .take(CONCURRENT_REQUESTS)
-            .map(&request)
-            .collect();
+        let next: Vec<_> = (results.len()..count).take(CONCURRENT_REQUESTS).map(&request).collect();
         results.extend(try_join_all(next).await?);
     }
     Ok(results)
@@ -83,10 +80,7 @@ async fn listed(store: &SharedStore, id: TopicId) -> Result<Listing> {
 /// The count that the partitions' directories imply. `topic.json` may predate the last ones.
 async fn partition_count(store: &SharedStore, id: TopicId) -> Result<PartitionId> {
     let names = store.list(&id.to_string()).await?;
-    let last = names
-        .iter()
-        .filter_map(|name| name.parse::<PartitionId>().ok())
-        .max();
+    let last = names.iter().filter_map(|name| name.parse::<PartitionId>().ok()).max();
     Ok(last.map_or(0, |last| last.saturating_add(1)))
 }
 
@@ -134,9 +128,7 @@ pub async fn restore(
         writer: None,
     };
     if topic.existed && options.set_aside {
-        return Err(other(
-            "--set-aside needs a cluster that does not have the topic",
-        ));
+        return Err(other("--set-aside needs a cluster that does not have the topic"));
     }
     if topic.existed {
         let owner = owner_of(&image, &topic.topic);
@@ -178,10 +170,7 @@ async fn restore_new(
 async fn save_offsets(source: &Source<'_>, owner: Uuid, topic: &StoredTopic) -> Result<()> {
     let groups = topic.groups.clone();
     let bytes = GroupOffsets { owner, groups }.encode()?;
-    Ok(source
-        .store
-        .put(&GroupOffsets::restored_key(source.id), bytes)
-        .await?)
+    Ok(source.store.put(&GroupOffsets::restored_key(source.id), bytes).await?)
 }
 
 /// Decides the topic's name, replication factor and settings.
@@ -191,19 +180,13 @@ fn plan(
     file: Option<TopicFile>,
     options: &RestoreOptions,
 ) -> StoredTopic {
-    let mut topic = StoredTopic {
-        id: id.to_string(),
-        ..StoredTopic::default()
-    };
+    let mut topic = StoredTopic { id: id.to_string(), ..StoredTopic::default() };
     let factor = |count: usize| i16::try_from(count).unwrap_or(i16::MAX);
     if let Some(existing) = image.topic_by_id(id) {
         topic.existed = true;
         topic.topic = existing.name.to_string();
-        topic.replication_factor = factor(
-            existing
-                .partition(0)
-                .map_or(0, |first| first.replicas.len()),
-        );
+        topic.replication_factor =
+            factor(existing.partition(0).map_or(0, |first| first.replicas.len()));
         topic.configs = image.config_map(&ConfigResource::topic(&*topic.topic));
     } else {
         let file = file.unwrap_or_else(|| {
@@ -220,9 +203,7 @@ fn plan(
         topic.topic = options.name.clone().unwrap_or(file.name);
         topic.replication_factor = options.replication_factor.unwrap_or(before.min(brokers));
         if topic.replication_factor < before {
-            topic
-                .notes
-                .push(format!("the replication factor was {before}"));
+            topic.notes.push(format!("the replication factor was {before}"));
         }
         topic.configs = configs::restored(file.settings, &options.configs, &mut topic.notes);
     }
@@ -233,18 +214,8 @@ fn plan(
 /// All brokers of a cluster choose the same owner, so that concurrent restores agree. Two clusters may have the same
 /// id, but the ids of their voters' directories are random.
 fn new_owner(node: &TieringContext, id: TopicId) -> Uuid {
-    let directory = node
-        .quorum
-        .status()
-        .voters
-        .iter()
-        .map(|voter| voter.directory_id)
-        .max();
-    let seed = format!(
-        "{} {} {id}",
-        node.cluster_id,
-        directory.unwrap_or(node.incarnation_id)
-    );
+    let directory = node.quorum.status().voters.iter().map(|voter| voter.directory_id).max();
+    let seed = format!("{} {} {id}", node.cluster_id, directory.unwrap_or(node.incarnation_id));
     token(&seed)
 }
 
@@ -266,25 +237,14 @@ async fn create(
         name: topic.topic.clone(),
         num_partitions: topic.partitions.len() as PartitionId,
         replication_factor: topic.replication_factor,
-        configs: configs
-            .into_iter()
-            .map(|(key, value)| (key, Some(value)))
-            .collect(),
+        configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
         origin: Some(origin),
         ..NewTopic::default()
     };
-    let created = node
-        .controller
-        .create_topics(vec![new], validate_only)
-        .await;
+    let created = node.controller.create_topics(vec![new], validate_only).await;
     match created.map_err(other)?.pop() {
         Some(created) if !created.error.is_error() => Ok(()),
-        Some(created) => Err(other(
-            created
-                .message
-                .as_deref()
-                .unwrap_or(created.error.message()),
-        )),
+        Some(created) => Err(other(created.message.as_deref().unwrap_or(created.error.message()))),
         None => Err(other("the controller returned no result")),
     }
 }

@@ -28,10 +28,7 @@ struct Search {
 impl Search {
     /// The lowest rank wins.
     fn rank(&self, timestamp: i64, offset: Offset) -> (Reverse<i64>, Offset) {
-        (
-            Reverse(if self.wants_largest { timestamp } else { 0 }),
-            offset,
-        )
+        (Reverse(if self.wants_largest { timestamp } else { 0 }), offset)
     }
 
     /// Returns whether records with these offsets and at most this timestamp can improve the result.
@@ -47,10 +44,7 @@ impl Search {
     fn scan(mut self, batches: Bytes) -> Result<Self, RecordsError> {
         for batch in split_batches(batches) {
             let (header, bytes) = batch?;
-            if !self.may_improve(
-                header.max_timestamp,
-                header.base_offset..header.next_offset(),
-            ) {
+            if !self.may_improve(header.max_timestamp, header.base_offset..header.next_offset()) {
                 continue;
             }
             for record in records(&bytes, Limits::default()) {
@@ -112,19 +106,11 @@ impl RemoteStorage {
             return Err(TieringError::Missing(manifest.next_offset()));
         }
         let offsets = view.log_start_offset().max(manifest.log_start)..end;
-        let mut search = Search {
-            offsets,
-            min_timestamp,
-            wants_largest,
-            best: None,
-        };
+        let mut search = Search { offsets, min_timestamp, wants_largest, best: None };
         let mut segments: Vec<&RemoteSegment> = manifest.segments.iter().collect();
         segments.sort_by_key(|one| search.rank(one.max_timestamp, one.base_offset));
         for segment in segments {
-            if search.may_improve(
-                segment.max_timestamp,
-                segment.base_offset..segment.end_offset,
-            ) {
+            if search.may_improve(segment.max_timestamp, segment.base_offset..segment.end_offset) {
                 let offset = segment.base_offset.max(search.offsets.start);
                 let searched = self.search_segment(&cache, view, segment, search).await;
                 search = searched.inspect_err(|error| cache.report(view, offset, error))?;
@@ -150,9 +136,8 @@ impl RemoteStorage {
         blocks.sort_by_key(|&(timestamp, start, _)| search.rank(timestamp, start));
         for (timestamp, start, end) in blocks {
             if search.may_improve(timestamp, start..end) {
-                let block = cache
-                    .download(view, segment, Span::new(segment, &meta, start, 0))
-                    .await?;
+                let block =
+                    cache.download(view, segment, Span::new(segment, &meta, start, 0)).await?;
                 let scanned = cache.blocking.run(move || search.scan(block.bytes)).await;
                 search = scanned.map_err(|error| {
                     TieringError::corrupt(&self.partition(view).log_key(segment), error)

@@ -82,9 +82,7 @@ impl SegmentMeta {
         segment.size_bytes = last.position.checked_add(last.size_bytes)?;
         segment.meta_bytes = u32::try_from(bytes.len()).ok()?;
         segment.max_timestamp = blocks.iter().map(|block| block.max_timestamp).max()?;
-        segment.newest_ms = Some(segment.max_timestamp)
-            .filter(|ms| *ms >= 0)
-            .unwrap_or(UNKNOWN_MS);
+        segment.newest_ms = Some(segment.max_timestamp).filter(|ms| *ms >= 0).unwrap_or(UNKNOWN_MS);
         Self::decode(bytes, segment).ok()
     }
 

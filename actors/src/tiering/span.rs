@@ -33,9 +33,7 @@ impl Span {
         offset: Offset,
         max_bytes: usize,
     ) -> Self {
-        let rest = &meta.blocks[meta
-            .blocks
-            .partition_point(|block| block.end_offset <= offset)..];
+        let rest = &meta.blocks[meta.blocks.partition_point(|block| block.end_offset <= offset)..];
         let fits = |block: &Block| {
             (block.position - rest[0].position + block.size_bytes) as usize <= max_bytes
         };
@@ -44,28 +42,18 @@ impl Span {
             true => rest[count - 1].end_offset,
             false => segment.end_offset,
         };
-        Self {
-            end,
-            blocks: rest[..count].to_vec(),
-            aborted: meta.aborted_in(offset..end),
-        }
+        Self { end, blocks: rest[..count].to_vec(), aborted: meta.aborted_in(offset..end) }
     }
 
     /// Returns its range in the object.
     pub(super) fn range(&self) -> Range<u64> {
         let start = self.blocks.first().map_or(0, |first| first.position);
-        let end = self
-            .blocks
-            .last()
-            .map_or(0, |last| last.position + last.size_bytes);
+        let end = self.blocks.last().map_or(0, |last| last.position + last.size_bytes);
         u64::from(start)..u64::from(end)
     }
 
     pub(super) fn size_bytes(&self) -> usize {
-        self.blocks
-            .iter()
-            .map(|block| block.size_bytes as usize)
-            .sum()
+        self.blocks.iter().map(|block| block.size_bytes as usize).sum()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
@@ -109,26 +97,16 @@ fn is_intact(block: &Block, bytes: Bytes) -> bool {
 impl Downloaded {
     /// Returns whether any batch ends after `offset`.
     pub(super) fn has_records_from(&self, offset: Offset) -> bool {
-        self.span
-            .blocks
-            .last()
-            .is_some_and(|last| last.end_offset > offset)
+        self.span.blocks.last().is_some_and(|last| last.end_offset > offset)
     }
 
     /// Returns whole batches, like [`odeon_log::LogReader::read`]. They are copied, because a response that a client
     /// does not read would otherwise keep the whole chunk in memory.
     pub(super) fn read(&self, offset: Offset, max_bytes: usize, bound: Offset) -> LogRead {
-        let before = self
-            .span
-            .blocks
-            .iter()
-            .take_while(|block| block.end_offset <= offset);
+        let before = self.span.blocks.iter().take_while(|block| block.end_offset <= offset);
         let mut start: usize = before.map(|block| block.size_bytes as usize).sum();
         let mut end = start;
-        let mut read = LogRead {
-            next_offset: offset,
-            ..LogRead::default()
-        };
+        let mut read = LogRead { next_offset: offset, ..LogRead::default() };
         while let Ok(header) = BatchHeader::parse(&self.bytes[end..]) {
             let size = header.size_bytes();
             if start == end && header.last_offset() < offset {
@@ -150,7 +128,6 @@ impl Downloaded {
     /// Returns the aborted transactions that overlap `range`.
     pub(super) fn aborted(&self, range: Range<Offset>) -> Vec<AbortedTxn> {
         let all = self.span.aborted.iter().copied();
-        all.filter(|txn| txn.last_offset >= range.start && txn.first_offset < range.end)
-            .collect()
+        all.filter(|txn| txn.last_offset >= range.start && txn.first_offset < range.end).collect()
     }
 }

@@ -74,9 +74,7 @@ fn note_result(storage: &RemoteStorage, has_passed: bool, now: Duration) {
 
 /// Returns whether the cluster is recovered and has nothing to write, so that it must not create a marker either.
 fn only_reads(cluster_id: &str, image: &MetadataImage) -> bool {
-    let mut owners = image
-        .topics()
-        .filter_map(|topic| owner_of(image, &topic.name));
+    let mut owners = image.topics().filter_map(|topic| owner_of(image, &topic.name));
     odeon_mesh::is_recovered(cluster_id)
         && owners.all(|owner| writer_of(image, owner).is_none())
         && remote_deletions(image).is_empty()
@@ -85,13 +83,8 @@ fn only_reads(cluster_id: &str, image: &MetadataImage) -> bool {
 /// Returns this broker and the other unfenced ones.
 fn brokers(node: &TieringContext) -> Vec<NodeId> {
     let image = node.image.get();
-    let others = image
-        .brokers()
-        .filter(|broker| !broker.fenced && broker.id != node.node_id);
-    others
-        .map(|broker| broker.id)
-        .chain([node.node_id])
-        .collect()
+    let others = image.brokers().filter(|broker| !broker.fenced && broker.id != node.node_id);
+    others.map(|broker| broker.id).chain([node.node_id]).collect()
 }
 
 /// Creates this broker's marker, and verifies that the store rejects creating it again.

@@ -46,23 +46,16 @@ impl Throttle {
 
     /// Applies the concurrency setting. Permits that are in use are withdrawn by a later call.
     pub(super) fn refresh(&self) {
-        let limit = self
-            .node
-            .broker_number(self.concurrency_setting)
-            .unwrap_or(1) as usize;
+        let limit = self.node.broker_number(self.concurrency_setting).unwrap_or(1) as usize;
         let current = self.concurrency.load(Ordering::Relaxed);
         self.permits.add_permits(limit.saturating_sub(current));
         let withdrawn = self.permits.forget_permits(current.saturating_sub(limit));
-        self.concurrency
-            .store(current.max(limit) - withdrawn, Ordering::Relaxed);
+        self.concurrency.store(current.max(limit) - withdrawn, Ordering::Relaxed);
     }
 
     /// Waits until another transfer may run.
     pub(super) async fn permit(&self) -> SemaphorePermit<'_> {
-        self.permits
-            .acquire()
-            .await
-            .expect("the semaphore is never closed")
+        self.permits.acquire().await.expect("the semaphore is never closed")
     }
 
     /// Waits until the rate allows a transfer, and charges its bytes.

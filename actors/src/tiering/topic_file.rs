@@ -60,10 +60,7 @@ impl TopicFile {
             cluster_id: node.cluster_id.to_string(),
             partitions: topic.partition_count(),
             replication_factor: (first.replicas.len() - first.adding_replicas.len()) as i16,
-            settings: settings
-                .into_iter()
-                .filter_map(|one| Some((one.name, one.value?)))
-                .collect(),
+            settings: settings.into_iter().filter_map(|one| Some((one.name, one.value?))).collect(),
         })
     }
 
@@ -74,9 +71,9 @@ impl TopicFile {
     pub async fn load(store: &dyn Store, topic_id: TopicId) -> Result<Option<Self>, TieringError> {
         let key = Self::key(topic_id);
         match store.get(&key, 0..BYTES_MAX).await {
-            Ok(bytes) => Self::decode(&bytes)
-                .map(Some)
-                .map_err(|reason| TieringError::corrupt(&key, reason)),
+            Ok(bytes) => {
+                Self::decode(&bytes).map(Some).map_err(|reason| TieringError::corrupt(&key, reason))
+            }
             Err(StoreError::NotFound(_)) => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -84,14 +81,9 @@ impl TopicFile {
 
     /// Returns the stored form.
     pub fn encode(&self) -> Bytes {
-        let stored = Stored {
-            version: envelope::VERSION,
-            topic: self.clone(),
-            checksum: self.checksum(),
-        };
-        serde_json::to_vec_pretty(&stored)
-            .expect("all keys are strings")
-            .into()
+        let stored =
+            Stored { version: envelope::VERSION, topic: self.clone(), checksum: self.checksum() };
+        serde_json::to_vec_pretty(&stored).expect("all keys are strings").into()
     }
 
     /// Parses the stored form.

@@ -28,17 +28,10 @@ pub(crate) struct WaitingLeader {
 
 impl RemoteStorage {
     pub(crate) fn start_waiting(&self, topic_id: TopicId, partition: PartitionId) -> WaitingLeader {
-        let wait = Arc::new(Wait {
-            since: self.0.clock.monotonic(),
-            error: Mutex::default(),
-        });
+        let wait = Arc::new(Wait { since: self.0.clock.monotonic(), error: Mutex::default() });
         let key = (topic_id, partition);
         lock(&self.0.waits).insert(key, wait.clone());
-        WaitingLeader {
-            storage: self.clone(),
-            key,
-            wait,
-        }
+        WaitingLeader { storage: self.clone(), key, wait }
     }
 
     /// Returns why a partition's new leader has not started, if it has waited for the store for at least `minimum`.
@@ -65,10 +58,7 @@ impl Drop for WaitingLeader {
     fn drop(&mut self) {
         let mut waits = lock(&self.storage.0.waits);
         // A cancelled task may be dropped after its successor has started.
-        if waits
-            .get(&self.key)
-            .is_some_and(|one| Arc::ptr_eq(one, &self.wait))
-        {
+        if waits.get(&self.key).is_some_and(|one| Arc::ptr_eq(one, &self.wait)) {
             waits.remove(&self.key);
         }
     }

@@ -82,11 +82,7 @@ impl Worker {
     }
 
     fn expiry(&self) -> Expiry {
-        Expiry {
-            context: self.context.clone(),
-            route: self.route.clone(),
-            owner: self.owner,
-        }
+        Expiry { context: self.context.clone(), route: self.route.clone(), owner: self.owner }
     }
 
     async fn run_rounds(&mut self, wake: &Notify) {
@@ -111,10 +107,8 @@ impl Worker {
                 Some(_) => node.duration("remote.log.manager.task.retry.backoff.max.ms"),
                 None => LOAD_BACKOFF_MAX,
             };
-            let backoff = Backoff::new(
-                node.duration("remote.log.manager.task.retry.backoff.ms"),
-                longest,
-            );
+            let backoff =
+                Backoff::new(node.duration("remote.log.manager.task.retry.backoff.ms"), longest);
             failures = failures.saturating_add(1);
             node.clock.sleep(backoff.delay(failures)).await;
         }
@@ -131,10 +125,7 @@ impl Worker {
         let Some(error) = error.filter(|_| is_current(view, self.owner)) else {
             return;
         };
-        storage
-            .counters()
-            .upload_errors
-            .fetch_add(1, Ordering::Relaxed);
+        storage.counters().upload_errors.fetch_add(1, Ordering::Relaxed);
         if previous.as_ref().map(std::mem::discriminant) != Some(std::mem::discriminant(error)) {
             tracing::warn!(
                 partition = %view.reader.partition(),
@@ -161,11 +152,7 @@ impl Worker {
             true => context.storage.may_delete(view.topic_id),
             false => Ok(false),
         };
-        let start = if expires == Ok(true) {
-            log.log_start
-        } else {
-            current.log_start
-        };
+        let start = if expires == Ok(true) { log.log_start } else { current.log_start };
         let from = current.next_offset().max(start);
         // A manifest has no gaps, so the records after expired ones that it lacks wait too.
         let due = match from >= log.log_start {
@@ -174,9 +161,7 @@ impl Worker {
         };
         let topic_file =
             (view.partition == 0).then(|| TopicFile::describe(&context.node, view.topic_id));
-        let topic_file = topic_file
-            .flatten()
-            .filter(|file| self.topic_file.as_ref() != Some(file));
+        let topic_file = topic_file.flatten().filter(|file| self.topic_file.as_ref() != Some(file));
         if start <= current.log_start && due.is_empty() && topic_file.is_none() {
             self.sweep(&current).await?;
             return expires.map(|_| false);
@@ -214,11 +199,7 @@ impl Worker {
         if due.is_empty() {
             return Ok(());
         }
-        self.route
-            .leader
-            .sync_committed()
-            .await
-            .map_err(|_| TieringError::NotLeader)?;
+        self.route.leader.sync_committed().await.map_err(|_| TieringError::NotLeader)?;
         let (context, view) = (&self.context, &self.route.view);
         let _permit = context.uploads.permit().await;
         let deadline = context.node.clock.monotonic() + BATCH_TIME;
@@ -242,11 +223,7 @@ impl Worker {
 
     async fn commit(&mut self, mut next: Manifest) -> Result<Arc<Manifest>, TieringError> {
         let (view, end) = (&self.route.view, next.next_offset());
-        let epochs = view
-            .reader
-            .epochs()
-            .into_iter()
-            .filter(|one| one.start_offset < end);
+        let epochs = view.reader.epochs().into_iter().filter(|one| one.start_offset < end);
         next.epochs = epochs.map(|one| (one.epoch, one.start_offset)).collect();
         let permit = self.context.manifest_permit().await;
         // After all reads of the log, because a follower may truncate it.
@@ -275,9 +252,7 @@ impl Worker {
         let keys = self.remote.unlisted(manifest).await?;
         // Every writer commits before it uploads. If no other has, none of these objects can ever be listed.
         if !keys.is_empty() && self.remote.load().await?.as_ref() != Some(manifest) {
-            return Err(TieringError::Conflict(
-                self.remote.manifest_key(manifest.number),
-            ));
+            return Err(TieringError::Conflict(self.remote.manifest_key(manifest.number)));
         }
         Ok(self.remote.delete(&keys).await?)
     }
@@ -292,10 +267,7 @@ impl Worker {
             return false;
         };
         if let Some(newest) = newest {
-            if newest
-                .check_writer(self.token, self.route.view.leader_epoch)
-                .is_ok()
-            {
+            if newest.check_writer(self.token, self.route.view.leader_epoch).is_ok() {
                 return true;
             }
             self.unconfirmed
@@ -306,10 +278,7 @@ impl Worker {
             return false;
         };
         let is_listed = |own: &RemoteSegment| {
-            branches
-                .iter()
-                .flat_map(|one| &one.segments)
-                .any(|one| one.attempt == own.attempt)
+            branches.iter().flat_map(|one| &one.segments).any(|one| one.attempt == own.attempt)
         };
         self.unconfirmed.retain(|own| !is_listed(own));
         let remote = &self.remote;

@@ -37,16 +37,8 @@ pub struct RawRecord {
 impl RawRecord {
     /// Creates a record without headers.
     pub fn new(key: Option<&[u8]>, value: Option<&[u8]>, timestamp: i64) -> Self {
-        let (key, value) = (
-            key.map(Bytes::copy_from_slice),
-            value.map(Bytes::copy_from_slice),
-        );
-        Self {
-            key,
-            value,
-            timestamp,
-            ..Self::default()
-        }
+        let (key, value) = (key.map(Bytes::copy_from_slice), value.map(Bytes::copy_from_slice));
+        Self { key, value, timestamp, ..Self::default() }
     }
 
     /// The value of the last header with a name, if it is text.
@@ -92,11 +84,7 @@ impl Driver {
     pub fn new(topology: Topology) -> Self {
         Self {
             topology,
-            config: EngineConfig {
-                cache_bytes: 0,
-                max_future: None,
-                ..EngineConfig::default()
-            },
+            config: EngineConfig { cache_bytes: 0, max_future: None, ..EngineConfig::default() },
             default_partitions: 1,
             partitions: BTreeMap::new(),
             cluster: None,
@@ -138,12 +126,9 @@ impl Driver {
             Some(cluster) => cluster,
             None => {
                 let plan = self.topology.description();
-                self.partitions
-                    .keys()
-                    .try_for_each(|name| self.topic(name).map(drop))?;
+                self.partitions.keys().try_for_each(|name| self.topic(name).map(drop))?;
                 let external = |name: &str| {
-                    plan.topic(name)
-                        .is_some_and(|id| plan.topics[id].kind == TopicKind::External)
+                    plan.topic(name).is_some_and(|id| plan.topics[id].kind == TopicKind::External)
                 };
                 let existing = |name: &str| {
                     self.partitions
@@ -163,19 +148,16 @@ impl Driver {
 
     fn topic(&self, name: &str) -> Result<TopicId, Error> {
         let plan = self.topology.description();
-        plan.topic(name)
-            .filter(|id| plan.topics[*id].kind != TopicKind::Changelog)
-            .ok_or_else(|| {
-                let external = plan
-                    .topics
-                    .iter()
-                    .filter(|topic| topic.kind == TopicKind::External);
+        plan.topic(name).filter(|id| plan.topics[*id].kind != TopicKind::Changelog).ok_or_else(
+            || {
+                let external = plan.topics.iter().filter(|topic| topic.kind == TopicKind::External);
                 let known: Vec<&str> = external.map(|topic| &*topic.name).collect();
                 Error::Usage(format!(
                     "the topology does not read or write topic {name:?}; its topics are: {}",
                     known.join(", ")
                 ))
-            })
+            },
+        )
     }
 
     fn run(
@@ -188,11 +170,7 @@ impl Driver {
     }
 
     fn settle(&mut self) -> Result<(), Error> {
-        if self.paused {
-            Ok(())
-        } else {
-            self.run(|cluster, now| cluster.run(now, true))
-        }
+        if self.paused { Ok(()) } else { self.run(|cluster, now| cluster.run(now, true)) }
     }
 
     /// Sends a record with the wall clock as its timestamp.
@@ -222,12 +200,7 @@ impl Driver {
         topic: &Topic<K, V>,
         record: Record<K, V>,
     ) -> Result<(), Error> {
-        self.send_typed(
-            topic,
-            record.key.as_ref(),
-            Some(&record.value),
-            record.timestamp,
-        )
+        self.send_typed(topic, record.key.as_ref(), Some(&record.value), record.timestamp)
     }
 
     /// Sends a tombstone with the wall clock as its timestamp.
@@ -258,11 +231,8 @@ impl Driver {
         let has_value = topic.encode(value, &mut bytes);
         let has_value = has_value
             .map_err(|error| Error::Usage(format!("the value does not encode: {error}")))?;
-        let mut record = RawRecord::new(
-            key.map(|_| &key_bytes[..]),
-            has_value.then_some(&bytes),
-            timestamp,
-        );
+        let mut record =
+            RawRecord::new(key.map(|_| &key_bytes[..]), has_value.then_some(&bytes), timestamp);
         let id = self.topic(&topic.name)?;
         record.partition = Some((hash % self.cluster()?.partitions.of_topic(id)).cast_signed());
         Ok(record)
@@ -272,12 +242,7 @@ impl Driver {
     pub fn send_raw(&mut self, topic: &str, record: RawRecord) -> Result<(), Error> {
         let (id, plan) = (self.topic(topic)?, self.topology.description());
         let global = plan.stores.iter().any(|store| store.topic == id);
-        if !global
-            && !plan
-                .sub_topologies
-                .iter()
-                .any(|sub| sub.sources.contains(&id))
-        {
+        if !global && !plan.sub_topologies.iter().any(|sub| sub.sources.contains(&id)) {
             return Err(Error::Usage(format!(
                 "the topology writes topic {topic}, but does not read it"
             )));
@@ -286,38 +251,18 @@ impl Driver {
         if self.cluster.is_none() {
             self.settle()?;
         }
-        let (
-            RawRecord {
-                key,
-                value,
-                timestamp,
-                headers,
-                partition,
-            },
-            cluster,
-        ) = (record, self.cluster()?);
+        let (RawRecord { key, value, timestamp, headers, partition }, cluster) =
+            (record, self.cluster()?);
         let count = cluster.partitions.of_topic(id);
-        let partition = partition.map_or_else(
-            || key.as_deref().map_or(0, key_hash) % count,
-            i32::cast_unsigned,
-        );
+        let partition = partition
+            .map_or_else(|| key.as_deref().map_or(0, key_hash) % count, i32::cast_unsigned);
         if partition >= count {
             return Err(Error::Usage(format!(
                 "topic {topic} has no partition {}",
                 partition.cast_signed()
             )));
         }
-        cluster.append(
-            id,
-            partition as usize,
-            Input {
-                offset: 0,
-                timestamp,
-                key,
-                value,
-                headers,
-            },
-        );
+        cluster.append(id, partition as usize, Input { offset: 0, timestamp, key, value, headers });
         self.settle()
     }
 

@@ -163,17 +163,13 @@ impl<A: DurableActor> Durable<A> {
     /// Declares a topic for [`Effects::emit`]. It must exist when a host starts, unless it is the
     /// [`commands`](Self::commands) of other actors. Can be repeated.
     pub fn output<K, V>(mut self, topic: &Topic<K, V>) -> Self {
-        self.outputs
-            .push((topic.name.clone(), topic.actor_partitions));
+        self.outputs.push((topic.name.clone(), topic.actor_partitions));
         self
     }
 
     /// Sets how long an actor remembers each id of [`Caller::ask_with_id`] and its outcome. Default: one day.
     pub fn id_retention(self, id_retention: Duration) -> Self {
-        Self {
-            id_retention,
-            ..self
-        }
+        Self { id_retention, ..self }
     }
 
     /// Changes the host's settings. They start as the default, with a commit interval of 5 ms and 128 MiB of memory.
@@ -242,10 +238,7 @@ impl<A: DurableActor> Durable<A> {
             requests,
         };
         actors.add_to(&plan);
-        Ok(Topology {
-            services: self.services.clone().into(),
-            ..plan.build()?
-        })
+        Ok(Topology { services: self.services.clone().into(), ..plan.build()? })
     }
 
     /// Creates the missing topics, and runs a share of the actors in this process until the result is stopped or
@@ -255,9 +248,7 @@ impl<A: DurableActor> Durable<A> {
     /// As [`Topology::start`], or if the guarantee is not exactly-once, or `partitions` has changed.
     pub async fn start(&self, client: &Client) -> Result<Application, Error> {
         if self.config.guarantee != Guarantee::ExactlyOnce {
-            return Err(Error::Usage(
-                "durable actors require Guarantee::ExactlyOnce".to_owned(),
-            ));
+            return Err(Error::Usage("durable actors require Guarantee::ExactlyOnce".to_owned()));
         }
         let topology = self.topology()?;
         Box::pin(self.create_topics(client)).await?;
@@ -267,11 +258,7 @@ impl<A: DurableActor> Durable<A> {
     async fn create_topics(&self, client: &Client) -> Result<(), Error> {
         let (commands, replies, dead_letters) =
             (self.commands().name, self.replies(), self.dead_letters());
-        let max_bytes = self
-            .config
-            .max_record_bytes
-            .clamp(1 << 20, i32::MAX as usize)
-            .to_string();
+        let max_bytes = self.config.max_record_bytes.clamp(1 << 20, i32::MAX as usize).to_string();
         let topic = |name: &str, partitions: u32, retention_ms: &str| {
             let configs = [
                 ("cleanup.policy", "delete"),
@@ -284,9 +271,7 @@ impl<A: DurableActor> Durable<A> {
             ];
             NewTopic {
                 partitions: Some(partitions.cast_signed()),
-                configs: configs
-                    .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                    .into(),
+                configs: configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
                 ..NewTopic::named(name)
             }
         };
@@ -299,9 +284,7 @@ impl<A: DurableActor> Durable<A> {
         for (name, partitions) in &self.outputs {
             let is_new = missing.iter().all(|topic| topic.name != *name);
             missing.extend(
-                partitions
-                    .filter(|_| is_new)
-                    .map(|partitions| topic(name, partitions, "-1")),
+                partitions.filter(|_| is_new).map(|partitions| topic(name, partitions, "-1")),
             );
         }
         let names = Vec::from_iter(missing.iter().map(|topic| &*topic.name));

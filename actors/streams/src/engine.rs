@@ -114,9 +114,7 @@ pub struct Engine {
 
 impl fmt::Debug for Engine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Engine")
-            .field("task", &self.state.id)
-            .finish_non_exhaustive()
+        f.debug_struct("Engine").field("task", &self.state.id).finish_non_exhaustive()
     }
 }
 
@@ -136,11 +134,7 @@ impl Engine {
         let times = Times::decode(metadata, &program.clocks);
         let sealed_backlog = times.has_backlog;
         let state = TaskState::new(topology, id, partitions.clone(), config, times);
-        let sources = program
-            .sources
-            .iter()
-            .map(|spec| Source::new(spec, &state))
-            .collect();
+        let sources = program.sources.iter().map(|spec| Source::new(spec, &state)).collect();
         Self {
             program,
             sources,
@@ -224,11 +218,7 @@ impl Engine {
 
     fn idle(&mut self, stores: &dyn Stores) -> Result<Progress, Error> {
         self.advance_if_idle(stores)?;
-        Ok(if self.state.is_full() {
-            Progress::Full
-        } else {
-            Progress::Idle
-        })
+        Ok(if self.state.is_full() { Progress::Full } else { Progress::Idle })
     }
 
     /// Advances the time of the task and of all its operators, which closes windows and fires timers.
@@ -276,20 +266,11 @@ impl Engine {
         if !std::mem::take(&mut self.moved) && task.open.is_empty() && actors.started.is_empty() {
             return Ok(Sealed::Empty);
         }
-        let mut bundle = Bundle {
-            actors,
-            ..task.open.seal()
-        };
+        let mut bundle = Bundle { actors, ..task.open.seal() };
         for changes in &mut bundle.changes {
             // Retention deletes by timestamp, so with their own times the open windows of old input would be lost.
-            if task.description.stores[changes.store]
-                .retention_ms
-                .is_some()
-            {
-                changes
-                    .rows
-                    .iter_mut()
-                    .for_each(|row| row.timestamp = row.timestamp.max(now));
+            if task.description.stores[changes.store].retention_ms.is_some() {
+                changes.rows.iter_mut().for_each(|row| row.timestamp = row.timestamp.max(now));
             }
         }
         bundle.offsets = self.sources.iter().filter_map(Source::position).collect();
@@ -333,9 +314,7 @@ impl Engine {
     pub fn next_wakeup(&self) -> Option<i64> {
         let (config, now) = (&self.state.config, self.state.now);
         let waiting = self.waiting_since.zip(config.max_task_idle);
-        let waiting = waiting
-            .map(|(since, idle)| since + millis(idle))
-            .filter(|at| *at > now);
+        let waiting = waiting.map(|(since, idle)| since + millis(idle)).filter(|at| *at > now);
         let idle = self.idle_since.zip(config.advance_when_idle);
         let idle = idle.map(|((since, _), after)| (since + millis(after)).max(now + IDLE_STEP));
         let backlog = (self.state.backlog && !self.has_calls()).then_some(now);

@@ -107,10 +107,7 @@ impl fmt::Display for Failure {
         write!(f, "{} failed", self.operator)?;
         if let Some(at) = &self.position {
             let (topic, partition, offset) = (&at.topic, at.partition, at.offset);
-            write!(
-                f,
-                " at topic {topic}, partition {partition}, offset {offset}"
-            )?;
+            write!(f, " at topic {topic}, partition {partition}, offset {offset}")?;
         }
         write!(f, " ({}): {}", self.stage.name(), self.cause)
     }

@@ -65,9 +65,7 @@ impl<T: Serialize + DeserializeOwned> Format<T> for Json {
     fn decode(&self, bytes: &Bytes) -> Result<T, BoxError> {
         // One check of the whole text is faster than serde's check of each string.
         let text = str::from_utf8(bytes)?;
-        Ok(serde_json::from_str(
-            text.strip_prefix('\u{feff}').unwrap_or(text),
-        )?)
+        Ok(serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text))?)
     }
 }
 
@@ -165,9 +163,7 @@ impl<T, F: Format<T>> Format<Option<T>> for Nullable<F> {
     }
 
     fn encode(&self, value: &Option<T>, buffer: &mut Vec<u8>) -> Result<(), BoxError> {
-        value
-            .as_ref()
-            .map_or(Ok(()), |value| self.0.encode(value, buffer))
+        value.as_ref().map_or(Ok(()), |value| self.0.encode(value, buffer))
     }
 
     fn decode(&self, bytes: &Bytes) -> Result<Option<T>, BoxError> {

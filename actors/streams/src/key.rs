@@ -188,9 +188,8 @@ impl<K: Key> Key for Windowed<K> {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
-        let (key, window) = bytes
-            .split_last_chunk::<16>()
-            .ok_or("a windowed key needs at least 16 bytes")?;
+        let (key, window) =
+            bytes.split_last_chunk::<16>().ok_or("a windowed key needs at least 16 bytes")?;
         Ok(Self {
             key: K::decode(key)?,
             start: i64::decode(&window[8..])?,

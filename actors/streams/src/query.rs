@@ -148,15 +148,12 @@ impl<K: Key, V: Stored> KeyValueQuery<K, V> {
     fn value(&self, bytes: &Bytes) -> Result<V, BoxError> {
         match self.info.global_topic::<K, V>() {
             Some(topic) => topic.format.decode(bytes),
-            None => match self
-                .info
-                .read_row
-                .as_ref()
-                .and_then(|any| any.downcast_ref::<ReadRow<V>>())
-            {
-                Some(read) => read(bytes),
-                None => timed_value(bytes).map(|(value, _)| value),
-            },
+            None => {
+                match self.info.read_row.as_ref().and_then(|any| any.downcast_ref::<ReadRow<V>>()) {
+                    Some(read) => read(bytes),
+                    None => timed_value(bytes).map(|(value, _)| value),
+                }
+            }
         }
     }
 
@@ -166,10 +163,7 @@ impl<K: Key, V: Stored> KeyValueQuery<K, V> {
     /// If the store fails, or the row does not decode.
     pub fn get(&self, stores: &dyn Stores, key: &K) -> Result<Option<V>, Error> {
         self.decoded(
-            stores
-                .get(self.id, &encoded(key))?
-                .map(|bytes| self.value(&bytes))
-                .transpose(),
+            stores.get(self.id, &encoded(key))?.map(|bytes| self.value(&bytes)).transpose(),
         )
     }
 
@@ -189,9 +183,7 @@ impl<K: Key, V: Stored> KeyValueQuery<K, V> {
         }
         let rows = stores.scan(self.id, &from, to.as_deref(), limit)?;
         self.decoded(
-            rows.iter()
-                .map(|(key, value)| Ok((K::decode(key)?, self.value(value)?)))
-                .collect(),
+            rows.iter().map(|(key, value)| Ok((K::decode(key)?, self.value(value)?))).collect(),
         )
     }
 }
@@ -212,11 +204,7 @@ impl<K: Key, V: Stored> VersionedQuery<K, V> {
     pub fn get_as_of(&self, stores: &dyn Stores, key: &K, time: i64) -> Result<Option<V>, Error> {
         let (from, to) = versions_until(key, time);
         let found = self.decoded(
-            stores
-                .scan(self.id, &from, to.as_deref(), 1)?
-                .first()
-                .map(version)
-                .transpose(),
+            stores.scan(self.id, &from, to.as_deref(), 1)?.first().map(version).transpose(),
         )?;
         Ok(found.and_then(|(value, written)| value.filter(|_| written <= time)))
     }
@@ -266,10 +254,7 @@ impl<K: Key, V: Stored> WindowQuery<K, V> {
             if (first..=last).contains(&start) {
                 let row = [window, &key].concat();
                 found.extend(
-                    stores
-                        .get(self.id, &row)?
-                        .map(|value| self.row(&row, &value))
-                        .transpose()?,
+                    stores.get(self.id, &row)?.map(|value| self.row(&row, &value)).transpose()?,
                 );
             }
             from = [&window[..8], &start.saturating_add(1).to_be_bytes()].concat();

@@ -17,20 +17,12 @@ pub struct Record<K, V> {
 impl<K, V> Record<K, V> {
     /// Creates a record with a key.
     pub fn new(key: K, value: V, timestamp: i64) -> Self {
-        Self {
-            key: Some(key),
-            value,
-            timestamp,
-        }
+        Self { key: Some(key), value, timestamp }
     }
 
     #[inline]
     pub(crate) fn map<W>(self, map: impl FnOnce(V) -> W) -> Record<K, W> {
-        Record {
-            key: self.key,
-            value: map(self.value),
-            timestamp: self.timestamp,
-        }
+        Record { key: self.key, value: map(self.value), timestamp: self.timestamp }
     }
 }
 
@@ -47,11 +39,7 @@ pub(crate) struct Change<V> {
 
 impl<V> Change<V> {
     pub(crate) fn new(new: Option<V>, old: Option<V>) -> Self {
-        Self {
-            new,
-            old,
-            is_newest: true,
-        }
+        Self { new, old, is_newest: true }
     }
 }
 

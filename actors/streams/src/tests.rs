@@ -44,9 +44,7 @@ fn cached(driver: Driver) -> Driver {
 }
 
 fn send(driver: &mut Driver, topic: &str, key: &str, value: &str, time: i64) {
-    driver
-        .send_at(&text(topic), key.to_owned(), value.to_owned(), time)
-        .unwrap();
+    driver.send_at(&text(topic), key.to_owned(), value.to_owned(), time).unwrap();
 }
 
 /// The new records of a topic as `KEY=VALUE`, with `-` for a null.
@@ -57,22 +55,13 @@ fn read<K: Key + ToString, V: ToString + 'static>(
     let show = |part: Option<String>| part.unwrap_or_else(|| "-".to_owned());
     let records = driver.changes(topic).unwrap().into_iter();
     let parts = records.map(|record| {
-        (
-            record.key.map(|key| key.to_string()),
-            record.value.map(|value| value.to_string()),
-        )
+        (record.key.map(|key| key.to_string()), record.value.map(|value| value.to_string()))
     });
-    parts
-        .map(|(key, value)| format!("{}={}", show(key), show(value)))
-        .collect()
+    parts.map(|(key, value)| format!("{}={}", show(key), show(value))).collect()
 }
 
 fn pair(left: Option<&String>, right: Option<&String>) -> String {
-    format!(
-        "{}|{}",
-        left.map_or("-", String::as_str),
-        right.map_or("-", String::as_str)
-    )
+    format!("{}|{}", left.map_or("-", String::as_str), right.map_or("-", String::as_str))
 }
 
 const NOTHING: [&str; 0] = [];

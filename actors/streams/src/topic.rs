@@ -129,10 +129,7 @@ impl<K: Key, V: 'static> Topic<K, V> {
             Some(choose) => Some(choose(key, value)),
             None => key.map(|_| key_hash(K::partition_bytes(&data[start..]))),
         };
-        Placement {
-            has_key: key.is_some(),
-            hash,
-        }
+        Placement { has_key: key.is_some(), hash }
     }
 
     /// Appends a record's value, and returns whether it has one.
@@ -164,11 +161,7 @@ impl<K: Key, V: 'static> Topic<K, V> {
         value: Option<&V>,
         task: &mut TaskState,
     ) -> Flow {
-        task.write(
-            to,
-            |data| self.place(key, value, data),
-            |data| self.encode(value, data),
-        )?;
+        task.write(to, |data| self.place(key, value, data), |data| self.encode(value, data))?;
         if task.origin.schema_ids.is_some() {
             task.remove_stale_schema_ids(self.format.is_raw());
         }

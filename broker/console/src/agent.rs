@@ -197,12 +197,7 @@ impl NodeAgent {
     async fn status(&self, gateway: &GatewayState) -> NodeStatus {
         self.start_sampling();
         let logs = gateway.node.logs.clone();
-        let size = move || {
-            logs.logs()
-                .iter()
-                .map(|log| log.reader().size_bytes())
-                .sum()
-        };
+        let size = move || logs.logs().iter().map(|log| log.reader().size_bytes()).sum();
         let size_bytes = gateway.node.blocking.run(size).await;
         let uptime = self.clock.monotonic().saturating_sub(self.started);
         let connections = &gateway.metrics.connections_open;

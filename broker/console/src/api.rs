@@ -98,8 +98,7 @@ impl Api {
 
     fn of(request: &HttpRequest) -> Result<Arc<Self>, ApiError> {
         let api = request.app_data::<web::Data<Self>>();
-        api.map(|api| Arc::clone(api))
-            .ok_or_else(ApiError::not_found)
+        api.map(|api| Arc::clone(api)).ok_or_else(ApiError::not_found)
     }
 
     fn is_read_only(&self) -> bool {
@@ -108,10 +107,7 @@ impl Api {
 
     fn admit(&self) -> Result<tokio::sync::SemaphorePermit<'_>, ApiError> {
         self.requests.try_acquire().map_err(|_| {
-            ApiError::new(
-                429,
-                format!("{MAX_REQUESTS} requests are already in progress"),
-            )
+            ApiError::new(429, format!("{MAX_REQUESTS} requests are already in progress"))
         })
     }
 }
@@ -121,13 +117,7 @@ pub(crate) async fn get(request: &HttpRequest, target: &str) -> Outcome {
     let api = Api::of(request)?;
     let identified = identify(&api, request).await?;
     let _permit = api.admit()?;
-    let call = Call::new(
-        &api,
-        identified,
-        Method::GET,
-        Target::parse(target)?,
-        Bytes::new(),
-    );
+    let call = Call::new(&api, identified, Method::GET, Target::parse(target)?, Bytes::new());
     routes::route(&call).await
 }
 
@@ -165,10 +155,7 @@ async fn respond(request: &HttpRequest, payload: web::Payload) -> Result<HttpRes
 
 fn check_origin(request: &HttpRequest) -> Result<(), ApiError> {
     match crate::site::is_cross_origin(request.head()) {
-        true => Err(ApiError::new(
-            403,
-            "requests from another origin are not allowed",
-        )),
+        true => Err(ApiError::new(403, "requests from another origin are not allowed")),
         false => Ok(()),
     }
 }
@@ -188,10 +175,7 @@ async fn read_body(
     payload: web::Payload,
     max_bytes: usize,
 ) -> Result<Bytes, ApiError> {
-    if !matches!(
-        *request.method(),
-        Method::POST | Method::PUT | Method::PATCH
-    ) {
+    if !matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
         return Ok(Bytes::new());
     }
     let header = |name| request.headers().get(name)?.to_str().ok();
@@ -200,10 +184,7 @@ async fn read_body(
         let message = "the request needs the header Content-Type: application/json";
         return Err(ApiError::new(415, message));
     }
-    Api::of(request)?
-        .bodies
-        .read(request, payload, max_bytes)
-        .await
+    Api::of(request)?.bodies.read(request, payload, max_bytes).await
 }
 
 /// Parses a body. An empty one counts as `{}`.

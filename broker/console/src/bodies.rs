@@ -65,10 +65,7 @@ impl Bodies {
                 if bytes > max_bytes {
                     return Err(too_large());
                 } else if bytes > UNCHARGED_BYTES && !body.1.try_grow(chunk.len() as u64) {
-                    return Err(ApiError::new(
-                        429,
-                        "too many large requests are in progress",
-                    ));
+                    return Err(ApiError::new(429, "too many large requests are in progress"));
                 }
                 body.0.extend_from_slice(&chunk);
             }
@@ -110,11 +107,7 @@ mod tests {
     #[test]
     fn only_punctuation_outside_strings_counts_as_values() {
         for (json, expected) in [(r#""{[,\"{""#, 0), (r#"["\\",{}]"#, 896), ("\"\\", 0)] {
-            assert_eq!(
-                parsed_bytes(json.as_bytes()),
-                4 * json.len() + expected,
-                "{json}"
-            );
+            assert_eq!(parsed_bytes(json.as_bytes()), 4 * json.len() + expected, "{json}");
         }
     }
 }

@@ -75,14 +75,12 @@ impl Api {
     /// Whether the `Host` header is acceptable. A remote port that requires a login accepts any, unless names are set.
     fn accepts_host(&self, http: &HttpRequest) -> bool {
         let (names, has_own_login) = match &self.security {
-            PortSecurity::Node(access) => (
-                access.settings().allowed_hosts(),
-                !self.is_loopback && access.requires_login(),
-            ),
-            PortSecurity::Worker(tls) => (
-                &[][..],
-                tls.as_ref().is_some_and(|tls| tls.requires_certificate()),
-            ),
+            PortSecurity::Node(access) => {
+                (access.settings().allowed_hosts(), !self.is_loopback && access.requires_login())
+            }
+            PortSecurity::Worker(tls) => {
+                (&[][..], tls.as_ref().is_some_and(|tls| tls.requires_certificate()))
+            }
         };
         let has_login = has_own_login || self.worker.config().has_credentials();
         has_login && names.is_empty() || server::has_own_host(http.head(), names)
@@ -149,11 +147,7 @@ async fn read(
     http: &HttpRequest,
     payload: web::Payload,
 ) -> Result<(Request, Permit), Response> {
-    let header = |name| {
-        http.headers()
-            .get(name)
-            .and_then(|value| value.to_str().ok())
-    };
+    let header = |name| http.headers().get(name).and_then(|value| value.to_str().ok());
     if http.method() != Method::GET && http.headers().contains_key(ORIGIN) {
         return Err(Response::error(
             403,
@@ -174,10 +168,7 @@ async fn read(
             "The request needs the header Content-Type: application/json",
         ));
     }
-    let target = http
-        .uri()
-        .path_and_query()
-        .map_or("/", |target| target.as_str());
+    let target = http.uri().path_and_query().map_or("/", |target| target.as_str());
     let memory = bodies.admit(parsed_bytes(&body)).await;
     let memory = memory.map_err(|error| Response::error(error.status, error.message))?;
     let request = Request::new(http.method().as_str(), target).body(body);

@@ -76,17 +76,11 @@ fn whats_missing(top: &SupervisionNode, path: &str) -> String {
                     true => "none".to_owned(),
                     false => names.join(", ") + more,
                 };
-                return format!(
-                    "there is no actor '{name}' in {}; its children: {has}",
-                    at.name
-                );
+                return format!("there is no actor '{name}' in {}; its children: {has}", at.name);
             }
         }
     }
-    format!(
-        "the actor {path} is not running: its state is {:?}",
-        at.state
-    )
+    format!("the actor {path} is not running: its state is {:?}", at.state)
 }
 
 #[cfg(test)]
@@ -114,22 +108,10 @@ mod tests {
         let roles = node("Roles", vec![node("Broker", vec![]), node("Other", vec![])]);
         let top = node("Node", vec![roles]);
         let told = [
-            (
-                "Role",
-                "there is no actor 'Role' in Node; its children: Roles",
-            ),
-            (
-                "Roles/Brok/x",
-                "there is no actor 'Brok' in Roles; its children: Broker, Other",
-            ),
-            (
-                "Roles/Broker/x",
-                "there is no actor 'x' in Broker; its children: none",
-            ),
-            (
-                "Roles/Broker",
-                "the actor Roles/Broker is not running: its state is BackingOff",
-            ),
+            ("Role", "there is no actor 'Role' in Node; its children: Roles"),
+            ("Roles/Brok/x", "there is no actor 'Brok' in Roles; its children: Broker, Other"),
+            ("Roles/Broker/x", "there is no actor 'x' in Broker; its children: none"),
+            ("Roles/Broker", "the actor Roles/Broker is not running: its state is BackingOff"),
         ];
         for (path, text) in told {
             assert_eq!(whats_missing(&top, path), text);

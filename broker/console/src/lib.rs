@@ -199,12 +199,7 @@ fn serve(
             .service(routes)
             .default_service(web::to(not_served));
     };
-    listen::serve(
-        socket,
-        PortSecurity::Node(access),
-        max_connections(),
-        Arc::new(routes),
-    )
+    listen::serve(socket, PortSecurity::Node(access), max_connections(), Arc::new(routes))
 }
 
 async fn index(request: HttpRequest, access: web::Data<HttpAccess>) -> HttpResponse {
@@ -261,9 +256,7 @@ async fn clients(
 }
 
 fn prometheus(text: String) -> HttpResponse {
-    HttpResponse::Ok()
-        .insert_header(("content-type", "text/plain; version=0.0.4"))
-        .body(text)
+    HttpResponse::Ok().insert_header(("content-type", "text/plain; version=0.0.4")).body(text)
 }
 
 async fn tree(

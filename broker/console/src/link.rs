@@ -105,9 +105,7 @@ impl Link {
         let is_symptom = matches!(error.code(), None | Some(ErrorCode::UnsupportedVersion));
         let error = ApiError::from(error);
         let cause = locks::lock(&self.failure).clone();
-        cause
-            .filter(|_| is_symptom && error.status >= 500)
-            .unwrap_or(error)
+        cause.filter(|_| is_symptom && error.status >= 500).unwrap_or(error)
     }
 
     /// The node for requests that any broker serves: this one, so that a page shows the change that was just made.
@@ -182,10 +180,7 @@ impl Link {
 
 /// The client's bootstrap address. No broker has it.
 fn home_address() -> HostPort {
-    HostPort {
-        host: "console".to_owned(),
-        port: 0,
-    }
+    HostPort { host: "console".to_owned(), port: 0 }
 }
 
 #[derive(Debug)]

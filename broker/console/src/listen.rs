@@ -120,9 +120,6 @@ async fn accept(
         PortSecurity::Worker(None) => None,
     };
     let accepted = accepted.ok_or_else(|| io::Error::other("the TLS handshake failed"))?;
-    let reader = Reader {
-        read: accepted.read,
-        channel: accepted.channel,
-    };
+    let reader = Reader { read: accepted.read, channel: accepted.channel };
     Ok((tokio::io::join(reader, accepted.write), Some(peer)))
 }

@@ -103,10 +103,7 @@ impl Sources {
         let omitted = [
             ("topics", partitions::write(out, gateway, limit("topics"))),
             ("groups", groups::write(out, lags, limit("groups"))),
-            (
-                "connectors",
-                connectors::write(out, &tasks.unwrap_or_default(), limit("connectors")),
-            ),
+            ("connectors", connectors::write(out, &tasks.unwrap_or_default(), limit("connectors"))),
         ];
         tiering::write(out, node, limit("topics"));
         node::requests(out, gateway);

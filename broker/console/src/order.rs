@@ -66,10 +66,7 @@ mod tests {
 
     #[test]
     fn internal_topics_and_their_replicas_come_last() {
-        assert_ascending(
-            topics,
-            "_mine t2 t10 __consumer_offsets _schemas connect-offsets",
-        );
+        assert_ascending(topics, "_mine t2 t10 __consumer_offsets _schemas connect-offsets");
         assert_ascending(actors, "Mesh t-1 t-2 t-10 _schemas-0 odeon-singletons-0");
     }
 

@@ -39,10 +39,7 @@ const PAGES: &[(&str, &str)] = &[
     ("/connectors", "connectors.html"),
     ("/connectors/{name}", "connector/status.html"),
     ("/connectors/{name}/config", "connector/config.html"),
-    (
-        "/connectors/{name}/dead-letters",
-        "connector/dead_letters.html",
-    ),
+    ("/connectors/{name}/dead-letters", "connector/dead_letters.html"),
     ("/plugins", "plugins.html"),
     ("/plugins/{name}", "plugin.html"),
     ("/calls", "call_types.html"),
@@ -57,10 +54,7 @@ const PAGES: &[(&str, &str)] = &[
 pub(crate) fn routes(config: &mut web::ServiceConfig) {
     config.route("/assets/{version}/{name}", web::get().to(asset));
     for (path, template) in PAGES {
-        config.route(
-            path,
-            web::get().to(|request, name| page(request, name, Some(template))),
-        );
+        config.route(path, web::get().to(|request, name| page(request, name, Some(template))));
     }
 }
 
@@ -116,26 +110,13 @@ async fn page(
     let context = context! { session, ..context };
     let Some(template) = template else {
         let message = "the console has no page at this address".to_owned();
-        return failure_page(
-            Failure {
-                status: 404,
-                message,
-            },
-            context,
-        );
+        return failure_page(Failure { status: 404, message }, context);
     };
     if path == "/" && !sees_cluster.is_ok_and(|value| value.is_true()) {
-        return HttpResponse::SeeOther()
-            .insert_header((LOCATION, "topics"))
-            .finish();
+        return HttpResponse::SeeOther().insert_header((LOCATION, "topics")).finish();
     }
-    match Resources::default()
-        .render(&request, template, &context)
-        .await
-    {
-        Ok(html) => HttpResponse::Ok()
-            .insert_header(ContentType::html())
-            .body(html),
+    match Resources::default().render(&request, template, &context).await {
+        Ok(html) => HttpResponse::Ok().insert_header(ContentType::html()).body(html),
         Err(failure) => failure_page(failure, context),
     }
 }
@@ -147,14 +128,9 @@ fn failure_page(failure: Failure, context: Value) -> HttpResponse {
         _ => "error.html",
     };
     let mut response = HttpResponse::build(status);
-    match environment::render(
-        template,
-        context! { failure => failure.to_value(), ..context },
-    ) {
+    match environment::render(template, context! { failure => failure.to_value(), ..context }) {
         Ok(html) => response.insert_header(ContentType::html()).body(html),
-        Err(_) => response
-            .insert_header(ContentType::plaintext())
-            .body(failure.message),
+        Err(_) => response.insert_header(ContentType::plaintext()).body(failure.message),
     }
 }
 
@@ -164,13 +140,7 @@ mod tests {
 
     #[test]
     fn the_root_is_relative_to_the_directory_of_a_page() {
-        let paths = [
-            "/",
-            "/topics",
-            "/topics/",
-            "/groups/a%2Fb",
-            "/topics/a/configs",
-        ];
+        let paths = ["/", "/topics", "/topics/", "/groups/a%2Fb", "/topics/a/configs"];
         assert_eq!(paths.map(root), [".", ".", "..", "..", "../.."]);
     }
 

@@ -44,10 +44,7 @@ impl Actor for RegistryRest {
         myself: ActorRef<ConsoleMsg>,
         (socket, access): Self::Arguments,
     ) -> Result<ConsoleState, ActorProcessingErr> {
-        let (socket, mut names) = (
-            socket.try_clone()?,
-            access.settings().allowed_hosts().to_vec(),
-        );
+        let (socket, mut names) = (socket.try_clone()?, access.settings().allowed_hosts().to_vec());
         let checks_host = socket.local_addr()?.ip().is_loopback()
             || !access.requires_login()
             || !names.is_empty();
@@ -96,33 +93,20 @@ async fn handle(
     payload: web::Payload,
     api: &Api,
 ) -> Result<Response, ApiError> {
-    if api
-        .hosts
-        .as_ref()
-        .is_some_and(|names| !server::has_own_host(http.head(), names))
-    {
+    if api.hosts.as_ref().is_some_and(|names| !server::has_own_host(http.head(), names)) {
         let message = "The Host header must be an IP address, localhost, or a name in advertised.listeners or \
                        odeon.http.allowed.hosts";
         return Err(ApiError::new(403, message));
     }
     let caller = guard::identify(&api.access, http).await;
     let caller = caller.map_err(|rejection| ApiError::new(rejection.status, rejection.message))?;
-    let method = if http.method() == Method::HEAD {
-        "GET"
-    } else {
-        http.method().as_str()
-    };
+    let method = if http.method() == Method::HEAD { "GET" } else { http.method().as_str() };
     if method != "GET" && http.headers().contains_key(ORIGIN) {
-        return Err(ApiError::new(
-            403,
-            "Requests with an Origin header can only use GET",
-        ));
+        return Err(ApiError::new(403, "Requests with an Origin header can only use GET"));
     }
     let body = api.bodies.read(http, payload, MAX_REQUEST_BYTES).await?;
     if !body.is_empty()
-        && !MEDIA_TYPES
-            .iter()
-            .any(|name| name.eq_ignore_ascii_case(http.content_type()))
+        && !MEDIA_TYPES.iter().any(|name| name.eq_ignore_ascii_case(http.content_type()))
     {
         return Err(ApiError::new(
             415,
@@ -134,13 +118,7 @@ async fn handle(
         true => None,
         false => Some(api.bodies.admit(parsed_bytes(&body)).await?),
     };
-    let target = http
-        .uri()
-        .path_and_query()
-        .map_or("/", |target| target.as_str());
+    let target = http.uri().path_and_query().map_or("/", |target| target.as_str());
     let (gateway, request) = (api.access.gateway(), Request::new(method, target, body));
-    Ok(gateway
-        .registry
-        .request(request, gateway.registry_rights(vec![caller]))
-        .await)
+    Ok(gateway.registry.request(request, gateway.registry_rights(vec![caller])).await)
 }

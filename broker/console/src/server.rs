@@ -37,21 +37,13 @@ pub(crate) async fn start_thread(
             Ok(())
         }
     };
-    std::thread::Builder::new()
-        .name(thread.to_owned())
-        .spawn(move || {
-            let outcome = actix_rt::System::new().block_on(serve());
-            let reason = outcome
-                .err()
-                .map_or_else(|| "stopped".to_owned(), |error| error.to_string());
-            ended(reason);
-        })?;
+    std::thread::Builder::new().name(thread.to_owned()).spawn(move || {
+        let outcome = actix_rt::System::new().block_on(serve());
+        let reason = outcome.err().map_or_else(|| "stopped".to_owned(), |error| error.to_string());
+        ended(reason);
+    })?;
     // The state is made on the blocking thread, so that the server also stops if this future is dropped.
-    let receive = move || {
-        Ok(ConsoleState {
-            server: starting.recv()??,
-        })
-    };
+    let receive = move || Ok(ConsoleState { server: starting.recv()?? });
     odeon_kernel::Blocking::Pool.run(receive).await
 }
 
@@ -85,13 +77,7 @@ mod tests {
 
     #[test]
     fn another_sites_name_is_none_of_ours() {
-        for own in [
-            "localhost",
-            "LOCALHOST:9644",
-            "127.0.0.1:9644",
-            "[::1]:9644",
-            "[::1]",
-        ] {
+        for own in ["localhost", "LOCALHOST:9644", "127.0.0.1:9644", "[::1]:9644", "[::1]"] {
             assert!(is_own_name(own, &[]), "{own}");
         }
         for other in ["evil.example:9644", "localhost.evil.example", "", ":9644"] {

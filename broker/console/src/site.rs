@@ -17,14 +17,8 @@ use crate::server;
 /// The routes that do not belong to the pages and the API. Apart from `/`, they are the same for every client.
 const PLAIN_ROUTES: [&str; 5] = ["/health", "/metrics", "/clients", "/tree", "/kill"];
 /// Headers that show that a request was forwarded.
-const PROXY_HEADERS: [&str; 6] = [
-    "forwarded",
-    "via",
-    "x-forwarded-for",
-    "x-forwarded-host",
-    "x-forwarded-proto",
-    "x-real-ip",
-];
+const PROXY_HEADERS: [&str; 6] =
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
      img-src 'self' data:; font-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; \
      frame-ancestors 'none'";
@@ -120,10 +114,7 @@ mod tests {
         request.peer_addr = Some((peer.parse::<IpAddr>().unwrap(), 1).into());
         request.uri = actix_web::http::Uri::from_static(path);
         for (name, value) in headers.split(' ').filter_map(|one| one.split_once('=')) {
-            let (name, value) = (
-                HeaderName::from_static(name),
-                HeaderValue::from_static(value),
-            );
+            let (name, value) = (HeaderName::from_static(name), HeaderValue::from_static(value));
             request.headers_mut().insert(name, value);
         }
         request
@@ -158,18 +149,10 @@ mod tests {
             ("/api/v1", "host=a:1 origin=http://a:2", true),
             ("/api/v1", "host=a:1 origin=null", true),
             ("/api/v1", "host=a:1 sec-fetch-site=same-site", true),
-            (
-                "/api/v1",
-                "origin=https://b sec-fetch-site=same-origin",
-                false,
-            ),
+            ("/api/v1", "origin=https://b sec-fetch-site=same-origin", false),
             ("/api/v1", link, true),
             ("/topics", link, false),
-            (
-                "/topics",
-                "sec-fetch-site=cross-site sec-fetch-dest=iframe",
-                true,
-            ),
+            ("/topics", "sec-fetch-site=cross-site sec-fetch-dest=iframe", true),
         ];
         for (path, headers, expected) in cases {
             let request = request("127.0.0.1", path, headers);

@@ -30,11 +30,7 @@ fn serve(socket: TcpListener, reason: Arc<dyn Fn() -> String + Send + Sync>) -> 
         };
         let reason = reason.clone();
         let respond = web::to(move || std::future::ready(not_ready(&reason())));
-        App::new().service(
-            web::scope("")
-                .guard(fn_guard(asked))
-                .default_service(respond),
-        )
+        App::new().service(web::scope("").guard(fn_guard(asked)).default_service(respond))
     })
     .workers(1)
     .max_connections(crate::max_connections())

@@ -41,11 +41,7 @@ impl Unsent {
         }
         let content = Rc::new(RefCell::new(content));
         responses.push(Rc::downgrade(&content));
-        BoxBody::new(Tracked {
-            content,
-            size,
-            sent: 0,
-        })
+        BoxBody::new(Tracked { content, size, sent: 0 })
     }
 }
 
@@ -67,9 +63,9 @@ impl MessageBody for Tracked {
         self.sent = chunk.end;
         let content = self.content.borrow();
         Poll::Ready((!chunk.is_empty()).then(|| match content.is_empty() {
-            true => Err(io::Error::other(
-                "discarded an HTTP response that its client read too slowly",
-            )),
+            true => {
+                Err(io::Error::other("discarded an HTTP response that its client read too slowly"))
+            }
             false => Ok(content.slice(chunk)),
         }))
     }
@@ -83,10 +79,7 @@ mod tests {
 
     #[test]
     fn the_oldest_unread_responses_fail_and_the_newest_arrive_whole() {
-        let (unsent, content) = (
-            Unsent::default(),
-            Bytes::from(vec![7; MAX_UNSENT_BYTES / 2 - 1]),
-        );
+        let (unsent, content) = (Unsent::default(), Bytes::from(vec![7; MAX_UNSENT_BYTES / 2 - 1]));
         let bodies = [(); 4].map(|()| unsent.track(BoxBody::new(content.clone())));
         let results = bodies.map(|body| {
             let read = actix_web::body::to_bytes(body).now_or_never().unwrap();

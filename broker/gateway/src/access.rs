@@ -38,12 +38,7 @@ impl GatewayState {
                 .with("operation", access.operation)
                 .with("resource_type", access.resource_type)
                 .with("resource", access.name)
-                .with(
-                    "reason",
-                    reason
-                        .as_deref()
-                        .unwrap_or("the custom authorizer denied it"),
-                )
+                .with("reason", reason.as_deref().unwrap_or("the custom authorizer denied it"))
         });
         only_logs
     }
@@ -107,10 +102,7 @@ impl RequestContext {
 
     /// Like [`RequestContext::shows`], for a [`Permission`].
     pub fn shows_permission(&self, permission: Permission<'_>) -> bool {
-        self.gateway
-            .authorizer
-            .permits(self.requester(), permission)
-            || self.gateway.only_logs()
+        self.gateway.authorizer.permits(self.requester(), permission) || self.gateway.only_logs()
     }
 
     /// Whether the client has a right whose absence does not by itself reject the request.
@@ -133,10 +125,7 @@ impl RequestContext {
     /// Whether the client may delete the topic `name`.
     pub fn allows_deleting_topic(&self, name: &str) -> bool {
         let gateway = &self.gateway;
-        if gateway
-            .authorizer
-            .permits(self.requester(), Permission::DeleteAnyTopic)
-        {
+        if gateway.authorizer.permits(self.requester(), Permission::DeleteAnyTopic) {
             return true;
         }
         // An ACL that denies Describe also prevents deletion, as in Kafka.

@@ -61,10 +61,7 @@ impl AclAuthorizer {
 
     /// Whether a topic is open to every client only because no ACL matches it. False until the ACLs are loaded.
     pub fn is_open_topic(&self, name: &str) -> bool {
-        let anyone = Requester {
-            principal: "",
-            host: "",
-        };
+        let anyone = Requester { principal: "", host: "" };
         let write = access(anyone, Operation::Write, Resource::topic(name));
         self.decide("", |index| index.verdict(write) == Verdict::Unprotected)
     }
@@ -72,11 +69,7 @@ impl AclAuthorizer {
     /// The authorizer's metrics in the Prometheus text format.
     pub fn prometheus(&self) -> String {
         let gauges = [
-            (
-                "odeon_acls",
-                "ACLs in the cluster.",
-                self.index.load().acl_count(),
-            ),
+            ("odeon_acls", "ACLs in the cluster.", self.index.load().acl_count()),
             (
                 "odeon_acls_enforced",
                 "1 if requests that the ACLs deny are rejected, 0 if they are only logged.",
@@ -120,9 +113,11 @@ impl Authorizer for AclAuthorizer {
         kind: ResourceKind,
     ) -> Option<bool> {
         let (operation, resource_type) = (acl_operation(operation), resource_type(kind));
-        Some(self.decide(principal, |index| {
-            index.allows_any(principal, host, operation, resource_type)
-        }))
+        Some(
+            self.decide(principal, |index| {
+                index.allows_any(principal, host, operation, resource_type)
+            }),
+        )
     }
 
     fn permits(&self, requester: Requester<'_>, permission: Permission<'_>) -> bool {
@@ -170,13 +165,7 @@ pub(crate) fn permission_access<'a>(
             (TwoPhaseCommit, TransactionalId, transactional_id)
         }
     };
-    Access {
-        principal,
-        host,
-        operation,
-        resource_type,
-        name,
-    }
+    Access { principal, host, operation, resource_type, name }
 }
 
 fn acl_operation(operation: Operation) -> AclOperation {

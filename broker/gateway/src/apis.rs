@@ -139,7 +139,5 @@ pub fn versions_of(api: ApiKey) -> Option<RangeInclusive<i16>> {
     if api == ApiKey::Produce {
         return Some(handlers::produce::VERSIONS);
     }
-    APIS.iter()
-        .find(|(key, _)| *key == api)
-        .map(|(_, versions)| versions.clone())
+    APIS.iter().find(|(key, _)| *key == api).map(|(_, versions)| versions.clone())
 }

@@ -247,9 +247,7 @@ impl<W: Outlet> Connection<W> {
                     return self.finish().await;
                 }
                 Event::Revoked => {
-                    let Peer {
-                        host, principal, ..
-                    } = &*self.peer;
+                    let Peer { host, principal, .. } = &*self.peer;
                     tracing::info!(
                         host,
                         ?principal,
@@ -270,10 +268,7 @@ impl<W: Outlet> Connection<W> {
         let arrived = self.gateway.node.clock.monotonic();
         self.active_at = arrived;
         self.requests.add(1);
-        let screening = self
-            .login
-            .as_ref()
-            .map(|login| login.screen(arrival.api(), arrived));
+        let screening = self.login.as_ref().map(|login| login.screen(arrival.api(), arrived));
         if let Some(screening @ (Screening::Authenticate | Screening::Close)) = screening {
             self.held = Some(match (screening, arrival) {
                 (Screening::Authenticate, Arrival::Frame(frame)) => Held::Login(frame),
@@ -327,11 +322,7 @@ impl<W: Outlet> Connection<W> {
         let (mut muted, mut bytes) = (Duration::ZERO, 0);
         let stays_open = loop {
             match outcome {
-                Outcome::Answer {
-                    segments,
-                    parts,
-                    throttle,
-                } => {
+                Outcome::Answer { segments, parts, throttle } => {
                     bytes += memory_bytes(&segments);
                     out.extend(segments);
                     out_parts.extend(parts);
@@ -401,9 +392,7 @@ impl<W: Outlet> Connection<W> {
 
     fn note_end(&self, error: &FrameError) {
         if let FrameError::Size { announced, .. } = error {
-            self.gateway
-                .tls
-                .report_tls_on_plaintext(&self.peer, *announced);
+            self.gateway.tls.report_tls_on_plaintext(&self.peer, *announced);
             self.count_error();
         }
         if !matches!(error, FrameError::Closed) {

@@ -36,11 +36,7 @@ mod tests {
         let quarter = SECOND / 4;
         assert_eq!(waits[..4], [Duration::ZERO; 4]);
         assert_eq!(waits[4..], [quarter, quarter * 2]);
-        assert_eq!(
-            pace.admit(SECOND * 10, 4),
-            Duration::ZERO,
-            "a pause is made up for"
-        );
+        assert_eq!(pace.admit(SECOND * 10, 4), Duration::ZERO, "a pause is made up for");
     }
 
     #[test]

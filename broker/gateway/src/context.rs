@@ -151,10 +151,7 @@ impl RequestContext {
 
     /// Who asks.
     pub fn requester(&self) -> Requester<'_> {
-        Requester {
-            principal: &self.peer.principal,
-            host: &self.peer.host,
-        }
+        Requester { principal: &self.peer.principal, host: &self.peer.host }
     }
 
     /// The client as subscriptions for metrics know it.

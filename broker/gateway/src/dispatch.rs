@@ -107,11 +107,7 @@ impl Request {
             );
             return None;
         }
-        let header_version = if unsupported {
-            1
-        } else {
-            api.request_header_version(version)
-        };
+        let header_version = if unsupported { 1 } else { api.request_header_version(version) };
         let mut body = Decoder::new(frame.bytes.clone());
         let header = RequestHeader::decode(&mut body, header_version).ok()?;
         let name = header.client_id.as_deref().unwrap_or_default();
@@ -158,18 +154,9 @@ async fn start_handler(request: Request) -> Started {
             is_last: false,
             outcome: Box::pin(async move {
                 let mut answer = handlers::api_versions::unsupported();
-                let context = RequestContext {
-                    api_version: 0,
-                    ..context
-                };
+                let context = RequestContext { api_version: 0, ..context };
                 let queue = since_arrival(&context);
-                finish(
-                    &context,
-                    ApiKey::ApiVersions,
-                    queue,
-                    Some(&mut answer),
-                    None,
-                )
+                finish(&context, ApiKey::ApiVersions, queue, Some(&mut answer), None)
             }),
         };
     }
@@ -193,10 +180,8 @@ async fn start_handler(request: Request) -> Started {
 /// Whether a request may have a large response, and can safely be handled twice.
 fn is_query(api: ApiKey) -> bool {
     use ApiKey::*;
-    matches!(
-        api,
-        Metadata | OffsetFetch | OffsetForLeaderEpoch | FindCoordinator
-    ) || api.name().contains("Describe")
+    matches!(api, Metadata | OffsetFetch | OffsetForLeaderEpoch | FindCoordinator)
+        || api.name().contains("Describe")
         || api.name().starts_with("List")
 }
 
@@ -236,12 +221,7 @@ fn begun(mut running: Running) -> Started {
         Some(outcome) => Box::pin(ready(outcome)),
         None => running,
     };
-    Started {
-        outcome,
-        cancellable: true,
-        overlaps: true,
-        is_last: false,
-    }
+    Started { outcome, cancellable: true, overlaps: true, is_last: false }
 }
 
 /// Decodes a request within the limits, and returns its handler's future. Only this part is compiled for each API.
@@ -253,14 +233,7 @@ pub(crate) type Handling<'a> = BoxFuture<'a, Box<dyn Response>>;
 /// Decodes the body, runs the handler, and encodes its response.
 pub(crate) fn run(request: Request, handler: Handler) -> Running {
     Box::pin(async move {
-        let Request {
-            api,
-            context,
-            body,
-            permit,
-            to,
-            ..
-        } = request;
+        let Request { api, context, body, permit, to, .. } = request;
         let queue = since_arrival(&context);
         let large = &context.gateway.large_requests;
         let (handling, _large) = match large.decode(api, &context, body, handler).await {
@@ -325,16 +298,10 @@ fn finish(
             match to {
                 None => encode(context, api, answer, throttle),
                 Some(to) => {
-                    context
-                        .memory
-                        .sent(answer.record_bytes() as usize, Duration::ZERO);
+                    context.memory.sent(answer.record_bytes() as usize, Duration::ZERO);
                     // The client may have stopped waiting.
                     let _ = to.send(answer.take_value());
-                    Outcome::Answer {
-                        segments: Vec::new(),
-                        parts: Vec::new(),
-                        throttle,
-                    }
+                    Outcome::Answer { segments: Vec::new(), parts: Vec::new(), throttle }
                 }
             }
         }
@@ -344,14 +311,7 @@ fn finish(
         _ => 0,
     };
     let request_bytes = context.request_bytes;
-    let answered = Answered {
-        api,
-        error,
-        request_bytes,
-        response_bytes,
-        queue,
-        total,
-    };
+    let answered = Answered { api, error, request_bytes, response_bytes, queue, total };
     gateway.metrics.record(&answered);
     if gateway.request_log {
         tracing::info!(
@@ -390,14 +350,7 @@ fn encode(
 /// Sends the batches to their leaders, in arrival order. The outcome awaits only the acknowledgements. If a
 /// transaction coordinator must verify a batch first, the next Produce has to wait.
 async fn produce(request: Request) -> Started {
-    let Request {
-        api,
-        context,
-        body,
-        mut permit,
-        to,
-        ..
-    } = request;
+    let Request { api, context, body, mut permit, to, .. } = request;
     let queue = since_arrival(&context);
     let decoded = match body.read::<m::ProduceRequest>(max_request(api), context.api_version) {
         Ok(decoded) => decoded,
@@ -433,10 +386,5 @@ async fn produce(request: Request) -> Started {
             _ => finish(&context, api, queue, Some(&mut answer), to),
         }
     });
-    Started {
-        outcome,
-        cancellable: false,
-        overlaps,
-        is_last,
-    }
+    Started { outcome, cancellable: false, overlaps, is_last }
 }

@@ -70,10 +70,7 @@ impl Frame {
 
 /// Ties `permit` to `bytes`, so that it is held until the last clone or slice of the result is dropped.
 pub(crate) fn charged(bytes: Bytes, permit: Arc<Permit>) -> Bytes {
-    Bytes::from_owner(Charged {
-        bytes,
-        _permit: permit,
-    })
+    Bytes::from_owner(Charged { bytes, _permit: permit })
 }
 
 struct Charged {
@@ -103,12 +100,7 @@ pub(crate) struct Frames<R> {
 
 impl<R: AsyncRead + Unpin> Frames<R> {
     pub(crate) fn new(reader: R, clock: SharedClock) -> Self {
-        Self {
-            reader,
-            clock,
-            is_receiving: Arc::default(),
-            ahead: Bytes::new(),
-        }
+        Self { reader, clock, is_receiving: Arc::default(), ahead: Bytes::new() }
     }
 
     /// A flag that is set while a frame is partially received. The client is then not idle, however long that takes.
@@ -193,10 +185,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         usize::try_from(announced)
             .ok()
             .filter(|size| *size <= limit_bytes)
-            .ok_or(FrameError::Size {
-                announced,
-                limit_bytes,
-            })
+            .ok_or(FrameError::Size { announced, limit_bytes })
     }
 
     /// Takes up to `size` bytes from the read-ahead buffer.
@@ -288,19 +277,7 @@ mod tests {
 
     #[tokio::test]
     async fn frames_are_found_however_their_bytes_arrive() {
-        let sizes = [
-            0,
-            3,
-            4_092,
-            4_093,
-            0,
-            70_000,
-            200_001,
-            150_002,
-            1,
-            3 << 20,
-            5,
-        ];
+        let sizes = [0, 3, 4_092, 4_093, 0, 70_000, 200_001, 150_002, 1, 3 << 20, 5];
         let bodies = sizes.map(|size| vec![size as u8; size]);
         let sent = bodies.iter().flat_map(|body| {
             let length = (body.len() as u32).to_be_bytes();

@@ -53,10 +53,7 @@ impl Channel {
 }
 
 /// A connection to a port that uses TLS.
-#[expect(
-    missing_debug_implementations,
-    reason = "the halves of a stream have none"
-)]
+#[expect(missing_debug_implementations, reason = "the halves of a stream have none")]
 pub struct Accepted {
     /// The receiving half.
     pub read: Box<dyn AsyncRead + Unpin>,
@@ -161,12 +158,7 @@ impl HttpAccess {
     /// is accepted too, for health checks; [`HttpAccess::identify`] rejects its requests.
     pub async fn accept(&self, stream: TcpStream, address: IpAddr) -> Option<Accepted> {
         let mut pending = self.gateway.logins.admit(address.to_canonical());
-        let handshake = Box::pin(handshake(
-            &self.gateway.tls,
-            self.tls.as_ref()?,
-            stream,
-            address,
-        ));
+        let handshake = Box::pin(handshake(&self.gateway.tls, self.tls.as_ref()?, stream, address));
         pending.guard(handshake).await?
     }
 
@@ -226,10 +218,7 @@ impl HttpAccess {
     /// Returns `user` if that is a SCRAM user of this port.
     fn scram_user(&self, user: &str) -> Option<String> {
         let image = self.gateway.node.image.get();
-        self.sasl
-            .as_ref()?
-            .has_scram_user(&image, user)
-            .then(|| user.to_owned())
+        self.sasl.as_ref()?.has_scram_user(&image, user).then(|| user.to_owned())
     }
 
     /// The port's users, if it has any. Fails if their passwords and tokens would cross a network in clear text.
@@ -262,11 +251,7 @@ impl HttpAccess {
                 return Err(Rejection::new(401, message));
             }
         };
-        Ok(Caller {
-            principal: result?.principal,
-            host: host.to_owned(),
-            scram_user,
-        })
+        Ok(Caller { principal: result?.principal, host: host.to_owned(), scram_user })
     }
 
     /// The values of `WWW-Authenticate` in a response with status 401.
@@ -352,20 +337,11 @@ async fn handshake(
 impl Caller {
     /// A caller whom another node has identified.
     pub fn new(principal: String, host: String) -> Self {
-        Self {
-            principal,
-            host,
-            scram_user: None,
-        }
+        Self { principal, host, scram_user: None }
     }
 
     pub(crate) fn origin(&self) -> Origin<'_> {
-        Origin {
-            principal: &self.principal,
-            host: &self.host,
-            listener: LISTENER,
-            client_id: "",
-        }
+        Origin { principal: &self.principal, host: &self.host, listener: LISTENER, client_id: "" }
     }
 }
 

@@ -67,9 +67,7 @@ impl Limits {
         Self {
             connections: count("max.connections"),
             per_ip: count("max.connections.per.ip"),
-            overrides: node
-                .broker_text("max.connections.per.ip.overrides")
-                .unwrap_or_default(),
+            overrides: node.broker_text("max.connections.per.ip.overrides").unwrap_or_default(),
         }
     }
 
@@ -101,10 +99,7 @@ impl Listening {
     /// The address is in use, may not be used, or does not resolve.
     pub async fn bind(host: &str, port: u16) -> io::Result<Self> {
         let mut addresses: Vec<SocketAddr> = match host {
-            "" => vec![
-                (Ipv6Addr::UNSPECIFIED, port).into(),
-                (Ipv4Addr::UNSPECIFIED, port).into(),
-            ],
+            "" => vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()],
             host => lookup_host((host, port)).await?.collect(),
         };
         if !host.is_empty() {
@@ -112,11 +107,7 @@ impl Listening {
         }
         let listener = TcpListener::bind(&addresses[..]).await?;
         let address = listener.local_addr()?;
-        Ok(Self {
-            socket: Arc::new(listener.into_std()?),
-            address,
-            door: None,
-        })
+        Ok(Self { socket: Arc::new(listener.into_std()?), address, door: None })
     }
 
     /// From now on, connections that begin with a preamble are given to `takeover`; the others
@@ -221,10 +212,7 @@ impl Actor for Listener {
         arguments: ListenerArguments,
     ) -> Result<ListenerState, ActorProcessingErr> {
         let visitors = arguments.listening.visitors()?;
-        let (gateway, clock) = (
-            arguments.gateway.clone(),
-            arguments.gateway.node.clock.clone(),
-        );
+        let (gateway, clock) = (arguments.gateway.clone(), arguments.gateway.node.clock.clone());
         let mut status = arguments.status.clone();
         // The controller does not depend on this node's broker, and operators need it most when that is fenced.
         let waits = gateway.role_of(&arguments.config.name) == crate::apis::ListenerRole::Broker;
@@ -345,11 +333,7 @@ impl ListenerState {
         let Some(ip) = self.connections.remove(&connection.get_id()) else {
             return;
         };
-        self.arguments
-            .gateway
-            .metrics
-            .connections_open
-            .fetch_sub(1, Ordering::Relaxed);
+        self.arguments.gateway.metrics.connections_open.fetch_sub(1, Ordering::Relaxed);
         if let Some(count) = self.by_ip.get_mut(&ip) {
             *count -= 1;
             if *count == 0 {
@@ -389,14 +373,7 @@ impl Actor for Connection {
         myself: ActorRef<Served>,
         arguments: ConnectionArguments,
     ) -> Result<TaskGuard<()>, ActorProcessingErr> {
-        let ConnectionArguments {
-            stream,
-            peer,
-            config,
-            ip,
-            gateway,
-            requests,
-        } = arguments;
+        let ConnectionArguments { stream, peer, config, ip, gateway, requests } = arguments;
         stream.set_nodelay(true)?;
         Ok(TaskGuard::spawn(async move {
             let serving = socket::serve(stream, ip, gateway, peer, config);
@@ -428,9 +405,6 @@ mod tests {
             overrides: "10.0.0.1:2, [::1]:0,somewhere:7,10.0.0.3:x".to_owned(),
         };
         let of = |ip: &str| limits.of(ip.parse().unwrap());
-        assert_eq!(
-            ["10.0.0.1", "::1", "10.0.0.2", "10.0.0.3"].map(of),
-            [2, 0, 5, 5]
-        );
+        assert_eq!(["10.0.0.1", "::1", "10.0.0.2", "10.0.0.3"].map(of), [2, 0, 5, 5]);
     }
 }

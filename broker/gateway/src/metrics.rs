@@ -177,10 +177,7 @@ impl RequestMetrics {
         add(&row.errors, u64::from(answered.error));
         add(&row.request_bytes, answered.request_bytes);
         add(&row.response_bytes, answered.response_bytes);
-        add(
-            &row.queue_us,
-            u64::try_from(answered.queue.as_micros()).unwrap_or(u64::MAX),
-        );
+        add(&row.queue_us, u64::try_from(answered.queue.as_micros()).unwrap_or(u64::MAX));
         row.durations.observe(answered.total);
     }
 
@@ -194,42 +191,24 @@ impl RequestMetrics {
         let mut out = String::new();
         type Column = (&'static str, &'static str, f64, fn(&ApiCounters) -> u64);
         let columns: [Column; 6] = [
-            (
-                "odeon_requests_total",
-                "Requests handled.",
-                1.0,
-                ApiCounters::requests,
-            ),
+            ("odeon_requests_total", "Requests handled.", 1.0, ApiCounters::requests),
             (
                 "odeon_request_errors_total",
                 "Requests whose response has at least one error.",
                 1.0,
                 |c| load(&c.errors),
             ),
-            (
-                "odeon_request_bytes_total",
-                "Bytes of requests.",
-                1.0,
-                |c| load(&c.request_bytes),
-            ),
-            (
-                "odeon_response_bytes_total",
-                "Bytes of responses.",
-                1.0,
-                |c| load(&c.response_bytes),
-            ),
+            ("odeon_request_bytes_total", "Bytes of requests.", 1.0, |c| load(&c.request_bytes)),
+            ("odeon_response_bytes_total", "Bytes of responses.", 1.0, |c| load(&c.response_bytes)),
             (
                 "odeon_request_queue_seconds_total",
                 "Time that requests waited for earlier requests of the same connection.",
                 1e6,
                 |c| load(&c.queue_us),
             ),
-            (
-                "odeon_request_seconds_total",
-                "Time until the response was ready.",
-                1e6,
-                |c| c.durations.snapshot().sum_us,
-            ),
+            ("odeon_request_seconds_total", "Time until the response was ready.", 1e6, |c| {
+                c.durations.snapshot().sum_us
+            }),
         ];
         for (name, help, scale, column) in columns {
             out.push_str(&header(name, "counter", help));
@@ -247,12 +226,7 @@ impl RequestMetrics {
             let value = value.load(Ordering::Relaxed);
             out.push_str(&single(name, kind, help, &value));
         };
-        gauge(
-            "odeon_connections",
-            "gauge",
-            "Open connections.",
-            &self.connections_open,
-        );
+        gauge("odeon_connections", "gauge", "Open connections.", &self.connections_open);
         gauge(
             "odeon_connections_accepted_total",
             "counter",

@@ -62,8 +62,7 @@ impl GatewayState {
             Job::Small => &self.offload.small,
             Job::Large => &self.offload.large,
         };
-        self.run_holding(Arc::clone(queue).acquire_owned().await, work)
-            .await
+        self.run_holding(Arc::clone(queue).acquire_owned().await, work).await
     }
 
     /// Awaits a read that misses the page cache.

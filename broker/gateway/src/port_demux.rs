@@ -57,10 +57,7 @@ impl Door {
         let socket = TcpListener::from_std(socket)?;
         let (sender, clients) = mpsc::channel(CLIENTS_MAX);
         let sorting = TaskGuard::spawn(sort_all(socket, takeover, clock, sender));
-        Ok(Self {
-            clients: Arc::new(Mutex::new(clients)),
-            _sorting: Arc::new(sorting),
-        })
+        Ok(Self { clients: Arc::new(Mutex::new(clients)), _sorting: Arc::new(sorting) })
     }
 
     /// The next client. Cancel safe.

@@ -117,23 +117,15 @@ pub(crate) async fn admit_connection(gateway: &GatewayState, host: &str) -> bool
     let Some(rate) = connection_rate(&gateway.node.image.get(), host) else {
         return true;
     };
-    let account = Account {
-        kind: Kind::Connections,
-        rate,
-        user: "",
-        is_per_user: false,
-        client: Some(host),
-    };
+    let account =
+        Account { kind: Kind::Connections, rate, user: "", is_per_user: false, client: Some(host) };
     let wait = locks::lock(&gateway.quotas.buckets)
         .of(&account, clock.monotonic())
         .spend_within(1.0, MAX_SHORT_WAIT);
     if wait.is_none() {
         let rejected = &gateway.metrics.connections_refused;
         rejected.fetch_add(1, Ordering::Relaxed);
-        tracing::debug!(
-            host,
-            "rejected a client connection: connection_creation_rate is exceeded"
-        );
+        tracing::debug!(host, "rejected a client connection: connection_creation_rate is exceeded");
     }
     if wait != Some(Duration::ZERO) {
         clock.sleep(wait.unwrap_or(MAX_SHORT_WAIT)).await;
@@ -149,19 +141,14 @@ fn connection_rate(image: &MetadataImage, host: &str) -> Option<f64> {
     // An IPv6 address has several spellings.
     let spelled_otherwise = || {
         let address = host.parse::<IpAddr>().ok().filter(IpAddr::is_ipv6)?;
-        let filter = QuotaFilter {
-            kinds: vec![("ip".to_owned(), QuotaMatch::Any)],
-            strict: true,
-        };
+        let filter = QuotaFilter { kinds: vec![("ip".to_owned(), QuotaMatch::Any)], strict: true };
         let mut quotas = image.quotas(&filter);
         quotas.find_map(|(entity, values)| {
             let is_same = entity.first()?.1.as_ref()?.parse() == Ok(address);
             values.get(key).copied().filter(|_| is_same)
         })
     };
-    of(Some(host))
-        .or_else(spelled_otherwise)
-        .or_else(|| of(None))
+    of(Some(host)).or_else(spelled_otherwise).or_else(|| of(None))
 }
 
 /// The name that quotas use for a principal `User:NAME`.

@@ -43,9 +43,7 @@ impl Rights for Callers {
         let resource = topic.map_or(Resource::CLUSTER, Resource::topic);
         self.all(|gateway, caller| {
             let requester = caller.origin().requester();
-            gateway
-                .authorizer
-                .allows_unnamed(requester, Operation::Describe, resource)
+            gateway.authorizer.allows_unnamed(requester, Operation::Describe, resource)
                 || gateway.only_logs()
         })
     }
@@ -55,11 +53,9 @@ impl Rights for Callers {
             && gateway.audit.records_changes()
         {
             let event = AuditEvent::new("registry_changed", caller.origin());
-            gateway.audit.record(
-                event
-                    .with("method", &*request.method)
-                    .with("path", &*request.target),
-            );
+            gateway
+                .audit
+                .record(event.with("method", &*request.method).with("path", &*request.target));
         }
     }
 }

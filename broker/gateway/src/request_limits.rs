@@ -27,11 +27,8 @@ pub const fn max_request(api: ApiKey) -> Allowance {
 }
 
 /// A request that contains more than this is large.
-const SMALL_REQUEST: Allowance = Allowance {
-    elements: 10_000,
-    text_bytes: 2 << 20,
-    repeats_names: true,
-};
+const SMALL_REQUEST: Allowance =
+    Allowance { elements: 10_000, text_bytes: 2 << 20, repeats_names: true };
 
 /// Limits how many large requests a node handles concurrently. The others wait, still encoded.
 #[derive(Debug)]
@@ -42,10 +39,7 @@ pub struct LargeRequests {
 
 impl Default for LargeRequests {
     fn default() -> Self {
-        Self {
-            requests: Semaphore::new(2),
-            config_descriptions: Semaphore::new(1),
-        }
+        Self { requests: Semaphore::new(2), config_descriptions: Semaphore::new(1) }
     }
 }
 
@@ -94,10 +88,7 @@ pub(crate) fn warn_if_exceeded(context: &RequestContext, api: ApiKey, error: &De
         other => matches!(other, DecodeError::ElementLimit | DecodeError::TextLimit),
     };
     if is_exceeded
-        && context
-            .gateway
-            .warnings
-            .is_due("request limits", context.node().clock.monotonic())
+        && context.gateway.warnings.is_due("request limits", context.node().clock.monotonic())
     {
         tracing::warn!(
             api = api.name(),

@@ -157,10 +157,7 @@ impl ResponseBudget {
     /// Adjusts the account's reservation to a response of `bytes`. Returns false if its pool lacks the memory.
     pub(crate) fn try_charge(&self, account: &Account, bytes: usize) -> bool {
         let mut state = lock(&account.0);
-        let (held, needed) = (
-            state.held_bytes(),
-            bytes.saturating_sub(UNCHARGED_BYTES) as u64,
-        );
+        let (held, needed) = (state.held_bytes(), bytes.saturating_sub(UNCHARGED_BYTES) as u64);
         state.permit = match &mut state.permit {
             _ if needed == 0 => None,
             Some(permit) if needed > held => return permit.try_grow(needed - held),
@@ -218,13 +215,7 @@ impl ResponseBudget {
 
     /// The bytes that are charged now.
     pub fn used_bytes(&self) -> u64 {
-        let pools = self
-            .pools
-            .iter()
-            .map(|pool| &pool.bytes)
-            .chain([&self.overflow]);
-        pools
-            .map(|pool| pool.capacity_bytes() - pool.available_bytes())
-            .sum()
+        let pools = self.pools.iter().map(|pool| &pool.bytes).chain([&self.overflow]);
+        pools.map(|pool| pool.capacity_bytes() - pool.available_bytes()).sum()
     }
 }

@@ -80,9 +80,7 @@ pub fn limit_unsent(socket: &impl AsFd, timeout: Option<Duration>) {
 
 /// The bytes of a response that are in memory.
 pub(crate) fn memory_bytes(segments: &[Bytes]) -> usize {
-    let in_memory = segments
-        .iter()
-        .filter(|one| one.as_ptr() != PLACEHOLDER.as_ptr());
+    let in_memory = segments.iter().filter(|one| one.as_ptr() != PLACEHOLDER.as_ptr());
     in_memory.map(Bytes::len).sum()
 }
 
@@ -101,10 +99,7 @@ pub(crate) async fn send_charged(
     let bytes = segments.iter().map(Bytes::len).sum();
     let close = |reason: &str| {
         budget.count_closed();
-        if gateway
-            .warnings
-            .is_due("response budget", clock.monotonic())
-        {
+        if gateway.warnings.is_due("response budget", clock.monotonic()) {
             tracing::warn!(
                 host = peer.host,
                 principal = peer.principal,
@@ -197,12 +192,8 @@ async fn write_segments<W: AsyncWrite + Unpin>(
     const BATCH: usize = 64;
     let mut start = 0;
     while start < segments.len() {
-        let slices: Vec<IoSlice<'_>> = segments
-            .iter()
-            .skip(start)
-            .take(BATCH)
-            .map(|s| IoSlice::new(s))
-            .collect();
+        let slices: Vec<IoSlice<'_>> =
+            segments.iter().skip(start).take(BATCH).map(|s| IoSlice::new(s)).collect();
         let mut written = write.write_vectored(&slices).await?;
         progress.store(true, Ordering::Relaxed);
         if written == 0 && slices.iter().any(|slice| !slice.is_empty()) {

@@ -166,10 +166,7 @@ impl FetchSessions {
         existing: impl Fn() -> usize,
     ) -> Result<Plan, ErrorCode> {
         let session_id = request.session_id;
-        let session = self
-            .sessions
-            .get(&session_id)
-            .map(|entry| entry.value().clone());
+        let session = self.sessions.get(&session_id).map(|entry| entry.value().clone());
         let session = session.ok_or(ErrorCode::FetchSessionIdNotFound)?;
         let mut locked = lock(&session);
         if locked.removed {
@@ -187,11 +184,7 @@ impl FetchSessions {
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         locked.last_used_ms = now_ms;
-        locked.epoch = if locked.epoch == i32::MAX {
-            1
-        } else {
-            locked.epoch + 1
-        };
+        locked.epoch = if locked.epoch == i32::MAX { 1 } else { locked.epoch + 1 };
         let (epoch, ended) = (locked.epoch, locked.partitions.len() == 0);
         drop(locked);
         if ended {
@@ -219,8 +212,7 @@ impl FetchSessions {
         for (topic, partition) in &request.forgotten {
             session.partitions.forget(topic, *partition);
         }
-        self.partitions
-            .fetch_sub(before - session.partitions.len(), Ordering::Relaxed);
+        self.partitions.fetch_sub(before - session.partitions.len(), Ordering::Relaxed);
         let before = session.partitions.len();
         for wanted in request.wanted {
             session.partitions.put(wanted);
@@ -235,13 +227,9 @@ impl FetchSessions {
     }
 
     fn reserve(&self, partitions: usize) -> bool {
-        let reserved = |held: usize| {
-            held.checked_add(partitions)
-                .filter(|held| *held <= self.partitions_max)
-        };
-        self.partitions
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserved)
-            .is_ok()
+        let reserved =
+            |held: usize| held.checked_add(partitions).filter(|held| *held <= self.partitions_max);
+        self.partitions.fetch_update(Ordering::Relaxed, Ordering::Relaxed, reserved).is_ok()
     }
 
     fn remove(&self, session_id: i32) {
@@ -252,8 +240,7 @@ impl FetchSessions {
             let mut session = lock(&session);
             session.removed = true;
             self.count.fetch_sub(1, Ordering::Relaxed);
-            self.partitions
-                .fetch_sub(session.partitions.len(), Ordering::Relaxed);
+            self.partitions.fetch_sub(session.partitions.len(), Ordering::Relaxed);
         }
     }
 

@@ -72,9 +72,7 @@ impl ShareSessions {
             if epoch != OPEN_EPOCH {
                 return Err(ErrorCode::ShareSessionNotFound.into());
             }
-            let max = context
-                .node()
-                .broker_number("group.share.max.share.sessions");
+            let max = context.node().broker_number("group.share.max.share.sessions");
             if max.is_some_and(|max| sessions.len() as i64 >= max) {
                 let message = "The broker has reached group.share.max.share.sessions.";
                 return Err(Refusal::new(ErrorCode::ShareSessionLimitReached, message));
@@ -85,11 +83,7 @@ impl ShareSessions {
             }));
             sessions.insert(
                 key,
-                Binding {
-                    peer: context.peer.clone(),
-                    next_epoch: 1,
-                    session: session.clone(),
-                },
+                Binding { peer: context.peer.clone(), next_epoch: 1, session: session.clone() },
             );
             return Ok(session);
         };
@@ -134,8 +128,7 @@ pub(crate) fn session_key(
                 format!("A {what} id must have 1 to {max_bytes} bytes."),
             )
         };
-        id.filter(|id| (1..=max_bytes).contains(&id.len()))
-            .ok_or_else(invalid)
+        id.filter(|id| (1..=max_bytes).contains(&id.len())).ok_or_else(invalid)
     };
     let group = checked(group, "group", MAX_GROUP_ID_BYTES)?;
     if !context.allows_group(Operation::Read, &group) {
@@ -179,10 +172,8 @@ impl ShareSession {
         self.partitions.retain(|_, partition| {
             partition.is_fetched &= !is_opening;
             partition.member.take_if(|member| member.is_closed());
-            if let Some(member) = partition
-                .member
-                .as_ref()
-                .filter(|_| was_away || !partition.is_fetched)
+            if let Some(member) =
+                partition.member.as_ref().filter(|_| was_away || !partition.is_fetched)
             {
                 member.require_verification();
             }
@@ -195,17 +186,12 @@ impl ShareSession {
             if is_full && !self.partitions.contains_key(&key) {
                 return Err(too_many_partitions());
             }
-            let new = || SessionPartition {
-                is_fetched: true,
-                member: None,
-                _counted: counter.clone(),
-            };
+            let new =
+                || SessionPartition { is_fetched: true, member: None, _counted: counter.clone() };
             self.partitions.entry(key).or_insert_with(new).is_fetched = true;
         }
         for key in forgotten {
-            self.partitions
-                .entry(key)
-                .and_modify(|partition| partition.is_fetched = false);
+            self.partitions.entry(key).and_modify(|partition| partition.is_fetched = false);
         }
         let (sender, superseded) = oneshot::channel();
         self.waiting_fetch = Some(sender);
@@ -219,8 +205,7 @@ impl ShareSession {
         image: &Arc<MetadataImage>,
     ) -> &GroupConfig {
         let node = context.node();
-        self.config
-            .take_if(|(resolved_in, _)| resolved_in.as_ptr() != Arc::as_ptr(image));
+        self.config.take_if(|(resolved_in, _)| resolved_in.as_ptr() != Arc::as_ptr(image));
         let resolve = || {
             (
                 Arc::downgrade(image),

@@ -65,11 +65,7 @@ impl Telemetry {
     /// Before the first client. A push has at most `max_bytes` (`telemetry.max.bytes`), packed and
     /// unpacked.
     pub fn new(max_bytes: i32, rng: Arc<Rng>) -> Self {
-        Self {
-            max_bytes,
-            state: Mutex::default(),
-            rng,
-        }
+        Self { max_bytes, state: Mutex::default(), rng }
     }
 
     /// The bytes of a push at most.

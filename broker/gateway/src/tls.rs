@@ -64,13 +64,8 @@ impl TlsListeners {
         let (network, security) = (&config.network, SecurityInUse::of(config.layers()));
         let own = network.listeners.iter().map(|listener| &listener.name);
         let others = network.controller_listener_names.first().into_iter();
-        for name in own
-            .chain(others)
-            .chain([&network.inter_broker_listener_name])
-        {
-            let Some(protocol) = security
-                .protocol_of(name)
-                .filter(|protocol| protocol.uses_tls())
+        for name in own.chain(others).chain([&network.inter_broker_listener_name]) {
+            let Some(protocol) = security.protocol_of(name).filter(|protocol| protocol.uses_tls())
             else {
                 continue;
             };
@@ -210,10 +205,6 @@ fn current_properties(node: &NodeHandle) -> ConfigMap {
 }
 
 fn merge(node: &NodeHandle, dynamic_broker: &ConfigMap, dynamic_default: &ConfigMap) -> ConfigMap {
-    let layers = BrokerLayers {
-        dynamic_broker,
-        dynamic_default,
-        statics: &node.properties,
-    };
+    let layers = BrokerLayers { dynamic_broker, dynamic_default, statics: &node.properties };
     layers.merged()
 }

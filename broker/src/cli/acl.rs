@@ -132,9 +132,7 @@ pub(super) async fn run(command: AclCommand) -> Result<(), Failure> {
     match command {
         AclCommand::Allow(args) => allow(args).await,
         AclCommand::Add(args) => {
-            let acls = args
-                .rule
-                .acls(&args.operations, &args.resources, args.deny)?;
+            let acls = args.rule.acls(&args.operations, &args.resources, args.deny)?;
             create(&args.rule, acls).await
         }
         AclCommand::List(args) => list(args).await,
@@ -177,9 +175,7 @@ impl RuleArgs {
         for operation in operations.split(',') {
             let operation = operation.trim().parse();
             let operation = operation.map_err(|error| Failure::usage(format!("{error}")))?;
-            let allowing = resources
-                .iter()
-                .map(|resource| self.acl(operation, resource));
+            let allowing = resources.iter().map(|resource| self.acl(operation, resource));
             acls.extend(allowing.map(|acl| if deny { acl.denied() } else { acl }));
         }
         Ok(acls)
@@ -199,9 +195,7 @@ async fn allow(args: AllowArgs) -> Result<(), Failure> {
     ];
     let rule = &args.rule;
     let acls = roles.into_iter().flat_map(|(operation, kind, names)| {
-        let resources = names
-            .into_iter()
-            .map(move |name| NamedResource { kind, name });
+        let resources = names.into_iter().map(move |name| NamedResource { kind, name });
         resources.map(move |resource| rule.acl(operation, &resource))
     });
     create(rule, acls.collect()).await
@@ -209,19 +203,13 @@ async fn allow(args: AllowArgs) -> Result<(), Failure> {
 
 async fn create(rule: &RuleArgs, acls: Vec<Acl>) -> Result<(), Failure> {
     acls.iter().try_for_each(check_has_effect)?;
-    rule.cluster
-        .connect()
-        .await?
-        .admin()
-        .create_acls(&acls)
-        .await?;
+    rule.cluster.connect().await?.admin().create_acls(&acls).await?;
     print(&acls, rule.json)
 }
 
 /// Rejects an ACL that a cluster would store, but that could never match a request.
 fn check_has_effect(acl: &Acl) -> Result<(), Failure> {
-    acl.validate()
-        .map_err(|error| Failure::usage(error.to_string()))?;
+    acl.validate().map_err(|error| Failure::usage(error.to_string()))?;
     text::check_applies(acl.operation, acl.resource_type)?;
     let is_wildcard = acl.name == WILDCARD && acl.covers("");
     if acl.name.contains('*')
@@ -257,18 +245,9 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
             let acls = rule.acls(operations, &args.resources, args.deny)?;
             acls.into_iter().map(AclFilter::from).collect()
         }
-        None => vec![AclFilter {
-            principal: Some(rule.principal.clone()),
-            ..AclFilter::default()
-        }],
+        None => vec![AclFilter { principal: Some(rule.principal.clone()), ..AclFilter::default() }],
     };
-    let removed = rule
-        .cluster
-        .connect()
-        .await?
-        .admin()
-        .delete_acls(&filters)
-        .await?;
+    let removed = rule.cluster.connect().await?.admin().delete_acls(&filters).await?;
     if removed.is_empty() {
         let hint = "The pattern type, host and permission must match too; see `odeon acl list`.";
         return Err(Failure::new("there is no such ACL").hint(hint));
@@ -290,13 +269,6 @@ fn print(acls: &[Acl], as_json: bool) -> Result<(), Failure> {
             acl.host.clone(),
         ]
     };
-    let heads = [
-        "PERMISSION",
-        "PRINCIPAL",
-        "OPERATION",
-        "RESOURCE",
-        "PATTERN",
-        "HOST",
-    ];
+    let heads = ["PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "PATTERN", "HOST"];
     output::table(&heads, &acls.iter().map(row).collect::<Vec<_>>())
 }

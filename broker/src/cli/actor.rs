@@ -81,9 +81,7 @@ impl KeyType {
                     let digits = key.strip_prefix("0x").unwrap_or(key);
                     let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
                     let bytes = (0..digits.len()).step_by(2).map(byte);
-                    bytes
-                        .collect::<Option<_>>()
-                        .ok_or("expected pairs of hexadecimal digits")?
+                    bytes.collect::<Option<_>>().ok_or("expected pairs of hexadecimal digits")?
                 }
                 Self::I16 => key.parse::<i16>()?.to_be_bytes().into(),
                 Self::I32 => key.parse::<i32>()?.to_be_bytes().into(),
@@ -106,11 +104,7 @@ pub(super) async fn run(command: ActorCommand) -> Result<(), Failure> {
         ActorCommand::Skip { actor, execute } => Box::pin(show_or_skip(actor, Some(execute))).await,
         ActorCommand::Retry(args) => Box::pin(calls::change(args, Action::Retry)).await,
         ActorCommand::Cancel { discard, calls } => {
-            let action = if discard {
-                Action::Discard
-            } else {
-                Action::Cancel
-            };
+            let action = if discard { Action::Discard } else { Action::Cancel };
             Box::pin(calls::change(calls, action)).await
         }
     }
@@ -124,23 +118,17 @@ async fn show_or_skip(args: ActorArgs, skip: Option<bool>) -> Result<(), Failure
         |error: BoxError| Failure::new(format!("failed to read the actors {}: {error}", args.name));
     let spinner = output::spinner();
     spinner.set_message("reading the changelogs");
-    let actor = Actor::find(&client, &args.name, key.into(), args.partition)
-        .await
-        .map_err(failed)?;
+    let actor =
+        Actor::find(&client, &args.name, key.into(), args.partition).await.map_err(failed)?;
     let found = Box::pin(actor.read()).await.map_err(failed)?;
     spinner.finish_and_clear();
 
     let Some(execute) = skip else {
-        return if args.json {
-            output::json(&found)
-        } else {
-            show(&found)
-        };
+        return if args.json { output::json(&found) } else { show(&found) };
     };
     let first = &found["held"][0];
-    let number = first["number"]
-        .as_u64()
-        .ok_or_else(|| Failure::new("the actor holds no command"))?;
+    let number =
+        first["number"].as_u64().ok_or_else(|| Failure::new("the actor holds no command"))?;
     let command = first["command"].as_str().unwrap_or_default();
     let mut text = format!("would skip {command}; add --execute");
     if execute {
@@ -150,11 +138,7 @@ async fn show_or_skip(args: ActorArgs, skip: Option<bool>) -> Result<(), Failure
             .map_err(|error| Failure::new(format!("failed to skip the command: {error}")))?;
         text = format!("the actor's host will make {command} a dead letter");
     }
-    output::result(
-        args.json,
-        &json!({"held": first, "executed": execute}),
-        &text,
-    )
+    output::result(args.json, &json!({"held": first, "executed": execute}), &text)
 }
 
 fn show(actor: &Value) -> Result<(), Failure> {

@@ -37,10 +37,7 @@ pub(super) async fn show(args: BalancerArgs) -> Result<(), Failure> {
         return output::json(&json!(report));
     }
     let status = report.status;
-    output::line(&printable(&format!(
-        "mode {}: {}",
-        status.mode, status.summary
-    )))?;
+    output::line(&printable(&format!("mode {}: {}", status.mode, status.summary)))?;
     for problem in status.problems.iter().chain(&report.restrictions.explain()) {
         output::line(&format!("  {}", printable(problem)))?;
     }
@@ -49,27 +46,12 @@ pub(super) async fn show(args: BalancerArgs) -> Result<(), Failure> {
         output::line(&format!("drained or excluded nodes: {}", nodes.join(", ")))?;
     }
     if !status.moves.is_empty() {
-        let columns = [
-            "topic",
-            "partition",
-            "from",
-            "to",
-            "reason",
-            "copied_bytes",
-            "total_bytes",
-        ];
+        let columns = ["topic", "partition", "from", "to", "reason", "copied_bytes", "total_bytes"];
         output::line("")?;
-        output::objects(
-            false,
-            &columns,
-            status.moves.iter().map(|one| json!(one)).collect(),
-        )?;
+        output::objects(false, &columns, status.moves.iter().map(|one| json!(one)).collect())?;
     }
     if status.planned > 0 {
-        output::line(&format!(
-            "{} waiting",
-            output::count(status.planned, "more move")
-        ))?;
+        output::line(&format!("{} waiting", output::count(status.planned, "more move")))?;
     }
     Ok(())
 }
@@ -104,9 +86,7 @@ pub(super) async fn recommission(admin: &Admin, node: NodeId) {
 
 async fn append(admin: &Admin, key: &str, node: NodeId, consequence: &str) -> bool {
     let change = ConfigChange::Append(key.to_owned(), node.to_string());
-    let result = admin
-        .alter_configs(&ConfigResource::BrokerDefaults, &[change])
-        .await;
+    let result = admin.alter_configs(&ConfigResource::BrokerDefaults, &[change]).await;
     let is_listed = result.is_ok();
     warn(result, consequence);
     is_listed
@@ -121,10 +101,7 @@ async fn subtract(admin: &Admin, key: &str, nodes: impl IntoIterator<Item = Node
             return Ok(());
         }
         admin
-            .alter_configs(
-                &defaults,
-                &[ConfigChange::Subtract(key.to_owned(), nodes.join(","))],
-            )
+            .alter_configs(&defaults, &[ConfigChange::Subtract(key.to_owned(), nodes.join(","))])
             .await
     };
     warn(result.await, &format!("a node may stay in {key}"));
@@ -133,9 +110,7 @@ async fn subtract(admin: &Admin, key: &str, nodes: impl IntoIterator<Item = Node
 /// These commands do not need the permissions for settings, so the failure is only a warning.
 fn warn(result: Result<(), ClientError>, consequence: &str) {
     // Kafka and older releases have no such list.
-    if let Some(error) = result
-        .err()
-        .filter(|error| error.code() != Some(ErrorCode::InvalidConfig))
+    if let Some(error) = result.err().filter(|error| error.code() != Some(ErrorCode::InvalidConfig))
     {
         output::note(&printable(&format!("warning: {consequence}: {error}")));
     }

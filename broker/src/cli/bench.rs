@@ -24,13 +24,8 @@ use load::{Measured, Workload};
 const MAX_DURATION: Duration = Duration::from_secs(3600);
 /// Limits the records that wait in the producer, and with them the latency at full speed.
 const BUFFER_BYTES: usize = 8 << 20;
-const PERCENTILES: [(&str, f64); 5] = [
-    ("p50", 0.5),
-    ("p95", 0.95),
-    ("p99", 0.99),
-    ("p99.9", 0.999),
-    ("max", 1.0),
-];
+const PERCENTILES: [(&str, f64); 5] =
+    [("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 
 const AFTER_HELP: &str = "\
 One producer and one consumer use a new topic, odeon-bench-*, which is deleted afterwards, also after
@@ -105,11 +100,7 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
     };
     let timeout = args.cluster.timeout();
     let workload = Workload {
-        topic: format!(
-            "odeon-bench-{:012x}",
-            u64::from_le_bytes(unpredictable()) >> 16
-        )
-        .into(),
+        topic: format!("odeon-bench-{:012x}", u64::from_le_bytes(unpredictable()) >> 16).into(),
         partitions: args.partitions,
         duration: args.duration,
         max_records: (args.max_bytes / args.record_size as u64).max(1),
@@ -128,10 +119,8 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
         },
     };
     let admin = client.admin();
-    let left_behind = format!(
-        "If topic {0} remains, delete it with `odeon topic delete {0}`.",
-        workload.topic
-    );
+    let left_behind =
+        format!("If topic {0} remains, delete it with `odeon topic delete {0}`.", workload.topic);
     // An interrupt during the creation is handled after it, so that the deletion cannot overtake it.
     let replicas = create(&admin, &workload.topic, &args).await?;
     let measured = tokio::select! {
@@ -144,9 +133,7 @@ pub(super) async fn run(args: BenchArgs) -> Result<(), Failure> {
         _ = interrupts.next() => Err(Failure::interrupted()),
         deleted = delete(&admin, &workload.topic) => deleted,
     };
-    let mut failure = measured
-        .and_then(|measured| report(&args, replicas, &measured))
-        .err();
+    let mut failure = measured.and_then(|measured| report(&args, replicas, &measured)).err();
     if let Err(error) = deleted {
         error.hint(left_behind).supersede(&mut failure);
     }
@@ -158,10 +145,7 @@ async fn create(admin: &Admin, name: &str, args: &BenchArgs) -> Result<i16, Fail
     let mut configs = args.configs.clone();
     // If this process is killed, the records expire.
     if !configs.iter().any(|(key, _)| key == "retention.ms") {
-        configs.push((
-            "retention.ms".to_owned(),
-            (2 * MAX_DURATION).as_millis().to_string(),
-        ));
+        configs.push(("retention.ms".to_owned(), (2 * MAX_DURATION).as_millis().to_string()));
     }
     let topic = NewTopic {
         partitions: Some(args.partitions),
@@ -171,9 +155,7 @@ async fn create(admin: &Admin, name: &str, args: &BenchArgs) -> Result<i16, Fail
     };
     match admin.create_topics(&[topic], false).await?.pop() {
         Some((_, created)) => Ok(created?.replication_factor),
-        None => Err(Failure::new(format!(
-            "the cluster did not create topic {name}"
-        ))),
+        None => Err(Failure::new(format!("the cluster did not create topic {name}"))),
     }
 }
 
@@ -187,10 +169,7 @@ async fn delete(admin: &Admin, name: &str) -> Result<(), Failure> {
 }
 
 fn report(args: &BenchArgs, replicas: i16, measured: &Measured) -> Result<(), Failure> {
-    let sides = [
-        ("produce", &measured.produced),
-        ("end_to_end", &measured.consumed),
-    ];
+    let sides = [("produce", &measured.produced), ("end_to_end", &measured.consumed)];
     let mut result = json!({
         "records": measured.records,
         "record_size_bytes": args.record_size,
@@ -226,19 +205,7 @@ fn report(args: &BenchArgs, replicas: i16, measured: &Measured) -> Result<(), Fa
         measured.produced.0.as_secs_f64(),
         output::count(args.partitions, "partition"),
     ))?;
-    output::table(
-        &[
-            "",
-            "RECORDS/S",
-            "THROUGHPUT",
-            "P50",
-            "P95",
-            "P99",
-            "P99.9",
-            "MAX",
-        ],
-        &rows,
-    )
+    output::table(&["", "RECORDS/S", "THROUGHPUT", "P50", "P95", "P99", "P99.9", "MAX"], &rows)
 }
 
 fn percentiles_ms(latencies: &Latencies) -> [(&'static str, f64); 5] {

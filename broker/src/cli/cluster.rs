@@ -198,10 +198,7 @@ impl Status {
         let roles = [
             (self.broker(node).is_some(), "broker"),
             (self.quorum.leader == node, "active controller"),
-            (
-                self.quorum.leader != node && self.voter(node).is_some(),
-                "controller",
-            ),
+            (self.quorum.leader != node && self.voter(node).is_some(), "controller"),
         ];
         let roles = roles.into_iter();
         roles.filter(|(is, _)| *is).map(|(_, role)| role).collect()
@@ -221,12 +218,7 @@ impl Status {
         let mut replicas = quorum.voters.iter().chain(&quorum.observers);
         let replica = replicas.find(|replica| replica.node == node)?;
         let known = replica.log_end_offset >= 0;
-        known.then(|| {
-            quorum
-                .high_watermark
-                .saturating_sub(replica.log_end_offset)
-                .max(0)
-        })
+        known.then(|| quorum.high_watermark.saturating_sub(replica.log_end_offset).max(0))
     }
 
     /// How long ago a node had all metadata.

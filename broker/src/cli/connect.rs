@@ -38,12 +38,7 @@ pub(super) struct ConnectArgs {
     #[arg(long, short = 'c', value_name = "FILE")]
     config: Option<PathBuf>,
     /// The brokers to connect to (bootstrap.servers) [default: localhost:9092].
-    #[arg(
-        long,
-        alias = "bootstrap-server",
-        short = 'b',
-        value_name = "HOST:PORT,..."
-    )]
+    #[arg(long, alias = "bootstrap-server", short = 'b', value_name = "HOST:PORT,...")]
     bootstrap: Option<String>,
     /// The address of the REST API (listeners), or `off` [default: 127.0.0.1, at the first free port from 8083].
     #[arg(long, short = 'l', value_name = "HOST:PORT|off")]
@@ -94,11 +89,8 @@ fn properties(args: &ConnectArgs) -> Result<Properties, Failure> {
             .map_err(|error| Failure::usage(format!("{}, {error}", file.display())))?,
         None => Properties::new(),
     };
-    properties.extend(
-        args.bootstrap
-            .clone()
-            .map(|servers| ("bootstrap.servers".to_owned(), servers)),
-    );
+    properties
+        .extend(args.bootstrap.clone().map(|servers| ("bootstrap.servers".to_owned(), servers)));
     properties.extend(args.set.iter().cloned());
     Ok(properties)
 }
@@ -142,9 +134,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
     odeon_kernel::system::raise_descriptor_limit();
     let config = connect::worker_config(&properties(&args)?, &[]).map_err(failed_start)?;
     let Seams { clock, rng, .. } = Seams::real();
-    let tls = config
-        .https()
-        .map(|keys| WorkerTls::load(keys, &clock).map(Arc::new));
+    let tls = config.https().map(|keys| WorkerTls::load(keys, &clock).map(Arc::new));
     let tls = tls.transpose().map_err(Failure::usage)?;
     let requires_certificate = tls.as_ref().is_some_and(|tls| tls.requires_certificate());
     let listening = rest(args.listen.as_deref(), Rest::Default(connect::DEFAULT_PORT))?
@@ -160,13 +150,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
         .map(|tls| ChildSpec::task("TlsReloader", move || tls.clone().keep_reloading().map(Ok)));
     let scheme = if tls.is_some() { "https" } else { "http" };
     let listening = listening.zip(Some(PortSecurity::Worker(tls)));
-    let unnamed = || {
-        format!(
-            "{}:pid-{}",
-            odeon_kernel::system::host_name(),
-            std::process::id()
-        )
-    };
+    let unnamed = || format!("{}:pid-{}", odeon_kernel::system::host_name(), std::process::id());
     let host = Process {
         id: format!("worker-{:016x}", rng.next_u64()),
         name: address.map_or_else(unnamed, connect::worker_name),
@@ -189,10 +173,8 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
             )?;
         } else {
             let version = env!("CARGO_PKG_VERSION");
-            let lines = ready_lines(
-                &worker,
-                address.map(|address| format!("{scheme}://{address}/")),
-            );
+            let lines =
+                ready_lines(&worker, address.map(|address| format!("{scheme}://{address}/")));
             output::line(&format!(
                 "Odeon Connect {version} is ready.\n  group      {group}\n{}",
                 lines.trim_end()
@@ -208,10 +190,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
             RootExit::Stopped => return Ok(()),
         },
     };
-    tracing::info!(
-        signal,
-        "stopping the Connect worker; a second signal aborts"
-    );
+    tracing::info!(signal, "stopping the Connect worker; a second signal aborts");
     tokio::select! {
         _ = root.shutdown() => Ok(()),
         _ = interrupts.next() => Err(Failure::new("aborted by a second signal")),
@@ -221,9 +200,6 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
 /// The lines about Connect in the message of a node or worker that is ready.
 pub(super) fn ready_lines(worker: &Worker, url: Option<String>) -> String {
     let rest = url.map(|url| format!("  connect    {url}\n"));
-    let files = worker
-        .config()
-        .file_dir()
-        .map(|dir| format!("  files      {}\n", dir.display()));
+    let files = worker.config().file_dir().map(|dir| format!("  files      {}\n", dir.display()));
     rest.into_iter().chain(files).collect()
 }

@@ -43,12 +43,7 @@ impl ConfigFileArgs {
 pub(super) struct ClusterArgs {
     /// Brokers to connect to first (bootstrap.servers). The client discovers the others from them [default:
     /// ODEON_BOOTSTRAP, those of the profile or of --command-config, or 127.0.0.1:9092].
-    #[arg(
-        long,
-        visible_alias = "bootstrap-server",
-        short = 'b',
-        value_name = "HOST:PORT,..."
-    )]
+    #[arg(long, visible_alias = "bootstrap-server", short = 'b', value_name = "HOST:PORT,...")]
     pub(super) bootstrap: Option<String>,
     #[command(flatten)]
     pub(super) file: ConfigFileArgs,
@@ -92,8 +87,7 @@ impl ClusterArgs {
 
     /// Reads the settings. A command does this once, because their file may be a pipe.
     pub(super) fn settings(&self) -> Result<Settings, Failure> {
-        self.file
-            .settings(Service::Kafka, self.bootstrap.as_deref())
+        self.file.settings(Service::Kafka, self.bootstrap.as_deref())
     }
 
     pub(super) fn config_of(

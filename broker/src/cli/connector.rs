@@ -138,16 +138,12 @@ fn execute(command: ConnectorCommand) -> Result<(), Failure> {
         ConnectorCommand::Create(args) => create::create(&args),
         ConnectorCommand::Update(args) => create::update(&args),
         ConnectorCommand::List(args) => print(&args, "/connectors?expand=status", show::connectors),
-        ConnectorCommand::Describe(args) => print(
-            &args.list,
-            &format!("/odeon{}", path(&args.name)),
-            show::connector,
-        ),
-        ConnectorCommand::Offsets(args) => print(
-            &args.list,
-            &format!("{}/offsets", path(&args.name)),
-            show::offsets,
-        ),
+        ConnectorCommand::Describe(args) => {
+            print(&args.list, &format!("/odeon{}", path(&args.name)), show::connector)
+        }
+        ConnectorCommand::Offsets(args) => {
+            print(&args.list, &format!("{}/offsets", path(&args.name)), show::offsets)
+        }
         ConnectorCommand::Workers(args) => print(&args, "/odeon/workers", show::workers),
         ConnectorCommand::Plugins(args) => plugins(&args),
         ConnectorCommand::Pause(args) => change(&args, "PUT", "/pause", "pausing"),
@@ -156,18 +152,13 @@ fn execute(command: ConnectorCommand) -> Result<(), Failure> {
         ConnectorCommand::Delete(args) => change(&args, "DELETE", "", "deleted"),
         ConnectorCommand::Restart(args) => {
             let all = || format!("/restart?includeTasks=true&onlyFailed={}", args.only_failed);
-            let route = args
-                .task
-                .map_or_else(all, |task| format!("/tasks/{task}/restart"));
+            let route = args.task.map_or_else(all, |task| format!("/tasks/{task}/restart"));
             change(&args.connector, "POST", &route, "restarting")
         }
         ConnectorCommand::Snapshot(args) => snapshot(&args),
-        ConnectorCommand::Acknowledge(AcknowledgeArgs { connector, tables }) => signal(
-            &connector,
-            "acknowledge-problems",
-            &tables,
-            "accepted the acknowledgement",
-        ),
+        ConnectorCommand::Acknowledge(AcknowledgeArgs { connector, tables }) => {
+            signal(&connector, "acknowledge-problems", &tables, "accepted the acknowledgement")
+        }
         ConnectorCommand::ResetOffsets(args) => reset_offsets(&args),
     }
 }
@@ -178,21 +169,13 @@ fn print(
     as_text: fn(&Value) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     let body = Api::new(&args.api)?.get(route)?;
-    if args.json {
-        output::json(&body)
-    } else {
-        as_text(&body)
-    }
+    if args.json { output::json(&body) } else { as_text(&body) }
 }
 
 fn change(args: &NameArgs, method: &str, route: &str, verb: &str) -> Result<(), Failure> {
     Api::new(&args.api)?.send(method, &(path(&args.name) + route), None)?;
     let result = json!({"connector": args.name, "result": verb});
-    output::result(
-        args.json,
-        &result,
-        &format!("{verb} connector {}", args.name),
-    )
+    output::result(args.json, &result, &format!("{verb} connector {}", args.name))
 }
 
 /// Sends Debezium's signal that starts or stops an incremental snapshot.
@@ -246,11 +229,7 @@ fn plugins(args: &PluginsArgs) -> Result<(), Failure> {
             .hint("`odeon connector plugins` lists them.")
     };
     let plugin = show::items(&all).find(is_named).ok_or_else(unknown)?;
-    if args.list.json {
-        output::json(plugin)
-    } else {
-        show::plugin(plugin)
-    }
+    if args.list.json { output::json(plugin) } else { show::plugin(plugin) }
 }
 
 fn reset_offsets(args: &ResetArgs) -> Result<(), Failure> {
@@ -271,20 +250,14 @@ fn reset_offsets(args: &ResetArgs) -> Result<(), Failure> {
             true => output::json(&result)?,
             false => show::offsets(&offsets)?,
         }
-        output::note(&format!(
-            "Nothing was changed. With --execute these offsets are {verb}."
-        ));
+        output::note(&format!("Nothing was changed. With --execute these offsets are {verb}."));
         return Ok(());
     }
     if api.get(&format!("{}/status", path(name)))?["connector"]["state"] != "STOPPED" {
         let failure = Failure::new(format!("connector {name} is not stopped"));
         return Err(failure.hint("Stop it with `odeon connector stop`, and resume it afterwards."));
     }
-    api.send(
-        if wanted.is_some() { "PATCH" } else { "DELETE" },
-        &route,
-        wanted.as_ref(),
-    )?;
+    api.send(if wanted.is_some() { "PATCH" } else { "DELETE" }, &route, wanted.as_ref())?;
     let text = format!("{verb} the offsets of connector {name}");
     output::result(args.connector.json, &result, &text)
 }

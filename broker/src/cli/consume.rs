@@ -75,10 +75,7 @@ impl ConsumeArgs {
     async fn connect(&self) -> Result<(Client, Decoder), Failure> {
         let settings = self.cluster.settings()?;
         let decoder = Decoder::new(&self.decoding, &self.cluster, &settings)?;
-        Ok((
-            diagnosis::connect(self.cluster.config_of(settings)?).await?,
-            decoder,
-        ))
+        Ok((diagnosis::connect(self.cluster.config_of(settings)?).await?, decoder))
     }
 
     /// Replaces `text` with the record in the selected format.
@@ -209,9 +206,7 @@ impl Reader {
         let mut text = Vec::new();
         while self.left > 0 && !self.out.is_closed() && !self.is_at_end() {
             let records = self.consumer.poll(POLL).await?;
-            self.outage
-                .polled(|| self.consumer.assignment(), records.is_empty())
-                .await?;
+            self.outage.polled(|| self.consumer.assignment(), records.is_empty()).await?;
             let first = records.first();
             self.unprinted = first.map(|first| (first.partition.clone(), first.offset));
             if records.is_empty() {
@@ -232,8 +227,7 @@ impl Reader {
                 }
                 if self.left == 0 {
                     // This one and those behind it stay for the group's next member.
-                    self.consumer
-                        .seek(&record.partition, Start::At(record.offset));
+                    self.consumer.seek(&record.partition, Start::At(record.offset));
                     break;
                 }
                 let value = record.value.as_ref().map_or(0, |value| value.len() as u64);
@@ -266,10 +260,7 @@ impl Reader {
     }
 
     fn is_wanted(&self, record: &ConsumedRecord) -> bool {
-        let end = self
-            .ends
-            .as_ref()
-            .and_then(|ends| ends.get(&record.partition));
+        let end = self.ends.as_ref().and_then(|ends| ends.get(&record.partition));
         end.is_none_or(|end| record.offset < *end)
     }
 
@@ -347,14 +338,9 @@ async fn starts(
     }
     let Some(spec) = from.spec() else {
         let partitions = partitions.into_iter().collect();
-        let offsets = client
-            .admin()
-            .resolve_offsets(&partitions, from.target())
-            .await?;
+        let offsets = client.admin().resolve_offsets(&partitions, from.target()).await?;
         let starts = offsets.into_iter();
-        return Ok(starts
-            .map(|(one, offset)| (one, Start::At(offset)))
-            .collect());
+        return Ok(starts.map(|(one, offset)| (one, Start::At(offset))).collect());
     };
     let starts = partitions.into_iter();
     Ok(starts.map(|one| (one, Start::Find(spec))).collect())

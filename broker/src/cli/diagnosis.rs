@@ -49,13 +49,7 @@ pub(super) async fn explain(failure: Failure) -> Failure {
         return failure;
     };
     // On a new connection, because the command's own may still wait for a response.
-    let describe = async {
-        Client::with_config(config.clone())
-            .await?
-            .admin()
-            .quorum()
-            .await
-    };
+    let describe = async { Client::with_config(config.clone()).await?.admin().quorum().await };
     match timeout(&SystemClock::new(), LIMIT, Box::pin(describe)).await {
         Ok(Err(error)) if error.code() == Some(ErrorCode::NotLeaderOrFollower) => {
             failure.also_hint(NO_QUORUM)

@@ -70,12 +70,9 @@ pub(super) fn run(args: &DumpLogArgs) -> Result<(), Failure> {
         let (disk, path) = piped::load(path)?.unwrap_or_else(|| (disk.clone(), path.clone()));
         // Both callbacks print.
         let shared = std::cell::RefCell::new(&mut printer);
-        let read = dump(
-            &disk,
-            &path,
-            &mut |file| shared.borrow_mut().begin(file),
-            &mut |dumped| shared.borrow_mut().show(&dumped),
-        );
+        let read = dump(&disk, &path, &mut |file| shared.borrow_mut().begin(file), &mut |dumped| {
+            shared.borrow_mut().show(&dumped)
+        });
         if let Err(error) = read {
             printer.out.flush()?;
             return Err(Failure::new(error.to_string()));
@@ -127,14 +124,9 @@ impl Printer<'_> {
         });
     }
 
-    #[expect(
-        clippy::disallowed_methods,
-        reason = "a visitor cannot end the reading of a file"
-    )]
+    #[expect(clippy::disallowed_methods, reason = "a visitor cannot end the reading of a file")]
     fn line(&mut self, text: &str) {
-        let written = self
-            .out
-            .write(format!("{}\n", super::printable::printable(text)).as_bytes());
+        let written = self.out.write(format!("{}\n", super::printable::printable(text)).as_bytes());
         if let Err(failure) = written {
             self.failed.get_or_insert(failure);
         }
@@ -155,11 +147,7 @@ impl Printer<'_> {
     fn show(&mut self, dumped: &Dumped) {
         match dumped {
             Dumped::Fault(what) => self.fault(what),
-            Dumped::Batch {
-                position,
-                header,
-                bytes,
-            } => {
+            Dumped::Batch { position, header, bytes } => {
                 if !self.args.quiet {
                     self.fields("batch", batch_fields(*position, header));
                 }

@@ -33,9 +33,7 @@ pub fn run_embedded(
             Ok(_) => panic!("`{line}` cannot be embedded"),
             Err(error) => panic!("`{line}` is invalid: {error}"),
         };
-    Box::pin(CLIENT.scope(client, async {
-        work.await.map_err(|failure| failure.to_string())
-    }))
+    Box::pin(CLIENT.scope(client, async { work.await.map_err(|failure| failure.to_string()) }))
 }
 
 /// The client settings of the current command, if it is embedded.

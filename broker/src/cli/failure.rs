@@ -23,36 +23,22 @@ pub(crate) struct Failure {
 impl Failure {
     /// Something went wrong: exit code 1.
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-            details: Vec::new(),
-            hint: None,
-            code: 1,
-        }
+        Self { message: message.into(), details: Vec::new(), hint: None, code: 1 }
     }
 
     /// What was asked for makes no sense: exit code 2.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
-        Self {
-            code: 2,
-            ..Self::new(message)
-        }
+        Self { code: 2, ..Self::new(message) }
     }
 
     /// Somebody pressed Ctrl-C: exit code 130.
     pub(crate) fn interrupted() -> Self {
-        Self {
-            code: 130,
-            ..Self::new("interrupted")
-        }
+        Self { code: 130, ..Self::new("interrupted") }
     }
 
     /// An exit code for a result that the command has already printed.
     pub(crate) fn silent(code: u8) -> Self {
-        Self {
-            code,
-            ..Self::new("")
-        }
+        Self { code, ..Self::new("") }
     }
 
     /// Gives a usage error the exit code 1, as Kafka's scripts do.
@@ -124,9 +110,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)?;
-        self.details
-            .iter()
-            .try_for_each(|line| write!(f, "\n{line}"))
+        self.details.iter().try_for_each(|line| write!(f, "\n{line}"))
     }
 }
 

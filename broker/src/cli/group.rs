@@ -79,12 +79,7 @@ pub(super) struct ResetArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, group = "target")]
     by_duration: Option<Duration>,
     /// Add this number to each committed offset: a negative one to read records again, a positive one to skip them.
-    #[arg(
-        long,
-        value_name = "COUNT",
-        allow_negative_numbers = true,
-        group = "target"
-    )]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true, group = "target")]
     shift_by: Option<i64>,
     /// If the group does not exist yet, create it as a share group (a queue).
     #[arg(long)]
@@ -145,25 +140,15 @@ async fn progress(admin: &Admin, status: &GroupStatus) -> Result<Vec<Progress>, 
     let mut readers = BTreeMap::<TopicPartition, Vec<String>>::new();
     for member in &status.group.members {
         for partition in &member.assignment {
-            readers
-                .entry(partition.clone())
-                .or_default()
-                .push(member.member_id.clone());
+            readers.entry(partition.clone()).or_default().push(member.member_id.clone());
         }
     }
-    let partitions: BTreeSet<_> = status
-        .offsets
-        .keys()
-        .chain(readers.keys())
-        .cloned()
-        .collect();
+    let partitions: BTreeSet<_> = status.offsets.keys().chain(readers.keys()).cloned().collect();
     let mut ends = BTreeMap::new();
     let topics: BTreeSet<_> = partitions.iter().map(|one| one.topic.clone()).collect();
     for topic in topics {
         let of_topic = partitions.iter().filter(|one| one.topic == topic);
-        let wanted = of_topic
-            .map(|one| (one.clone(), OffsetSpec::Latest))
-            .collect();
+        let wanted = of_topic.map(|one| (one.clone(), OffsetSpec::Latest)).collect();
         match admin.list_offsets(&wanted, Isolation::default()).await {
             Ok(found) => ends.extend(found),
             // Offsets outlive their topic for a while.
@@ -173,16 +158,10 @@ async fn progress(admin: &Admin, status: &GroupStatus) -> Result<Vec<Progress>, 
     }
     let progress = partitions.into_iter().map(|partition| {
         let committed = status.offsets.get(&partition).copied().flatten();
-        let end = ends
-            .get(&partition)
-            .copied()
-            .flatten()
-            .map(|found| found.offset);
+        let end = ends.get(&partition).copied().flatten().map(|found| found.offset);
         let lag = match &status.share_lags {
             Some(lags) => lags.get(&partition).map(|lag| lag.cast_signed()),
-            None => end
-                .zip(committed)
-                .map(|(end, committed)| (end - committed).max(0)),
+            None => end.zip(committed).map(|(end, committed)| (end - committed).max(0)),
         };
         Progress {
             readers: readers.remove(&partition).unwrap_or_default(),
@@ -216,11 +195,7 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
     };
     let count = group.members.len();
     let members = output::count(count, "member");
-    let assignor = if group.assignor.is_empty() {
-        "none"
-    } else {
-        &group.assignor
-    };
+    let assignor = if group.assignor.is_empty() { "none" } else { &group.assignor };
     output::line(&printable(&format!(
         "{}: {kind}{}, {members}, assignor {assignor}",
         group.group_id, group.state
@@ -267,10 +242,7 @@ async fn describe(args: DescribeArgs) -> Result<(), Failure> {
     if rows.is_empty() {
         return Ok(());
     }
-    output::table(
-        &["  TOPIC", "PARTITION", offset, "END", "LAG", "MEMBER"],
-        &rows,
-    )
+    output::table(&["  TOPIC", "PARTITION", offset, "END", "LAG", "MEMBER"], &rows)
 }
 
 fn to_json(status: &GroupStatus, progress: &[Progress]) -> Value {
@@ -326,26 +298,17 @@ async fn reset(args: ResetArgs) -> Result<(), Failure> {
         (None, None) => OffsetTarget::Shift(args.shift_by.unwrap_or(0)),
     };
     let client = args.cluster.connect().await?;
-    let (admin, partitions) = (
-        client.admin(),
-        selection::named(&client, &args.topics).await?,
-    );
-    let mut plan = admin
-        .plan_offset_reset(&args.group, &partitions, target)
-        .await?;
+    let (admin, partitions) = (client.admin(), selection::named(&client, &args.topics).await?);
+    let mut plan = admin.plan_offset_reset(&args.group, &partitions, target).await?;
     plan.is_share |= args.share;
     if plan.changes.is_empty() {
-        let message = format!(
-            "group '{}' has no committed offsets; select topics with --topic",
-            args.group
-        );
+        let message =
+            format!("group '{}' has no committed offsets; select topics with --topic", args.group);
         return Err(Failure::usage(message));
     }
     if plan.active_members > 0 {
         let members = output::count(plan.active_members, "active member");
-        output::note(&format!(
-            "warning: the group has {members}, which must stop before a reset"
-        ));
+        output::note(&format!("warning: the group has {members}, which must stop before a reset"));
     }
     if args.execute {
         admin.apply_offset_reset(&plan).await?;
@@ -367,16 +330,12 @@ async fn reset(args: ResetArgs) -> Result<(), Failure> {
         vec![
             one.partition.topic.to_string(),
             one.partition.partition.to_string(),
-            one.old_offset
-                .map_or("-".to_owned(), |offset| offset.to_string()),
+            one.old_offset.map_or("-".to_owned(), |offset| offset.to_string()),
             one.new_offset.to_string(),
             (one.end_offset - one.new_offset).to_string(),
         ]
     });
-    output::table(
-        &["TOPIC", "PARTITION", "OLD", "NEW", "NEW LAG"],
-        &rows.collect::<Vec<_>>(),
-    )?;
+    output::table(&["TOPIC", "PARTITION", "OLD", "NEW", "NEW LAG"], &rows.collect::<Vec<_>>())?;
     if !args.execute {
         output::note("Nothing was changed. Add --execute to commit these offsets.");
     }

@@ -55,16 +55,10 @@ impl HttpClient {
             TlsContext::load(&settings, &settings.read_files()?)?.client_config()
         };
         let agent = match is_encrypted {
-            true => https::agent(
-                config,
-                tls().map_err(|error| Failure::usage(error.to_string()))?,
-            ),
+            true => https::agent(config, tls().map_err(|error| Failure::usage(error.to_string()))?),
             false => config.into(),
         };
-        Ok(Self {
-            agent,
-            authorization,
-        })
+        Ok(Self { agent, authorization })
     }
 }
 
@@ -83,11 +77,7 @@ impl RestClient {
         timeout: Duration,
     ) -> Result<Self, Failure> {
         let url = url.trim_end_matches('/');
-        let scheme = if url.starts_with("https://") {
-            "https://"
-        } else {
-            "http://"
-        };
+        let scheme = if url.starts_with("https://") { "https://" } else { "http://" };
         let address = url.strip_prefix(scheme).unwrap_or(url);
         let url = format!("{scheme}{address}");
         if address.contains("://")
@@ -128,24 +118,16 @@ impl Transport for RestClient {
             request = request.header("authorization", authorization);
         }
         let failed = |error: ureq::Error| format!("{url}: {error}");
-        let request = request
-            .body(body)
-            .map_err(|error| format!("{url}: {error}"))?;
+        let request = request.body(body).map_err(|error| format!("{url}: {error}"))?;
         let (head, body) = self.http.agent.run(request).map_err(failed)?.into_parts();
-        let body = body
-            .into_with_config()
-            .limit(MAX_RESPONSE_BYTES)
-            .read_to_vec();
+        let body = body.into_with_config().limit(MAX_RESPONSE_BYTES).read_to_vec();
         Ok((head.status.as_u16(), body.map_err(failed)?))
     }
 }
 
 /// The `Authorization` header for a password.
 pub(super) fn basic(user: &str, password: &str) -> String {
-    format!(
-        "Basic {}",
-        BASE64_STANDARD.encode(format!("{user}:{password}"))
-    )
+    format!("Basic {}", BASE64_STANDARD.encode(format!("{user}:{password}")))
 }
 
 fn is_loopback(url: &str) -> bool {
@@ -174,7 +156,5 @@ fn authorization(properties: &ConfigMap) -> Result<Option<String>, Failure> {
             "HTTP cannot log in with a delegation token, or with a user name that contains a colon";
         return Err(Failure::usage(message));
     }
-    Ok(user
-        .zip(password)
-        .map(|(user, password)| basic(user, password)))
+    Ok(user.zip(password).map(|(user, password)| basic(user, password)))
 }

@@ -45,10 +45,7 @@ impl Lines {
     pub(super) fn open(file: Option<&Path>, longest: usize, is_raw: bool) -> Result<Self, Failure> {
         let (input, size_bytes) = text_file::open(file.unwrap_or(Path::new("-")))?;
         let source = Source::new(input, longest, is_raw);
-        Ok(Self {
-            source: Some(source),
-            size_bytes,
-        })
+        Ok(Self { source: Some(source), size_bytes })
     }
 
     /// The size of the whole, if it is known.
@@ -97,10 +94,7 @@ impl Source {
             Err(error) if lines.is_empty() => Err(error),
             Err(error) => {
                 self.failed = Some(error);
-                Ok(Burst {
-                    lines,
-                    is_last: false,
-                })
+                Ok(Burst { lines, is_last: false })
             }
             Ok(is_last) => Ok(Burst { lines, is_last }),
         }
@@ -181,11 +175,7 @@ mod tests {
     }
 
     fn source(bytes: &[u8], step: usize, longest: usize, is_raw: bool) -> Source {
-        Source::new(
-            Box::new(Trickle(Cursor::new(bytes.to_vec()), step)),
-            longest,
-            is_raw,
-        )
+        Source::new(Box::new(Trickle(Cursor::new(bytes.to_vec()), step)), longest, is_raw)
     }
 
     fn all(mut source: Source) -> Result<Vec<Vec<u8>>, Failure> {
@@ -216,11 +206,7 @@ mod tests {
         for bytes in files {
             for step in 1..=bytes.len() {
                 let lines = all(source(&bytes, step, 6, false)).unwrap();
-                assert_eq!(
-                    lines,
-                    ["a", "", "é😀"].map(str::as_bytes),
-                    "{bytes:?} by {step}"
-                );
+                assert_eq!(lines, ["a", "", "é😀"].map(str::as_bytes), "{bytes:?} by {step}");
             }
         }
     }
@@ -247,10 +233,7 @@ mod tests {
     fn a_line_beyond_the_limit_is_an_error_with_its_number() {
         let mut source = source(b"1234\n12345\n", 64, 4, false);
         let burst = source.burst().unwrap();
-        assert_eq!(
-            (burst.lines, burst.is_last),
-            (vec![b"1234".to_vec()], false)
-        );
+        assert_eq!((burst.lines, burst.is_last), (vec![b"1234".to_vec()], false));
         let error = source.burst().err().unwrap();
         assert_eq!(error.to_string(), "line 2 is longer than 4 bytes");
     }

@@ -23,9 +23,7 @@ const CLIENT: &str = "warn";
 
 /// Starts logging for this process.
 pub(super) fn start(is_node: bool) -> Result<(), Failure> {
-    let wanted = std::env::var("RUST_LOG")
-        .ok()
-        .filter(|text| !text.trim().is_empty());
+    let wanted = std::env::var("RUST_LOG").ok().filter(|text| !text.trim().is_empty());
     let default = if is_node { NODE } else { CLIENT };
     let wanted = wanted.as_deref().unwrap_or(default);
     let invalid = |error| Failure::usage(format!("RUST_LOG is not valid: {error}"));
@@ -73,10 +71,7 @@ impl LogLevels for ProcessLevels {
         if directives != current.directives() {
             let filter = EnvFilter::try_new(&directives).map_err(|error| error.to_string())?;
             // Before the change, which may silence this logger.
-            tracing::warn!(
-                filter = directives,
-                "log levels changed until the next restart"
-            );
+            tracing::warn!(filter = directives, "log levels changed until the next restart");
             (self.apply)(filter)?;
         }
         *current = next;

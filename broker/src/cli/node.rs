@@ -108,11 +108,7 @@ impl MoveArgs {
         let leads = partitions.filter(|one| one.leader == Some(node)).count();
         let changed = output::count(moved, "partition");
         let text = format!("node {node}: {changed} changed, it now leads {leads}");
-        output::result(
-            self.json,
-            &json!({"node": node, "moved": moved, field: leads}),
-            &text,
-        )?;
+        output::result(self.json, &json!({"node": node, "moved": moved, field: leads}), &text)?;
         Ok(leads)
     }
 }
@@ -132,12 +128,8 @@ async fn drain(args: MoveArgs) -> Result<(), Failure> {
     });
     placement::drain(&mut plan, node, state);
     mover.reorder(layout.moves_to(&plan)).await?;
-    let can_move = plan
-        .iter()
-        .filter(|one| state(one).1.contains(&one.replicas[0]));
-    mover
-        .settle_leaders(&can_move.map(Placement::name).collect())
-        .await?;
+    let can_move = plan.iter().filter(|one| state(one).1.contains(&one.replicas[0]));
+    mover.settle_leaders(&can_move.map(Placement::name).collect()).await?;
     match args.report(&mover, plan.len(), "still_leads").await? {
         0 => Ok(()),
         left => Err(layout.with_restrictions(Failure::new(format!(
@@ -160,9 +152,7 @@ async fn undrain(args: MoveArgs) -> Result<(), Failure> {
     let moves = layout.moves_to(&plan);
     let moved = moves.iter().filter(|one| !one.is_started).count();
     mover.reorder(moves).await?;
-    mover
-        .settle_leaders(&plan.iter().map(Placement::name).collect())
-        .await?;
+    mover.settle_leaders(&plan.iter().map(Placement::name).collect()).await?;
     args.report(&mover, moved, "leads").await.map(drop)
 }
 
@@ -188,13 +178,7 @@ async fn replacement(
     let (mut plan, mut others) = (layout.placements(), layout.live());
     let excluded = &layout.balancer.restrictions.drained;
     others.retain(|id| *id != node && !excluded.contains(id));
-    let nodes = layout.measure(
-        &mover.admin,
-        others,
-        DECOMMISSION_MAX_PERCENT,
-        &mut plan,
-        limit,
-    );
+    let nodes = layout.measure(&mover.admin, others, DECOMMISSION_MAX_PERCENT, &mut plan, limit);
     let mut nodes = nodes.await?;
     let Some(&(index, shortage)) = placement::decommission(&mut plan, node, &mut nodes).first()
     else {
@@ -215,9 +199,8 @@ async fn replacement(
         }
     };
     for id in excluded.iter().filter(|id| **id != node) {
-        failure = failure.also_hint(&format!(
-            "Node {id} is drained or excluded; see `odeon node undrain`."
-        ));
+        failure = failure
+            .also_hint(&format!("Node {id} is drained or excluded; see `odeon node undrain`."));
     }
     Err(layout.with_restrictions(failure))
 }

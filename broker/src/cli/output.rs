@@ -20,10 +20,7 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn new() -> Self {
-        Self {
-            out: BufWriter::with_capacity(64 * 1024, io::stdout()),
-            closed: false,
-        }
+        Self { out: BufWriter::with_capacity(64 * 1024, io::stdout()), closed: false }
     }
 
     /// Writes bytes. A reader that has seen enough, such as `head`, is no error.
@@ -121,12 +118,7 @@ pub(super) fn objects(as_json: bool, fields: &[&str], objects: Vec<Value>) -> Re
         name.replace('_', " ").to_uppercase()
     };
     let heads: Vec<String> = fields.iter().map(head).collect();
-    let row = |object: &Value| {
-        fields
-            .iter()
-            .map(|field| cell(field, &object[field]))
-            .collect()
-    };
+    let row = |object: &Value| fields.iter().map(|field| cell(field, &object[field])).collect();
     let rows: Vec<Vec<String>> = objects.iter().map(row).collect();
     table(&heads.iter().map(String::as_str).collect::<Vec<_>>(), &rows)
 }
@@ -154,11 +146,9 @@ fn cell(field: &str, value: &Value) -> String {
         (Value::Null, _) => "-".to_owned(),
         (Value::Bool(is_set), _) => if *is_set { "yes" } else { "no" }.to_owned(),
         (Value::String(text), _) => text.clone(),
-        (Value::Array(items), _) => items
-            .iter()
-            .map(|item| cell("", item))
-            .collect::<Vec<_>>()
-            .join(","),
+        (Value::Array(items), _) => {
+            items.iter().map(|item| cell("", item)).collect::<Vec<_>>().join(",")
+        }
         (Value::Object(_), _) => format!("{}-{}", cell("", &value["topic"]), value["partition"]),
         (Value::Number(number), _) => number.to_string(),
     }
@@ -191,10 +181,7 @@ pub(super) fn progress(bytes: Option<u64>) -> ProgressBar {
             ProgressBar::new(bytes),
             "{bar:30} {bytes}/{total_bytes} {bytes_per_sec} {msg}",
         ),
-        None => on_terminal(
-            ProgressBar::new_spinner(),
-            "{spinner} {bytes} {bytes_per_sec} {msg}",
-        ),
+        None => on_terminal(ProgressBar::new_spinner(), "{spinner} {bytes} {bytes_per_sec} {msg}"),
     }
 }
 
@@ -236,10 +223,7 @@ mod tests {
     #[test]
     fn columns_line_up() {
         let row = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-        let text = render(
-            &["NAME", "N"],
-            &[row(&["a", "10"]), row(&["long-name", ""])],
-        );
+        let text = render(&["NAME", "N"], &[row(&["a", "10"]), row(&["long-name", ""])]);
         assert_eq!(text, "NAME       N\na          10\nlong-name\n");
     }
 

@@ -120,9 +120,7 @@ async fn reassign(args: ReassignArgs) -> Result<(), Failure> {
 }
 
 async fn named_plan(client: &Client, args: &ReassignArgs) -> Result<Vec<Placement>, Failure> {
-    let partitions = selection::named(client, &args.partitions)
-        .await?
-        .into_iter();
+    let partitions = selection::named(client, &args.partitions).await?.into_iter();
     let placements =
         partitions.map(|one| Placement::new(one.topic, one.partition, args.replicas.clone()));
     Ok(placements.collect())
@@ -166,23 +164,13 @@ fn check(plan: &[Placement], layout: &Layout) -> Result<BTreeSet<TopicPartition>
 }
 
 fn started(one: Reassignment) -> Move {
-    Move {
-        from: one.original(),
-        to: one.target(),
-        partition: one.partition,
-        is_started: true,
-    }
+    Move { from: one.original(), to: one.target(), partition: one.partition, is_started: true }
 }
 
 async fn reassignments(args: ReassignmentsArgs) -> Result<(), Failure> {
     let mover = Mover::new(args.cluster.connect().await?.admin(), &args.cluster);
-    let moves: Vec<Move> = mover
-        .admin
-        .list_reassignments()
-        .await?
-        .into_iter()
-        .map(started)
-        .collect();
+    let moves: Vec<Move> =
+        mover.admin.list_reassignments().await?.into_iter().map(started).collect();
     let sizes = replica_sizes(&mover.admin, &moves, args.cluster.node_timeout()).await?;
     let row = |one: &Move| {
         let (copied, total) = copied_bytes(one, &sizes);
@@ -195,14 +183,7 @@ async fn reassignments(args: ReassignmentsArgs) -> Result<(), Failure> {
             "total_bytes": total,
         })
     };
-    let columns = [
-        "topic",
-        "partition",
-        "old_replicas",
-        "replicas",
-        "copied_bytes",
-        "total_bytes",
-    ];
+    let columns = ["topic", "partition", "old_replicas", "replicas", "copied_bytes", "total_bytes"];
     let rows = moves.iter().map(row).collect();
     output::objects_or(args.json, &columns, rows, "No reassignment is in progress.")?;
     if !args.wait {
@@ -223,18 +204,12 @@ async fn reassignments(args: ReassignmentsArgs) -> Result<(), Failure> {
 
 async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     let client = args.cluster.connect().await?;
-    let (admin, named) = (
-        client.admin(),
-        selection::named(&client, &args.partitions).await?,
-    );
+    let (admin, named) = (client.admin(), selection::named(&client, &args.partitions).await?);
     let mut running = admin.list_reassignments().await?;
     running.retain(|one| named.is_empty() || named.contains(&one.partition));
     let partitions: Vec<_> = running.iter().map(|one| one.partition.clone()).collect();
-    let cancelled: BTreeSet<_> = admin
-        .cancel_reassignments(&partitions)
-        .await?
-        .into_iter()
-        .collect();
+    let cancelled: BTreeSet<_> =
+        admin.cancel_reassignments(&partitions).await?.into_iter().collect();
     running.retain(|one| cancelled.contains(&one.partition));
     let row = |one: &Reassignment| -> Value {
         json!({
@@ -246,11 +221,6 @@ async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     };
     let columns = ["topic", "partition", "cancelled_replicas", "replicas"];
     let rows = running.iter().map(row).collect();
-    output::objects_or(
-        args.json,
-        &columns,
-        rows,
-        "No reassignment was in progress.",
-    )?;
+    output::objects_or(args.json, &columns, rows, "No reassignment was in progress.")?;
     throttle::remove_if_idle(&admin, false).await
 }

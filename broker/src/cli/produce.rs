@@ -173,14 +173,7 @@ type Convert<'a> = &'a dyn Fn(Vec<u8>) -> Result<Option<Record>, Failure>;
 
 impl Run {
     pub(super) fn new(bar: ProgressBar, is_sync: bool) -> Self {
-        Self {
-            pending: VecDeque::new(),
-            lines: 0,
-            bytes: 0,
-            written: 0,
-            bar,
-            is_sync,
-        }
+        Self { pending: VecDeque::new(), lines: 0, bytes: 0, written: 0, bar, is_sync }
     }
 
     /// Sends the lines and waits for their acknowledgements. Returns the reason if the input was not read to its end.
@@ -218,10 +211,8 @@ impl Run {
                 None => break,
             };
             outcome.map_err(|error| {
-                Failure::new(format!("line {line}: {error}")).hint(format!(
-                    "{} records before this line were written.",
-                    self.written
-                ))
+                Failure::new(format!("line {line}: {error}"))
+                    .hint(format!("{} records before this line were written.", self.written))
             })?;
             self.written += 1;
             self.pending.pop_front();
@@ -256,9 +247,7 @@ pub(super) async fn run(args: ProduceArgs) -> Result<(), Failure> {
         }
         encoder.encode(&mut record).map(|()| Some(record))
     };
-    let cut_short = run
-        .send(&producer, &mut lines, &convert, &mut interrupts)
-        .await?;
+    let cut_short = run.send(&producer, &mut lines, &convert, &mut interrupts).await?;
     let took = clock.monotonic().saturating_sub(started);
     if args.json {
         let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);

@@ -62,12 +62,7 @@ pub(super) struct SetArgs {
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
     /// Brokers to connect to first (bootstrap.servers).
-    #[arg(
-        long,
-        alias = "bootstrap-server",
-        short = 'b',
-        value_name = "HOST:PORT,..."
-    )]
+    #[arg(long, alias = "bootstrap-server", short = 'b', value_name = "HOST:PORT,...")]
     bootstrap: Option<String>,
     /// Log in as this user (sasl.username). Unless --set says otherwise, with SCRAM-SHA-512 over TLS.
     #[arg(long, value_name = "NAME")]
@@ -156,35 +151,18 @@ fn set(store: &Store, args: &SetArgs) -> Result<(), Failure> {
         None if path.exists() => read_properties(&path)?,
         None => ConfigMap::new(),
     };
-    if let Some((key, _)) = args
-        .set
-        .iter()
-        .find(|(key, value)| store::holds_secret(key, value))
-    {
+    if let Some((key, _)) = args.set.iter().find(|(key, value)| store::holds_secret(key, value)) {
         let message = format!("{key} is a secret, and other users can see a command line");
         return Err(Failure::usage(message).hint("Use --password-file or --from."));
     }
     properties.retain(|key, _| !args.unset.contains(key));
-    let password = args
-        .password_file
-        .as_deref()
-        .map(text_file::read)
-        .transpose()?;
+    let password = args.password_file.as_deref().map(text_file::read).transpose()?;
     let options = [
         ("bootstrap.servers", args.bootstrap.clone()),
         ("sasl.username", args.user.clone()),
-        (
-            "sasl.password",
-            password
-                .as_deref()
-                .map(user::one_line_password)
-                .transpose()?,
-        ),
+        ("sasl.password", password.as_deref().map(user::one_line_password).transpose()?),
         ("ssl.truststore.location", args.ca_file.clone()),
-        (
-            "ssl.truststore.type",
-            args.ca_file.as_ref().map(|_| "PEM".to_owned()),
-        ),
+        ("ssl.truststore.type", args.ca_file.as_ref().map(|_| "PEM".to_owned())),
     ];
     for (key, value) in options {
         properties.extend(value.map(|value| (key.to_owned(), value)));
@@ -194,22 +172,14 @@ fn set(store: &Store, args: &SetArgs) -> Result<(), Failure> {
     // A profile is used from any directory.
     for (key, value) in &mut properties {
         if key.ends_with(".location") && !value.is_empty() && !value.contains("${") {
-            *value = std::path::absolute(Path::new(value.trim()))?
-                .display()
-                .to_string();
+            *value = std::path::absolute(Path::new(value.trim()))?.display().to_string();
         }
     }
     store.save(name, &properties)?;
     let result = json!({"profile": name, "file": path.display().to_string()});
-    output::result(
-        args.json,
-        &result,
-        &format!("{name}: saved in {}", path.display()),
-    )?;
+    output::result(args.json, &result, &format!("{name}: saved in {}", path.display()))?;
     if store.current()?.as_ref() != Some(name) {
-        output::note(&format!(
-            "Use it with `--profile {name}` or `odeon profile use {name}`."
-        ));
+        output::note(&format!("Use it with `--profile {name}` or `odeon profile use {name}`."));
     }
     Ok(())
 }
@@ -246,10 +216,7 @@ fn list(store: &Store, as_json: bool) -> Result<(), Failure> {
 }
 
 fn show(args: ShowArgs) -> Result<(), Failure> {
-    let file = ConfigFileArgs {
-        profile: args.name,
-        command_config: None,
-    };
+    let file = ConfigFileArgs { profile: args.name, command_config: None };
     let settings = file.settings(Service::Kafka, None)?;
     let mut properties = settings.properties;
     let bootstrap = properties.entry(Service::Kafka.key().to_owned());
@@ -268,9 +235,6 @@ fn show(args: ShowArgs) -> Result<(), Failure> {
     if args.json {
         return output::json(&json!({"profile": settings.profile, "settings": rows}));
     }
-    output::line(&format!(
-        "profile: {}",
-        settings.profile.as_deref().unwrap_or("none")
-    ))?;
+    output::line(&format!("profile: {}", settings.profile.as_deref().unwrap_or("none")))?;
     output::objects(false, &["key", "value", "source"], rows)
 }

@@ -104,10 +104,7 @@ pub(super) struct UnsetArgs {
 fn parse_quota(text: &str) -> Result<(String, f64), String> {
     let (name, value) = parse_pair(text)?;
     if !NAMES.contains(&&*name) {
-        return Err(format!(
-            "unknown quota; expected one of {}",
-            NAMES.join(", ")
-        ));
+        return Err(format!("unknown quota; expected one of {}", NAMES.join(", ")));
     }
     let value = match name.ends_with("byte_rate") {
         true => parse_bytes(&value)? as f64,
@@ -122,11 +119,7 @@ fn parse_quota(text: &str) -> Result<(String, f64), String> {
 
 impl EntityArgs {
     fn entity(&self) -> Result<Entity, Failure> {
-        if self
-            .user
-            .as_ref()
-            .is_some_and(|user| user.starts_with("User:"))
-        {
+        if self.user.as_ref().is_some_and(|user| user.starts_with("User:")) {
             return Err(Failure::usage("give the user's name without `User:`"));
         }
         let parts = [
@@ -134,12 +127,8 @@ impl EntityArgs {
             ("client-id", self.client_id.clone(), self.default_client_id),
             ("ip", self.ip.map(|ip| ip.to_string()), self.default_ip),
         ];
-        let parts = parts
-            .into_iter()
-            .filter(|(_, name, is_default)| name.is_some() || *is_default);
-        Ok(parts
-            .map(|(kind, name, _)| (kind.to_owned(), name))
-            .collect())
+        let parts = parts.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
+        Ok(parts.map(|(kind, name, _)| (kind.to_owned(), name)).collect())
     }
 }
 
@@ -152,25 +141,15 @@ pub(super) async fn run(command: QuotaCommand) -> Result<(), Failure> {
     let limits: BTreeMap<String, f64> = match &command {
         QuotaCommand::List(_) => {
             let mut all = admin.client_quotas().await?;
-            all.retain(|one| {
-                entity
-                    .iter()
-                    .all(|(kind, name)| one.entity.get(kind) == Some(name))
-            });
+            all.retain(|one| entity.iter().all(|(kind, name)| one.entity.get(kind) == Some(name)));
             all.sort_by(|a, b| a.entity.cmp(&b.entity));
             return print(&all, args.json);
         }
         QuotaCommand::Set(set) => set.quotas.iter().cloned().collect(),
         QuotaCommand::Unset(unset) => {
-            let own = admin
-                .client_quotas()
-                .await?
-                .into_iter()
-                .filter(|one| one.entity == entity);
+            let own = admin.client_quotas().await?.into_iter().filter(|one| one.entity == entity);
             let limits = own.flat_map(|one| one.limits);
-            limits
-                .filter(|(name, _)| unset.all || unset.quotas.contains(name))
-                .collect()
+            limits.filter(|(name, _)| unset.all || unset.quotas.contains(name)).collect()
         }
     };
     if limits.is_empty() {
@@ -179,25 +158,15 @@ pub(super) async fn run(command: QuotaCommand) -> Result<(), Failure> {
         );
     }
     let is_set = matches!(command, QuotaCommand::Set(_));
-    let changes = limits
-        .iter()
-        .map(|(name, value)| (name.clone(), is_set.then_some(*value)));
-    admin
-        .alter_client_quotas(&entity, &changes.collect())
-        .await?;
-    output::note(if is_set {
-        "These quotas are set:"
-    } else {
-        "These quotas are removed:"
-    });
+    let changes = limits.iter().map(|(name, value)| (name.clone(), is_set.then_some(*value)));
+    admin.alter_client_quotas(&entity, &changes.collect()).await?;
+    output::note(if is_set { "These quotas are set:" } else { "These quotas are removed:" });
     print(&[ClientQuotas { entity, limits }], args.json)
 }
 
 fn print(quotas: &[ClientQuotas], as_json: bool) -> Result<(), Failure> {
     if as_json {
-        let objects = quotas
-            .iter()
-            .map(|one| json!({"entity": one.entity, "quotas": one.limits}));
+        let objects = quotas.iter().map(|one| json!({"entity": one.entity, "quotas": one.limits}));
         return output::json(&objects.collect::<Value>());
     }
     let mut rows = Vec::new();

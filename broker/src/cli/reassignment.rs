@@ -128,13 +128,7 @@ impl Mover {
         });
         if !args.json {
             if args.dry_run && !rows.is_empty() {
-                let columns = [
-                    "topic",
-                    "partition",
-                    "old_replicas",
-                    "replicas",
-                    "copy_bytes",
-                ];
+                let columns = ["topic", "partition", "old_replicas", "replicas", "copy_bytes"];
                 output::objects(false, &columns, rows)?;
             }
             output::line(&format!(
@@ -269,13 +263,11 @@ impl Mover {
             let cluster = self.admin.cluster().await?;
             let is_waiting = |one: &&TopicPartition| {
                 let topic = cluster.topic(&one.topic);
-                topic
-                    .and_then(|topic| topic.partition(one.partition))
-                    .is_some_and(|now| {
-                        let preferred = now.replicas.first().copied();
-                        now.leader != preferred
-                            && preferred.is_some_and(|id| cluster.brokers.contains_key(&id))
-                    })
+                topic.and_then(|topic| topic.partition(one.partition)).is_some_and(|now| {
+                    let preferred = now.replicas.first().copied();
+                    now.leader != preferred
+                        && preferred.is_some_and(|id| cluster.brokers.contains_key(&id))
+                })
             };
             let waiting: Vec<_> = partitions.iter().filter(is_waiting).cloned().collect();
             let Some(first) = waiting.first() else {
@@ -290,9 +282,7 @@ impl Mover {
                 );
             }
             for some in waiting.chunks(PER_REQUEST) {
-                self.admin
-                    .elect_leaders(ElectionType::Preferred, some)
-                    .await?;
+                self.admin.elect_leaders(ElectionType::Preferred, some).await?;
             }
             self.clock.sleep(POLL_INTERVAL).await;
         }

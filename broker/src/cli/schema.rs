@@ -129,17 +129,11 @@ fn parse_reference(text: &str) -> Result<Reference, &'static str> {
 
 impl CommonArgs {
     fn client(&self) -> Result<RegistryClient, Failure> {
-        let settings = self
-            .config
-            .settings(Service::Registry, self.url.as_deref())?;
+        let settings = self.config.settings(Service::Registry, self.url.as_deref())?;
         let url = settings.address().unwrap_or(DEFAULT_URL);
         let timeout = Duration::from_secs(self.timeout);
-        let rest = RestClient::new(
-            url,
-            &settings.properties,
-            self.credentials.as_deref(),
-            timeout,
-        )?;
+        let rest =
+            RestClient::new(url, &settings.properties, self.credentials.as_deref(), timeout)?;
         Ok(RegistryClient::new(Arc::new(rest)))
     }
 }
@@ -156,9 +150,7 @@ impl FileArgs {
                 return Err(failure.hint("Add --type with avro, protobuf or json."));
             }
         };
-        let text = text_file::read(&self.file)?
-            .replace("\r\n", "\n")
-            .replace('\r', "\n");
+        let text = text_file::read(&self.file)?.replace("\r\n", "\n").replace('\r', "\n");
         let mut definition = Definition::new(format, text);
         definition.references.clone_from(&self.references);
         Ok(definition)
@@ -187,9 +179,7 @@ fn describe(args: &VersionArgs) -> Result<(), Failure> {
     let client = args.common.client()?;
     let route = format!("/subjects/{}/versions", escape(&args.subject));
     let versions: Vec<u32> = client.request("GET", &route, &[])?;
-    let version = args
-        .number
-        .map_or_else(|| "latest".to_owned(), |number| number.to_string());
+    let version = args.number.map_or_else(|| "latest".to_owned(), |number| number.to_string());
     let found: Value = client.request("GET", &format!("{route}/{version}"), &[])?;
     let definition: Definition = serde_json::from_value(found.clone()).map_err(invalid_response)?;
     let result = json!({
@@ -204,11 +194,7 @@ fn describe(args: &VersionArgs) -> Result<(), Failure> {
     if args.common.json {
         return output::json(&result);
     }
-    output::objects(
-        false,
-        &["subject", "version", "id", "type", "versions"],
-        vec![result],
-    )?;
+    output::objects(false, &["subject", "version", "id", "type", "versions"], vec![result])?;
     for one in &definition.references {
         let text = format!("reference: {}={}:{}", one.name, one.subject, one.version);
         output::line(&printable(&text))?;
@@ -234,15 +220,9 @@ fn check(args: &FileArgs) -> Result<(), Failure> {
         messages: Vec<String>,
     }
     let (subject, definition) = (&args.subject, args.definition()?);
-    let route = format!(
-        "/compatibility/subjects/{}/versions?verbose=true",
-        escape(subject)
-    );
+    let route = format!("/compatibility/subjects/{}/versions?verbose=true", escape(subject));
     let body = json!(definition).to_string();
-    let found: Checked = args
-        .common
-        .client()?
-        .request("POST", &route, body.as_bytes())?;
+    let found: Checked = args.common.client()?.request("POST", &route, body.as_bytes())?;
     let result =
         json!({"subject": subject, "compatible": found.is_compatible, "messages": found.messages});
     if found.is_compatible {
@@ -263,10 +243,7 @@ fn delete(args: &VersionArgs, permanent: bool) -> Result<(), Failure> {
         None => client.request("DELETE", &route(""), &[])?,
     };
     let result = json!({"subject": subject, "deleted": versions, "permanent": permanent});
-    let text = format!(
-        "{subject}: deleted {}",
-        output::count(versions.len(), "version")
-    );
+    let text = format!("{subject}: deleted {}", output::count(versions.len(), "version"));
     output::result(args.common.json, &result, &text)
 }
 
@@ -289,7 +266,5 @@ fn compatibility(args: &CompatibilityArgs) -> Result<(), Failure> {
 }
 
 fn invalid_response(reason: impl std::fmt::Display) -> Failure {
-    Failure::new(format!(
-        "invalid response from the schema registry: {reason}"
-    ))
+    Failure::new(format!("invalid response from the schema registry: {reason}"))
 }

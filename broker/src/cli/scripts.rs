@@ -38,10 +38,7 @@ const KAFKA_SCRIPTS: [(&str, &str); 6] = [
 /// What replaces a flag that is left out, where the script's own `odeon` command does not say enough.
 const REPLACEMENTS: [(&str, &str); 5] = [
     ("--zookeeper", "--bootstrap-server with a broker's address"),
-    (
-        "--bootstrap-controller",
-        "--bootstrap-server with a broker's address",
-    ),
+    ("--bootstrap-controller", "--bootstrap-server with a broker's address"),
     ("--delete-config", "`odeon topic alter --unset`"),
     ("--export", "`odeon group reset-offsets --json`"),
     ("--from-file", "`odeon group reset-offsets --topic --to`"),
@@ -85,9 +82,7 @@ pub(super) fn parse(mut words: Vec<OsString>) -> Option<Result<Script, Failure>>
     let flags: Vec<_> = flags.filter_map(clap::Arg::get_long).collect();
     for word in &mut words {
         // Kafka's parser also takes `-list`.
-        let flag = word
-            .to_str()
-            .and_then(|word| word.strip_prefix('-')?.split('=').next());
+        let flag = word.to_str().and_then(|word| word.strip_prefix('-')?.split('=').next());
         if flag.is_some_and(|flag| flags.contains(&flag)) {
             *word = format!("-{}", word.display()).into();
         }

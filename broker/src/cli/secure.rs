@@ -88,17 +88,11 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
     let name = format!("Odeon CA {}", random_hex::<4>());
     let authority = Authority::generate(&name, validity(AUTHORITY_DAYS)).map_err(failed)?;
     let secret = random_hex::<32>();
-    let passwords = templates::Passwords {
-        admin: random_hex::<16>(),
-        connect: random_hex::<16>(),
-    };
+    let passwords = templates::Passwords { admin: random_hex::<16>(), connect: random_hex::<16>() };
     let validity = validity(args.common.days);
     let mut files = vec![
         (AUTHORITY_KEY.to_owned(), authority.key().to_owned()),
-        (
-            AUTHORITY_CERTIFICATE.to_owned(),
-            authority.certificate().to_owned(),
-        ),
+        (AUTHORITY_CERTIFICATE.to_owned(), authority.certificate().to_owned()),
         (
             "admin.properties".to_owned(),
             templates::java_admin(&nodes, &authority, &passwords.admin),
@@ -111,25 +105,15 @@ fn init(args: &InitArgs) -> Result<(), Failure> {
     let mut commands = String::new();
     for (number, node) in (1..).zip(&nodes) {
         let name = format!("node-{number}");
-        let issued = authority.issue(
-            &name,
-            &names_of(&[&node.host]),
-            Usage::Node,
-            validity.clone(),
-        );
+        let issued =
+            authority.issue(&name, &names_of(&[&node.host]), Usage::Node, validity.clone());
         let settings = templates::node(&nodes, number, &format!("{dir}/{name}"), &passwords);
         let settings =
             settings.ok_or_else(|| Failure::usage("--hosts: ports must be from 1 to 65534"))?;
         files.extend([
             (format!("{name}/server.properties"), settings),
-            (
-                format!("{name}/keystore.pem"),
-                issued.map_err(failed)?.key_store(),
-            ),
-            (
-                format!("{name}/truststore.pem"),
-                authority.certificate().to_owned(),
-            ),
+            (format!("{name}/keystore.pem"), issued.map_err(failed)?.key_store()),
+            (format!("{name}/truststore.pem"), authority.certificate().to_owned()),
             (format!("{name}/cluster.secret"), format!("{secret}\n")),
         ]);
         let config = quoted(&format!("{dir}/{name}/server.properties"));
@@ -166,9 +150,7 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
     let (name, dir) = (&args.name, args.common.directory()?);
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
     if !(1..=64).contains(&name.len()) || !name.chars().all(is_allowed) {
-        return Err(Failure::usage(
-            "NAME must have 1 to 64 letters, digits, '.', '_', '-' or '@'",
-        ));
+        return Err(Failure::usage("NAME must have 1 to 64 letters, digits, '.', '_', '-' or '@'"));
     }
     let (authority, validity) = args.common.authority()?;
     let hosts: Vec<HostPort> = match args.hosts.is_empty() {
@@ -176,39 +158,21 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
         false => parse_addresses(&args.hosts.join(","))?,
     };
     let hosts: Vec<&String> = hosts.iter().map(|address| &address.host).collect();
-    let usage = if hosts.is_empty() {
-        Usage::Client
-    } else {
-        Usage::Node
-    };
-    let issued = authority
-        .issue(name, &names_of(&hosts), usage, validity.clone())
-        .map_err(failed)?;
+    let usage = if hosts.is_empty() { Usage::Client } else { Usage::Node };
+    let issued =
+        authority.issue(name, &names_of(&hosts), usage, validity.clone()).map_err(failed)?;
     let mut files = vec![(format!("issued/{name}.pem"), issued.key_store())];
     if usage == Usage::Client {
         files.extend([
-            (
-                format!("issued/{name}.properties"),
-                templates::java_user(&authority, &issued),
-            ),
-            (
-                format!("issued/{name}.librdkafka.conf"),
-                templates::librdkafka_user(dir, name),
-            ),
+            (format!("issued/{name}.properties"), templates::java_user(&authority, &issued)),
+            (format!("issued/{name}.librdkafka.conf"), templates::librdkafka_user(dir, name)),
         ]);
     }
-    write_all(
-        dir,
-        &files,
-        "Remove the old files if they are no longer in use.",
-    )?;
+    write_all(dir, &files, "Remove the old files if they are no longer in use.")?;
     if args.common.json {
         return print_json(dir, &files, validity.end);
     }
-    let paths: String = files
-        .iter()
-        .map(|(file, _)| format!("\n  {dir}/{file}"))
-        .collect();
+    let paths: String = files.iter().map(|(file, _)| format!("\n  {dir}/{file}")).collect();
     output::line(&format!(
         "Issued a certificate for CN={name}, which expires at {}:{paths}",
         format_time(validity.end)
@@ -216,10 +180,7 @@ fn issue(args: &IssueArgs) -> Result<(), Failure> {
 }
 
 fn print_json(dir: &str, files: &[(String, String)], expires: i64) -> Result<(), Failure> {
-    let paths: Vec<_> = files
-        .iter()
-        .map(|(file, _)| format!("{dir}/{file}"))
-        .collect();
+    let paths: Vec<_> = files.iter().map(|(file, _)| format!("{dir}/{file}")).collect();
     output::json(
         &serde_json::json!({"directory": dir, "files": paths, "expires_ms": expires * 1000}),
     )
@@ -267,9 +228,8 @@ fn nodes(hosts: &str) -> Result<Vec<HostPort>, Failure> {
         if !taken.insert((&node.host, node.port))
             || !taken.insert((&node.host, node.port.wrapping_add(1)))
         {
-            let failure = Failure::usage(format!(
-                "--hosts: the ports of {node} overlap with another node's"
-            ));
+            let failure =
+                Failure::usage(format!("--hosts: the ports of {node} overlap with another node's"));
             return Err(failure.hint("Each node uses its port and the next higher one."));
         }
     }
@@ -293,18 +253,12 @@ fn validity(days: u32) -> Range<i64> {
 }
 
 fn random_hex<const BYTES: usize>() -> String {
-    unpredictable::<BYTES>()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    unpredictable::<BYTES>().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Quotes a path for a shell, if it needs that.
 pub(super) fn quoted(path: &str) -> String {
-    match path
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c))
-    {
+    match path.chars().all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c)) {
         true => path.to_owned(),
         false => format!("'{}'", path.replace('\'', r"'\''")),
     }
@@ -319,24 +273,16 @@ fn failed(error: TlsError) -> Failure {
 fn write_all(dir: &str, files: &[(String, String)], hint: &str) -> Result<(), Failure> {
     let paths = files.iter().map(|(file, _)| Path::new(dir).join(file));
     if let Some(existing) = paths.clone().find(|path| path.symlink_metadata().is_ok()) {
-        let failure = Failure::new(format!(
-            "{} exists already, so nothing was written",
-            existing.display()
-        ));
+        let failure =
+            Failure::new(format!("{} exists already, so nothing was written", existing.display()));
         return Err(failure.hint(hint));
     }
     gitignore::protect(Path::new(dir))?;
     for (path, (_, text)) in paths.zip(files) {
         let write = || {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(path.parent().unwrap_or(&path))?;
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&path)?;
+            DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(&path))?;
+            let mut file =
+                OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()
         };

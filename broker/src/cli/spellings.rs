@@ -16,14 +16,8 @@ const COMMANDS: [(&str, &str); 7] = [
 ];
 
 /// The subcommands of `topic` and `group` that Kafka's tools take as options.
-const ACTIONS: [&str; 6] = [
-    "--create",
-    "--list",
-    "--describe",
-    "--alter",
-    "--delete",
-    "--reset-offsets",
-];
+const ACTIONS: [&str; 6] =
+    ["--create", "--list", "--describe", "--alter", "--delete", "--reset-offsets"];
 
 /// A command, Kafka's option and its replacement. `*` stands for a value that does not start with `-`: negative
 /// numbers have other meanings in Kafka's tools.
@@ -163,10 +157,7 @@ mod tests {
                 "group reset-offsets g -t t:0,1 --to 7 --execute",
             ),
             ("connect --bootstrap-server a:1", "connect -b a:1"),
-            (
-                "profile set p --bootstrap-server a:1",
-                "profile set p --bootstrap a:1",
-            ),
+            ("profile set p --bootstrap-server a:1", "profile set p --bootstrap a:1"),
         ] {
             let expected = <Cli as clap::Parser>::try_parse_from(words(own)).unwrap();
             let parsed = parse(words(kafka)).unwrap();

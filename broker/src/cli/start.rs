@@ -189,15 +189,8 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         None if args.config.is_some() => Rest::IfConfigured,
         None => default_rest(settings.ports.registry),
     };
-    let rest = super::connect::rest(
-        args.connect.as_deref(),
-        default_rest(settings.ports.connect),
-    )?;
-    let connect = ConnectOptions {
-        plugins,
-        rest,
-        registry,
-    };
+    let rest = super::connect::rest(args.connect.as_deref(), default_rest(settings.ports.connect))?;
+    let connect = ConnectOptions { plugins, rest, registry };
     let metadata_dir = settings.config.metadata_log_dir.clone();
     let log_dirs = settings.config.log_dirs.clone();
     let options = NodeOptions {
@@ -242,10 +235,7 @@ pub(super) async fn run(args: StartArgs, plugins: Vec<Plugin>) -> Result<(), Fai
         signal = interrupts.next() => signal,
         () = orphaned(parent), if args.ephemeral => "parent process exited",
     };
-    tracing::info!(
-        signal,
-        "stopping the node; a second signal aborts the shutdown"
-    );
+    tracing::info!(signal, "stopping the node; a second signal aborts the shutdown");
     tokio::select! {
         _ = node.stop() => {
             tracing::info!("shutdown complete");
@@ -271,9 +261,9 @@ async fn start(
     console_was_chosen: bool,
 ) -> Result<Node, NodeError> {
     match Node::start_with(options.clone(), connect.clone()).await {
-        Err(NodeError::Listen {
-            listener, source, ..
-        }) if listener == CONSOLE && is_taken(&source) && !console_was_chosen => {
+        Err(NodeError::Listen { listener, source, .. })
+            if listener == CONSOLE && is_taken(&source) && !console_was_chosen =>
+        {
             if let Some((host, port)) = &mut options.console {
                 tracing::warn!(
                     "console port {port} is in use; using a free port on {host} instead"
@@ -328,9 +318,8 @@ pub(super) fn failed_start(error: NodeError) -> Failure {
 
 fn ready_json(node: &Node) -> serde_json::Value {
     let listeners = node.listeners().into_iter();
-    let listeners: BTreeMap<_, _> = listeners
-        .map(|(name, address)| (name, address.to_string()))
-        .collect();
+    let listeners: BTreeMap<_, _> =
+        listeners.map(|(name, address)| (name, address.to_string())).collect();
     let data = node.data_dirs();
     let data: Vec<_> = data.iter().map(|dir| dir.to_string_lossy()).collect();
     json!({

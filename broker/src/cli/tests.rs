@@ -14,19 +14,11 @@ fn parse(line: &str) -> Result<Command, clap::Error> {
 
 #[test]
 fn without_a_subcommand_a_node_is_started() {
-    for line in [
-        "odeon",
-        "odeon --data x --listen :0",
-        "odeon start --set a=b",
-        "odeon -c file",
-    ] {
+    for line in ["odeon", "odeon --data x --listen :0", "odeon start --set a=b", "odeon -c file"] {
         assert!(matches!(parse(line), Ok(Command::Start(_))), "{line}");
     }
     assert!(matches!(parse("odeon topic list"), Ok(Command::Topic(_))));
-    assert!(matches!(
-        parse("odeon consume t --from -5"),
-        Ok(Command::Consume(_))
-    ));
+    assert!(matches!(parse("odeon consume t --from -5"), Ok(Command::Consume(_))));
 }
 
 #[test]
@@ -35,11 +27,7 @@ fn every_command_explains_itself() {
         let path = format!("{path} {}", command.get_name());
         assert!(command.get_about().is_some(), "{path} has no help");
         for argument in command.get_arguments() {
-            assert!(
-                argument.get_help().is_some(),
-                "{path} {} has no help",
-                argument.get_id()
-            );
+            assert!(argument.get_help().is_some(), "{path} {} has no help", argument.get_id());
         }
         for subcommand in command.get_subcommands() {
             visit(subcommand, &path);
@@ -54,30 +42,17 @@ fn every_command_explains_itself() {
 fn every_command_has_json_output() {
     fn visit(command: &clap::Command, path: &str) -> usize {
         let path = format!("{path} {}", command.get_name());
-        let has_json = command
-            .get_arguments()
-            .any(|one| one.get_long() == Some("json"));
-        assert!(
-            has_json || command.is_subcommand_required_set(),
-            "{path} has no --json"
-        );
+        let has_json = command.get_arguments().any(|one| one.get_long() == Some("json"));
+        assert!(has_json || command.is_subcommand_required_set(), "{path} has no --json");
         usize::from(has_json)
-            + command
-                .get_subcommands()
-                .map(|one| visit(one, &path))
-                .sum::<usize>()
+            + command.get_subcommands().map(|one| visit(one, &path)).sum::<usize>()
     }
     assert!(visit(&Cli::command(), "") > 60);
 }
 
 #[test]
 fn sizes_have_decimal_and_binary_units() {
-    for (text, bytes) in [
-        ("7", 7),
-        ("50MB", 50_000_000),
-        ("1.5 kib", 1536),
-        ("2Mi/s", 2 << 20),
-    ] {
+    for (text, bytes) in [("7", 7), ("50MB", 50_000_000), ("1.5 kib", 1536), ("2Mi/s", 2 << 20)] {
         assert_eq!(units::parse_bytes(text), Ok(bytes), "{text}");
     }
     for text in ["", "0", "-1", "MB", "1,5MB", "1e3", "1PB", "9999999999GB"] {
@@ -89,18 +64,7 @@ fn sizes_have_decimal_and_binary_units() {
 fn mutated_sizes_and_positions_are_rejected_or_in_range() {
     let rng = odeon_kernel::Rng::from_seed(1);
     let pick = |count: usize| rng.below(count as u64) as usize;
-    let pieces = [
-        "-",
-        ".",
-        "é",
-        " ",
-        "/s",
-        "h",
-        "years",
-        "GiB",
-        "0",
-        "18446744073709551615",
-    ];
+    let pieces = ["-", ".", "é", " ", "/s", "h", "years", "GiB", "0", "18446744073709551615"];
     for _ in 0..5_000 {
         let mut text = ["1.5GiB/s", "-1h30m", "-5", "@17"][pick(4)].to_owned();
         text.insert_str(pick(text.len() + 1), pieces[pick(pieces.len())]);

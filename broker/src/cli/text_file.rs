@@ -10,10 +10,7 @@ use super::text_stream::is_utf32;
 const MAX_BYTES: usize = 1 << 20;
 
 /// Opens a file, pipe or device, or standard input for `-`. Also returns the size of a regular file.
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the file is the user's, and may be a pipe"
-)]
+#[expect(clippy::disallowed_methods, reason = "the file is the user's, and may be a pipe")]
 pub(super) fn open(path: &Path) -> Result<(Box<dyn Read + Send>, Option<u64>), Failure> {
     if path == Path::new("-") {
         return Ok((Box::new(std::io::stdin()), None));
@@ -38,9 +35,7 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
 fn read_bytes_up_to(path: &Path, limit: usize) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     let mut input = open(path)?.0.take(limit as u64 + 1);
-    input
-        .read_to_end(&mut bytes)
-        .map_err(|error| unreadable(path, error))?;
+    input.read_to_end(&mut bytes).map_err(|error| unreadable(path, error))?;
     if bytes.len() > limit {
         return Err(Failure::usage(format!(
             "{} is larger than the limit of {limit} bytes",
@@ -63,10 +58,7 @@ pub(super) fn read_up_to(path: &Path, limit: usize) -> Result<String, Failure> {
     }
     let text = decode(&bytes);
     if text.contains('\0') {
-        return Err(unreadable(
-            path,
-            "it contains zero bytes, so it is not a text file",
-        ));
+        return Err(unreadable(path, "it contains zero bytes, so it is not a text file"));
     }
     Ok(text)
 }
@@ -94,11 +86,7 @@ mod tests {
 
     #[test]
     fn every_common_encoding_gives_the_same_text() {
-        let utf16 = |text: &str| {
-            text.encode_utf16()
-                .flat_map(u16::to_le_bytes)
-                .collect::<Vec<_>>()
-        };
+        let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
         let files = [
             "a=é".into(),
             "\u{feff}a=é".into(),

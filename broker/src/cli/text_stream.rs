@@ -6,13 +6,8 @@ use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 type Stream = Box<dyn Read + Send>;
 
-const MARKS: [&[u8]; 5] = [
-    b"\xef\xbb\xbf",
-    b"\xff\xfe",
-    b"\xfe\xff",
-    b"\xff\xfe\0\0",
-    b"\0\0\xfe\xff",
-];
+const MARKS: [&[u8]; 5] =
+    [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff", b"\xff\xfe\0\0", b"\0\0\xfe\xff"];
 
 /// Whether the bytes begin with the byte order mark of UTF-32.
 pub(super) fn is_utf32(start: &[u8]) -> bool {
@@ -39,9 +34,7 @@ pub(super) fn decoded(mut stream: Stream) -> io::Result<Stream> {
         return Err(invalid("the input is UTF-32 text"));
     }
     if looks_like_utf16(&start) {
-        return Err(invalid(
-            "the input looks like UTF-16 text without a byte order mark",
-        ));
+        return Err(invalid("the input looks like UTF-16 text without a byte order mark"));
     }
     let encoding = Encoding::for_bom(&start).map_or(UTF_8, |(encoding, _)| encoding);
     let stream: Stream = Box::new(Cursor::new(without_mark(start)).chain(stream));
@@ -86,9 +79,9 @@ impl Read for Utf16 {
         while self.decoded.fill_buf()?.is_empty() {
             let Some(decoder) = &mut self.decoder else {
                 return match self.is_malformed {
-                    true => Err(invalid(
-                        "the input starts as UTF-16 text, but is not valid UTF-16",
-                    )),
+                    true => {
+                        Err(invalid("the input starts as UTF-16 text, but is not valid UTF-16"))
+                    }
                     false => Ok(0),
                 };
             };

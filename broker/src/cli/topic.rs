@@ -170,11 +170,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
                         "replication_factor": counts.1,
                     }));
                 } else {
-                    let verb = if args.validate_only {
-                        "could be created"
-                    } else {
-                        "created"
-                    };
+                    let verb = if args.validate_only { "could be created" } else { "created" };
                     output::line(&format!("{name}: {verb}, {}", shown(counts)))?;
                 }
             }
@@ -195,11 +191,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 }
 
 fn shown((partitions, replicas): (i32, i16)) -> String {
-    format!(
-        "{}, {}",
-        output::count(partitions, "partition"),
-        output::count(replicas, "replica")
-    )
+    format!("{}, {}", output::count(partitions, "partition"), output::count(replicas, "replica"))
 }
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
@@ -244,14 +236,10 @@ async fn alter(args: AlterArgs) -> Result<(), Failure> {
     let keys: Vec<_> = args.set.iter().map(|(key, _)| key).collect();
     let result = json!({"topic": args.name, "partitions": args.partitions, "set": keys, "unset": args.unset});
     let sets = args.set.into_iter();
-    let mut changes: Vec<_> = sets
-        .map(|(key, value)| ConfigChange::Set(key, value))
-        .collect();
+    let mut changes: Vec<_> = sets.map(|(key, value)| ConfigChange::Set(key, value)).collect();
     changes.extend(args.unset.into_iter().map(ConfigChange::Unset));
     if changes.is_empty() && args.partitions.is_none() {
-        return Err(Failure::usage(
-            "nothing to change: specify --partitions, --set or --unset",
-        ));
+        return Err(Failure::usage("nothing to change: specify --partitions, --set or --unset"));
     }
     let admin: Admin = args.cluster.connect().await?.admin();
     if !changes.is_empty() {

@@ -77,22 +77,10 @@ pub(super) struct AbortArgs {
     common: CommonArgs,
 }
 
-const DESCRIBED: [&str; 6] = [
-    "transactional_id",
-    "state",
-    "producer_id",
-    "age_ms",
-    "timeout_ms",
-    "partitions",
-];
-const OPEN: [&str; 6] = [
-    "topic",
-    "partition",
-    "start_offset",
-    "producer_id",
-    "producer_epoch",
-    "age_ms",
-];
+const DESCRIBED: [&str; 6] =
+    ["transactional_id", "state", "producer_id", "age_ms", "timeout_ms", "partitions"];
+const OPEN: [&str; 6] =
+    ["topic", "partition", "start_offset", "producer_id", "producer_epoch", "age_ms"];
 
 fn age_ms(since_ms: i64) -> i64 {
     SystemClock::new().now_ms().saturating_sub(since_ms).max(0)
@@ -137,13 +125,7 @@ fn print_one(as_json: bool, columns: &[&str], object: Value) -> Result<(), Failu
 pub(super) async fn run(command: TransactionCommand) -> Result<(), Failure> {
     match command {
         TransactionCommand::List(args) => {
-            let listings = args
-                .cluster
-                .connect()
-                .await?
-                .admin()
-                .list_transactions()
-                .await?;
+            let listings = args.cluster.connect().await?.admin().list_transactions().await?;
             let rows = listings.iter().map(|one| {
                 json!({
                     "transactional_id": one.transactional_id,
@@ -164,17 +146,9 @@ pub(super) async fn run(command: TransactionCommand) -> Result<(), Failure> {
             let client = args.common.cluster.connect().await?;
             let partitions =
                 Vec::from_iter(selection::named_or_all(&client, &args.partitions).await?);
-            let hanging = client
-                .admin()
-                .hanging_transactions(&partitions, args.min_age)
-                .await?;
+            let hanging = client.admin().hanging_transactions(&partitions, args.min_age).await?;
             let rows = hanging.iter().map(open_json).collect();
-            output::objects_or(
-                args.common.json,
-                &OPEN,
-                rows,
-                "No hanging transaction was found.",
-            )
+            output::objects_or(args.common.json, &OPEN, rows, "No hanging transaction was found.")
         }
         TransactionCommand::Abort(args) => {
             let (columns, mut result) = match &args.id {
@@ -214,15 +188,11 @@ async fn abort_hanging(args: &AbortArgs) -> Result<Value, Failure> {
     let client = args.common.cluster.connect().await?;
     let named = selection::named(&client, args.partition.as_slice()).await?;
     let Ok(partition) = <[TopicPartition; 1]>::try_from(Vec::from_iter(named)) else {
-        return Err(Failure::usage(
-            "--partition must name one partition, such as orders:3",
-        ));
+        return Err(Failure::usage("--partition must name one partition, such as orders:3"));
     };
     let (admin, offset) = (client.admin(), args.start_offset.unwrap_or_default());
     let starts_there = |one: &OpenTransaction| one.start_offset == offset;
-    let hanging = admin
-        .hanging_transactions(&partition, Duration::ZERO)
-        .await?;
+    let hanging = admin.hanging_transactions(&partition, Duration::ZERO).await?;
     let Some(open) = hanging.into_iter().find(starts_there) else {
         let place = format!("offset {offset} of {}", partition[0]);
         return Err(match admin.open_transactions(&partition).await?.iter().any(starts_there) {

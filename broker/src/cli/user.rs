@@ -73,9 +73,7 @@ fn parse_mechanism(text: &str) -> Result<ScramHash, &'static str> {
 }
 
 fn mechanisms(only: Option<ScramHash>) -> impl Iterator<Item = ScramHash> {
-    ScramHash::ALL
-        .into_iter()
-        .filter(move |hash| only.is_none_or(|only| only == *hash))
+    ScramHash::ALL.into_iter().filter(move |hash| only.is_none_or(|only| only == *hash))
 }
 
 pub(super) async fn run(command: UserCommand) -> Result<(), Failure> {
@@ -95,14 +93,10 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
     let password = given.unwrap_or_else(|| BASE64_URL_SAFE_NO_PAD.encode(unpredictable::<24>()));
     let admin = args.cluster.connect().await?.admin();
     for hash in mechanisms(args.mechanism) {
-        admin
-            .set_scram_password(&args.name, hash, &password, args.iterations)
-            .await?;
+        admin.set_scram_password(&args.name, hash, &password, args.iterations).await?;
     }
     if args.json {
-        let set: Vec<_> = mechanisms(args.mechanism)
-            .map(ScramHash::mechanism)
-            .collect();
+        let set: Vec<_> = mechanisms(args.mechanism).map(ScramHash::mechanism).collect();
         let password = is_random.then_some(&password);
         return output::json(&json!({"user": args.name, "mechanisms": set, "password": password}));
     }
@@ -132,22 +126,15 @@ fn given_password(args: &AddArgs) -> Result<Option<String>, Failure> {
 /// The password in the text of a file or variable.
 pub(super) fn one_line_password(text: &str) -> Result<String, Failure> {
     match text.trim_end_matches(['\r', '\n']) {
-        password if password.is_empty() || password.contains(['\r', '\n']) => Err(Failure::usage(
-            "the password must be one line that is not empty",
-        )),
+        password if password.is_empty() || password.contains(['\r', '\n']) => {
+            Err(Failure::usage("the password must be one line that is not empty"))
+        }
         password => Ok(password.to_owned()),
     }
 }
 
 async fn list(args: ListArgs) -> Result<(), Failure> {
-    let credentials = args
-        .cluster
-        .connect()
-        .await?
-        .admin()
-        .scram_credentials()
-        .await?
-        .into_iter();
+    let credentials = args.cluster.connect().await?.admin().scram_credentials().await?.into_iter();
     if args.json {
         let object = |one: odeon_client::ScramCredential| {
             let mechanism = one.hash.mechanism();
@@ -155,17 +142,9 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
         };
         return output::json(&credentials.map(object).collect());
     }
-    let rows = credentials.map(|one| {
-        vec![
-            one.user,
-            one.hash.mechanism().to_owned(),
-            one.iterations.to_string(),
-        ]
-    });
-    output::table(
-        &["USER", "MECHANISM", "ITERATIONS"],
-        &rows.collect::<Vec<_>>(),
-    )
+    let rows = credentials
+        .map(|one| vec![one.user, one.hash.mechanism().to_owned(), one.iterations.to_string()]);
+    output::table(&["USER", "MECHANISM", "ITERATIONS"], &rows.collect::<Vec<_>>())
 }
 
 async fn remove(args: RemoveArgs) -> Result<(), Failure> {
@@ -185,10 +164,6 @@ async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     if args.json {
         return output::json(&json!({"user": args.name, "removed": removed}));
     }
-    output::note(&format!(
-        "Removed user {} from {}.",
-        args.name,
-        removed.join(" and ")
-    ));
+    output::note(&format!("Removed user {} from {}.", args.name, removed.join(" and ")));
     Ok(())
 }

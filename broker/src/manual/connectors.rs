@@ -6,8 +6,5 @@ use super::page;
 fn the_connector_reference_is_current() {
     let plugins = crate::connectors::with_bundled(Vec::new());
     let reference = odeon_connect::plugin_reference(&plugins).trim().to_owned() + "\n";
-    page::assert_current(
-        "docs/connect/connector-reference.md",
-        &[("plugins", reference)],
-    );
+    page::assert_current("docs/connect/connector-reference.md", &[("plugins", reference)]);
 }

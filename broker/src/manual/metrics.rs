@@ -40,10 +40,9 @@ async fn scrape() -> String {
     let response = node.connect().unwrap().request(request).await;
     assert_eq!(response.status, 201, "{}", response.body);
     let client = odeon_client::Client::connect(&node.bootstrap()).await;
-    let mut consumer = client.unwrap().consumer(ConsumerConfig {
-        reset: OffsetReset::Earliest,
-        ..Default::default()
-    });
+    let mut consumer = client
+        .unwrap()
+        .consumer(ConsumerConfig { reset: OffsetReset::Earliest, ..Default::default() });
     consumer.subscribe(GroupConfig::new("readers", vec!["lines".to_owned()]));
     let expected = ["odeon_group_lag_records{", "odeon_connector_source_lag{"];
     let mut text = String::new();
@@ -67,17 +66,13 @@ fn labels<'a>(text: &'a str, name: &str, kind: &str) -> Option<Vec<&'a str>> {
     let rest = |line: &'a str| line.strip_prefix(name)?.strip_prefix(suffix);
     let mut series = text.lines().filter_map(rest);
     let pairs = series.find(|rest| rest.starts_with(['{', ' ']))?;
-    let names = pairs
-        .split(['{', ','])
-        .filter_map(|pair| pair.split_once("=\""));
+    let names = pairs.split(['{', ',']).filter_map(|pair| pair.split_once("=\""));
     Some(names.map(|(name, _)| name).collect())
 }
 
 #[test]
 fn the_metrics_reference_is_current() {
-    let text = tokio::runtime::Runtime::new()
-        .unwrap()
-        .block_on(Box::pin(scrape()));
+    let text = tokio::runtime::Runtime::new().unwrap().block_on(Box::pin(scrape()));
     let mut seen = BTreeSet::new();
     let rows = text.lines().filter_map(|line| {
         let (name, help) = line.strip_prefix("# HELP ")?.split_once(' ')?;
@@ -94,12 +89,7 @@ fn the_metrics_reference_is_current() {
             None if name.starts_with("process_") && !cfg!(target_os = "linux") => Vec::new(),
             None => panic!("{name} has no series"),
         };
-        Some(vec![
-            format!("`{name}`"),
-            kind.to_owned(),
-            labels.join(", "),
-            help.to_owned(),
-        ])
+        Some(vec![format!("`{name}`"), kind.to_owned(), labels.join(", "), help.to_owned()])
     });
     let table = page::table(&["Metric", "Type", "Labels", "Description"], rows);
     page::assert_current("docs/reference/monitoring.md", &[("metrics", table)]);

@@ -54,9 +54,7 @@ pub(super) fn assert_current(page: &str, sections: &[(&str, String)]) {
         return;
     }
     let pairs = found.lines().zip(expected.lines());
-    let equal = pairs
-        .take_while(|(found, expected)| found == expected)
-        .count();
+    let equal = pairs.take_while(|(found, expected)| found == expected).count();
     panic!(
         "{page} is stale from line {}; run `ODEON_UPDATE_DOCS=1 cargo test --workspace --lib is_current`\n   \
          found: {}\nexpected: {}",
@@ -77,11 +75,7 @@ fn with_section(text: &str, name: &str, body: &str) -> Option<String> {
 
 /// A Markdown table.
 pub(super) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let mut text = format!(
-        "| {} |\n|{}\n",
-        header.join(" | "),
-        "---|".repeat(header.len())
-    );
+    let mut text = format!("| {} |\n|{}\n", header.join(" | "), "---|".repeat(header.len()));
     for row in rows {
         let cells: Vec<_> = row.iter().map(|cell| cell.replace('|', "\\|")).collect();
         text.push_str(&format!("| {} |\n", cells.join(" | ")));
@@ -101,13 +95,10 @@ fn only_the_named_section_is_replaced() {
 
 #[test]
 fn top_level_pages_with_rust_examples_are_doctests() {
-    let doctests = [
-        "broker/src/manual.rs",
-        "actors/streams/src/manual.rs",
-        "client/serdes/src/lib.rs",
-    ]
-    .map(|file| read(&root().join(file)))
-    .concat();
+    let doctests =
+        ["broker/src/manual.rs", "actors/streams/src/manual.rs", "client/serdes/src/lib.rs"]
+            .map(|file| read(&root().join(file)))
+            .concat();
     for path in all() {
         let page = path.strip_prefix(root()).unwrap();
         // The examples of a subdirectory, such as `docs/connect`, are compiled by the crate that they describe.

@@ -14,12 +14,7 @@ use crate::{Node, NodeError};
 fn always_rejected() -> impl Iterator<Item = (&'static str, Option<&'static str>)> {
     all_configs()
         .filter(|def| is_always_checked(def) && support(def) != Support::Honoured)
-        .map(|def| {
-            (
-                def.name,
-                (def.kind == ConfigType::Boolean).then_some("true"),
-            )
-        })
+        .map(|def| (def.name, (def.kind == ConfigType::Boolean).then_some("true")))
 }
 
 /// The settings of Kafka's authorizer. The registry marks them as internal, because DescribeConfigs omits them.
@@ -28,9 +23,7 @@ const OF_AUTHORIZER: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users
 /// The settings that have an effect, without Kafka's internal ones.
 fn effective() -> impl Iterator<Item = &'static ConfigDef> {
     let is_public = |def: &&ConfigDef| !def.internal || OF_AUTHORIZER.contains(&def.name);
-    all_configs()
-        .filter(is_public)
-        .filter(|def| support(def) == Support::Honoured)
+    all_configs().filter(is_public).filter(|def| support(def) == Support::Honoured)
 }
 
 fn code_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
@@ -68,9 +61,8 @@ fn description(def: &ConfigDef) -> String {
 type Column = (&'static str, fn(&ConfigDef) -> String);
 
 const UPDATE: Column = ("Update", |def| def.update.name().to_owned());
-const INHERITED: Column = ("Broker setting", |def| {
-    code_list(def.synonyms.iter().map(|synonym| synonym.name))
-});
+const INHERITED: Column =
+    ("Broker setting", |def| code_list(def.synonyms.iter().map(|synonym| synonym.name)));
 const LEVEL: Column = ("Set for", |def| match def.scope {
     Scope::Broker => format!("broker, {}", def.update.name()),
     _ => "topic".to_owned(),
@@ -106,18 +98,10 @@ fn ignored() -> String {
             _ => continue,
         };
         let scope = format!("{:?}", def.scope).to_lowercase();
-        groups
-            .entry((scope, status, reason))
-            .or_default()
-            .push(def.name);
+        groups.entry((scope, status, reason)).or_default().push(def.name);
     }
     let rows = groups.into_iter().map(|((scope, status, reason), names)| {
-        vec![
-            scope,
-            status.to_owned(),
-            reason.to_owned(),
-            code_list(names),
-        ]
+        vec![scope, status.to_owned(), reason.to_owned(), code_list(names)]
     });
     page::table(&["Set for", "Status", "Reason", "Settings"], rows)
 }
@@ -127,27 +111,12 @@ fn the_settings_reference_is_current() {
     let is_own = |def: &&ConfigDef| def.name.starts_with("odeon.") || def.name.starts_with("rsm.");
     let kafkas = |scope| effective().filter(move |def| def.scope == scope && !is_own(def));
     let sections = [
-        (
-            "odeon-settings",
-            table(effective().filter(is_own), Some(LEVEL)),
-        ),
-        (
-            "topic-settings",
-            table(kafkas(Scope::Topic), Some(INHERITED)),
-        ),
-        (
-            "broker-settings",
-            table(kafkas(Scope::Broker), Some(UPDATE)),
-        ),
-        (
-            "group-settings",
-            table(kafkas(Scope::Group), Some(INHERITED)),
-        ),
+        ("odeon-settings", table(effective().filter(is_own), Some(LEVEL))),
+        ("topic-settings", table(kafkas(Scope::Topic), Some(INHERITED))),
+        ("broker-settings", table(kafkas(Scope::Broker), Some(UPDATE))),
+        ("group-settings", table(kafkas(Scope::Group), Some(INHERITED))),
         ("quota-settings", table(kafkas(Scope::Quota), None)),
-        (
-            "client-metrics-settings",
-            table(kafkas(Scope::ClientMetrics), None),
-        ),
+        ("client-metrics-settings", table(kafkas(Scope::ClientMetrics), None)),
         ("rejected-settings", rejected()),
         ("ignored-settings", ignored()),
     ];

@@ -105,9 +105,7 @@ mod tests {
             "process.roles=controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
              controller.quorum.bootstrap.servers=localhost:9093\n{lines}"
         );
-        BrokerConfig::from_properties(&parse_properties(&text).unwrap())
-            .unwrap()
-            .0
+        BrokerConfig::from_properties(&parse_properties(&text).unwrap()).unwrap().0
     }
 
     #[test]
@@ -119,11 +117,7 @@ mod tests {
             (":9093", "192.0.2.1:9093", false),
             ("127.0.0.1:9093", "localhost:9093", true),
             ("127.0.0.2:9093", "127.0.0.1:9093", false),
-            (
-                ":9093\nadvertised.listeners=controller://Proxy:19093",
-                "proxy:19093",
-                true,
-            ),
+            (":9093\nadvertised.listeners=controller://Proxy:19093", "proxy:19093", true),
         ];
         for (listener, server, expected) in cases {
             let config = controller(&format!("listeners=CONTROLLER://{listener}"));
@@ -140,10 +134,7 @@ mod tests {
             (listener.to_owned(), "10.0.0.1:9093"),
             (advertised.clone(), "a:1"),
             (format!("{advertised}controller.quorum.voters=1@b:2"), "b:2"),
-            (
-                format!("{advertised}controller.quorum.voters=1@0.0.0.0:2"),
-                "a:1",
-            ),
+            (format!("{advertised}controller.quorum.voters=1@0.0.0.0:2"), "a:1"),
         ];
         for (lines, expected) in cases {
             assert_eq!(own_endpoint(&controller(&lines)), expected);

@@ -134,21 +134,14 @@ impl Node {
         topic: TopicAdoption,
         progress: Progress,
     ) -> Result<AdoptedTopic, AdoptError> {
-        let roots = topic
-            .sources
-            .iter()
-            .map(|source| source.root().to_owned())
-            .collect();
+        let roots = topic.sources.iter().map(|source| source.root().to_owned()).collect();
         let disk = self.disk.clone();
         let read = move || SourceCluster::read(&disk, roots, None);
         let cluster = self.handle.blocking.run(read).await;
         let name = topic.name.clone();
         let (adopted, settings) = self.adopt_from(&cluster, topic, progress).await?;
         for note in settings.notes {
-            tracing::warn!(
-                topic = name,
-                "an imported topic differs from its source: {note}"
-            );
+            tracing::warn!(topic = name, "an imported topic differs from its source: {note}");
         }
         Ok(adopted)
     }
@@ -236,12 +229,8 @@ impl Node {
             };
         }
         let (disk, sources) = (self.disk.clone(), topic.sources.clone());
-        let oldest = move || {
-            sources
-                .iter()
-                .filter_map(|one| oldest_timestamp_ms(&disk, &one.folder))
-                .min()
-        };
+        let oldest =
+            move || sources.iter().filter_map(|one| oldest_timestamp_ms(&disk, &one.folder)).min();
         let oldest_ms = handle.blocking.run(oldest).await;
         let candidate = Candidate {
             sources: &topic.sources,
@@ -249,10 +238,7 @@ impl Node {
             age_ms: oldest_ms.map_or(0, |oldest| handle.clock.now_ms().saturating_sub(oldest)),
             has_gaps: reports.iter().any(|report| report.compacted),
         };
-        let dynamic_default = handle
-            .image
-            .get()
-            .config_map(&ConfigResource::default_broker());
+        let dynamic_default = handle.image.get().config_map(&ConfigResource::default_broker());
         let node = BrokerLayers {
             dynamic_default: &dynamic_default,
             ..BrokerLayers::of_statics(&handle.properties)
@@ -307,16 +293,12 @@ async fn create(
     topic: NewTopic,
     validate_only: bool,
 ) -> Result<(), AdoptError> {
-    let created = handle
-        .controller
-        .create_topics(vec![topic], validate_only)
-        .await?;
+    let created = handle.controller.create_topics(vec![topic], validate_only).await?;
     match created.into_iter().next() {
         Some(created) if created.error == ErrorCode::None => Ok(()),
-        Some(created) => Err(AdoptError::Refused(Refusal {
-            code: created.error,
-            message: created.message,
-        })),
+        Some(created) => {
+            Err(AdoptError::Refused(Refusal { code: created.error, message: created.message }))
+        }
         None => Err(AdoptError::Refused(ErrorCode::UnknownServerError.into())),
     }
 }
@@ -330,10 +312,8 @@ fn check(
     sources: Vec<LogSource>,
     progress: &Progress,
 ) -> Result<(Checked, Vec<SourceLock>), LogError> {
-    let own: Vec<PathBuf> = logs
-        .directories()
-        .filter_map(|dir| std::path::absolute(dir.path()).ok())
-        .collect();
+    let own: Vec<PathBuf> =
+        logs.directories().filter_map(|dir| std::path::absolute(dir.path()).ok()).collect();
     let (mut roots, mut locks) = (own, Vec::new());
     for source in &sources {
         if !roots.iter().any(|root| root == source.root()) {
@@ -353,9 +333,7 @@ fn free_id(handle: &NodeHandle, checked: &Checked, rng: &odeon_kernel::Rng) -> T
     let image = handle.image.get();
     let found = checked.iter().find_map(|(source, _)| source.topic_id);
     let is_free = |id: &TopicId| !id.is_zero() && image.topic_by_id(*id).is_none();
-    found
-        .filter(is_free)
-        .unwrap_or_else(|| Uuid::from_random(rng.bytes16()))
+    found.filter(is_free).unwrap_or_else(|| Uuid::from_random(rng.bytes16()))
 }
 
 /// Takes all partitions in, or none.
@@ -369,13 +347,7 @@ fn place(
     let mut adopted = Vec::with_capacity(checked.len());
     for (source, report) in checked {
         let partition = TopicPartition::new(&*topic.name, source.partition.partition);
-        let adoption = Adoption {
-            source,
-            report,
-            partition,
-            topic_id,
-            moves: topic.moves,
-        };
+        let adoption = Adoption { source, report, partition, topic_id, moves: topic.moves };
         match logs.adopt(&adoption, &mut |bytes| progress(bytes)) {
             Ok(one) => adopted.push(one),
             Err(error) => {
@@ -443,7 +415,5 @@ fn expired(handle: &NodeHandle, topic: &TopicAdoption, reports: &[SourceReport])
     }
     let oldest = handle.clock.now_ms().saturating_sub(config.retention_ms);
     let segments = reports.iter().flat_map(|report| &report.closed_segments_ms);
-    segments
-        .filter(|newest| (0..oldest).contains(*newest))
-        .count()
+    segments.filter(|newest| (0..oldest).contains(*newest)).count()
 }

@@ -76,9 +76,7 @@ pub(super) fn check(actors: &[Definition], node: &NodeOptions) -> Result<(), Nod
             } else {
                 continue;
             };
-        return Err(NodeError::Unsupported(format!(
-            "cannot add the actor {name:?}: {problem}"
-        )));
+        return Err(NodeError::Unsupported(format!("cannot add the actor {name:?}: {problem}")));
     }
     Ok(())
 }
@@ -91,10 +89,7 @@ impl UserActors for Roster {
     fn problems(&self) -> Vec<(String, String)> {
         let entries = self.0.upgrade().unwrap_or_default();
         let problems = entries.iter().filter_map(|(name, entry)| {
-            Some((
-                name.clone(),
-                format!("the actor {name:?} {}", entry.problem()?),
-            ))
+            Some((name.clone(), format!("the actor {name:?} {}", entry.problem()?)))
         });
         problems.collect()
     }
@@ -125,11 +120,7 @@ impl Application {
         let roster = Roster(Arc::downgrade(&entries));
         gateway.user_actors.get_or_init(|| Box::new(roster));
         let supervisor = SupervisorHandle::new(gateway.node.clock.clone());
-        Self {
-            entries,
-            router,
-            supervisor,
-        }
+        Self { entries, router, supervisor }
     }
 
     /// The actors' supervisor, if the node has any.

@@ -81,9 +81,7 @@ impl Member {
         })?;
         if let Some(listen) = &self.listen {
             if node <= count {
-                return Err(format!(
-                    "a node that joins needs a number higher than {count}"
-                ));
+                return Err(format!("a node that joins needs a number higher than {count}"));
             }
             let listen = parse_address(listen).map_err(|error| error.to_string())?;
             make_additional_broker(&mut properties, self.node, &listen);
@@ -97,10 +95,7 @@ impl std::fmt::Debug for NodeBuilder {
         f.debug_struct("NodeBuilder")
             .field("storage", &self.storage)
             .field("port", &self.port)
-            .field(
-                "properties",
-                &odeon_model::config::Redacted(&self.properties),
-            )
+            .field("properties", &odeon_model::config::Redacted(&self.properties))
             .finish_non_exhaustive()
     }
 }
@@ -108,9 +103,7 @@ impl std::fmt::Debug for NodeBuilder {
 impl Default for NodeBuilder {
     fn default() -> Self {
         Self {
-            storage: Storage::Memory {
-                capacity_bytes: MEMORY_BYTES,
-            },
+            storage: Storage::Memory { capacity_bytes: MEMORY_BYTES },
             member: None,
             port: 0,
             console_port: None,
@@ -152,11 +145,7 @@ impl NodeBuilder {
     /// A process can start such a node only once.
     pub fn cluster(mut self, nodes: &str, node: u32) -> Self {
         let (nodes, listen) = (nodes.to_owned(), None);
-        self.member = Some(Member {
-            nodes,
-            node,
-            listen,
-        });
+        self.member = Some(Member { nodes, node, listen });
         self
     }
 
@@ -164,11 +153,7 @@ impl NodeBuilder {
     /// `odeon --join NODES --node N --listen HOST:PORT`. `node` is an unused number beyond the end of the list.
     pub fn join(mut self, nodes: &str, node: u32, listen: &str) -> Self {
         let (nodes, listen) = (nodes.to_owned(), Some(listen.to_owned()));
-        self.member = Some(Member {
-            nodes,
-            node,
-            listen,
-        });
+        self.member = Some(Member { nodes, node, listen });
         self
     }
 
@@ -265,9 +250,8 @@ impl NodeBuilder {
         F: Fn(String, String) -> T + Send + Sync + 'static,
         T: Future<Output = bool> + Send + 'static,
     {
-        self.password_check = Some(PasswordCheck(Arc::new(move |user, password| {
-            Box::pin(check(user, password))
-        })));
+        self.password_check =
+            Some(PasswordCheck(Arc::new(move |user, password| Box::pin(check(user, password)))));
         self
     }
 
@@ -370,10 +354,7 @@ impl NodeBuilder {
                     .to_owned(),
             ));
         }
-        let listen = HostPort {
-            host: HOST.to_owned(),
-            port: self.port,
-        };
+        let listen = HostPort { host: HOST.to_owned(), port: self.port };
         let (mut all, memory_bytes) = match &self.storage {
             Storage::Memory { capacity_bytes } => {
                 (ephemeral_properties(&listen), Some(*capacity_bytes))
@@ -382,10 +363,9 @@ impl NodeBuilder {
                 let directory = directory.join(folder);
                 let text = directory.to_string_lossy();
                 match &self.member {
-                    Some(member) => (
-                        member.properties(&text).map_err(NodeError::Unsupported)?,
-                        None,
-                    ),
+                    Some(member) => {
+                        (member.properties(&text).map_err(NodeError::Unsupported)?, None)
+                    }
                     None => (default_properties(&listen, &text), None),
                 }
             }

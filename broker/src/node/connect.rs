@@ -67,17 +67,10 @@ pub(super) async fn prepare(
         .properties
         .iter()
         .filter(|(key, _)| key.starts_with(NODE_KEY_PREFIX) && !security::is_client_key(key));
-    let properties: Properties = own
-        .map(|(key, value)| (key.clone(), value.clone()))
-        .collect();
+    let properties: Properties = own.map(|(key, value)| (key.clone(), value.clone())).collect();
     let metadata_dir = node.config.properties.get("metadata.log.dir");
-    let data_dirs: Vec<_> = node
-        .config
-        .log_dirs
-        .iter()
-        .chain(metadata_dir)
-        .map(PathBuf::from)
-        .collect();
+    let data_dirs: Vec<_> =
+        node.config.log_dirs.iter().chain(metadata_dir).map(PathBuf::from).collect();
     let config = connect::worker_config(&properties, &data_dirs)?;
     if !config.is_enabled() {
         return no_worker();
@@ -102,12 +95,7 @@ pub(super) async fn prepare(
         security::check_rest(&http, &config, &options.rest, rest.address())?;
     }
     let plugins = crate::connectors::with_bundled(options.plugins);
-    Ok(Some(Prepared {
-        config,
-        plugins,
-        rest,
-        client,
-    }))
+    Ok(Some(Prepared { config, plugins, rest, client }))
 }
 
 /// A node's worker.
@@ -166,10 +154,7 @@ impl Node {
         options: NodeOptions,
         plugins: Vec<Plugin>,
     ) -> Result<Self, NodeError> {
-        let connect = ConnectOptions {
-            plugins,
-            ..ConnectOptions::default()
-        };
+        let connect = ConnectOptions { plugins, ..ConnectOptions::default() };
         Box::pin(Self::start_with(options, connect)).await
     }
 
@@ -247,14 +232,9 @@ impl Host for NodeHost {
 
     fn schema_registry(&self, users: &[User]) -> Option<Arc<dyn odeon_registry::Transport>> {
         let gateway = self.gateway.upgrade()?;
-        let callers = users
-            .iter()
-            .map(|user| Caller::new(user.principal.clone(), user.host.clone()));
-        Some(
-            gateway
-                .registry
-                .transport(gateway.registry_rights(callers.collect())),
-        )
+        let callers =
+            users.iter().map(|user| Caller::new(user.principal.clone(), user.host.clone()));
+        Some(gateway.registry.transport(gateway.registry_rights(callers.collect())))
     }
 
     fn node_id(&self) -> Option<i32> {
@@ -278,9 +258,8 @@ impl Host for NodeHost {
         Box::pin(async move {
             if let Some((mut image, incarnation_id)) = node {
                 let is_ready = |image: &MetadataImage| {
-                    let own = image
-                        .broker(node_id)
-                        .filter(|own| own.incarnation_id == incarnation_id);
+                    let own =
+                        image.broker(node_id).filter(|own| own.incarnation_id == incarnation_id);
                     own.is_some_and(|own| own.is_active())
                         && image.topic(&topic).is_some()
                         && !image.is_mirror_copy(&topic)
@@ -294,10 +273,7 @@ impl Host for NodeHost {
     }
 
     fn exited_workers(&self) -> BoxStream<'static, String> {
-        let links = self
-            .gateway
-            .upgrade()
-            .map(|gateway| gateway.node.mesh.links());
+        let links = self.gateway.upgrade().map(|gateway| gateway.node.mesh.links());
         Box::pin(stream::unfold(links, |mut links| async move {
             loop {
                 if let LinkEvent::Dead(node_id, incarnation) = links.as_mut()?.recv().await? {
@@ -310,8 +286,6 @@ impl Host for NodeHost {
 
 impl fmt::Debug for NodeHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NodeHost")
-            .field("node_id", &self.node_id)
-            .finish_non_exhaustive()
+        f.debug_struct("NodeHost").field("node_id", &self.node_id).finish_non_exhaustive()
     }
 }

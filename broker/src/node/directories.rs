@@ -91,11 +91,7 @@ pub(super) fn inspect(config: &BrokerConfig, disk: &SharedDisk) -> Result<Stored
     let corrections = identity::correct(config.node_id, &mut found);
     let (cluster_id, state) =
         check::check(config.node_id, configured, &found).map_err(NodeError::ExistingCluster)?;
-    Ok(Stored {
-        cluster_id,
-        state,
-        corrections,
-    })
+    Ok(Stored { cluster_id, state, corrections })
 }
 
 fn configured_cluster_id(config: &BrokerConfig) -> Result<Option<&str>, NodeError> {
@@ -147,13 +143,10 @@ pub(super) fn repair(
 }
 
 fn lock(disk: &SharedDisk, dir: &Path) -> Result<Box<dyn DirLock>, NodeError> {
-    disk.lock(&dir.join(".lock"))
-        .map_err(|error| match error.kind() {
-            std::io::ErrorKind::WouldBlock => NodeError::Log(LogError::Locked {
-                dir: dir.to_owned(),
-            }),
-            _ => StartError::Log(error).into(),
-        })
+    disk.lock(&dir.join(".lock")).map_err(|error| match error.kind() {
+        std::io::ErrorKind::WouldBlock => NodeError::Log(LogError::Locked { dir: dir.to_owned() }),
+        _ => StartError::Log(error).into(),
+    })
 }
 
 /// Durably renames `name` in `dir` to `NAME.ID.corrupt`, if it exists.

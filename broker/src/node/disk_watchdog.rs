@@ -36,22 +36,11 @@ pub(super) fn start(
     if limit.is_zero() || is_planted(Bug::HungDiskLeads) {
         return Vec::new();
     }
-    let dirs = node
-        .config
-        .log_dirs
-        .iter()
-        .chain([&node.config.metadata_log_dir]);
+    let dirs = node.config.log_dirs.iter().chain([&node.config.metadata_log_dir]);
     let dirs: BTreeSet<_> = dirs.map(PathBuf::from).collect();
     let _entered = system.enter();
-    let spawn = |dir| {
-        TaskGuard::spawn(monitor(
-            node.clone(),
-            disk.clone(),
-            hung.clone(),
-            dir,
-            limit,
-        ))
-    };
+    let spawn =
+        |dir| TaskGuard::spawn(monitor(node.clone(), disk.clone(), hung.clone(), dir, limit));
     dirs.into_iter().map(spawn).collect()
 }
 
@@ -63,11 +52,7 @@ async fn monitor(
     limit: Duration,
 ) {
     // The replicas in an offline directory have already been reported, and nothing waits for its disk.
-    let is_offline = || {
-        node.logs
-            .directories()
-            .any(|one| one.path() == dir && one.is_offline())
-    };
+    let is_offline = || node.logs.directories().any(|one| one.path() == dir && one.is_offline());
     let holds_metadata = dir == Path::new(&node.config.metadata_log_dir);
     let is_in_use = || holds_metadata || !is_offline();
     while is_in_use() {

@@ -65,14 +65,9 @@ impl Search<'_> {
     pub(super) async fn run(&self) -> Result<Plan, NodeError> {
         let (config, own) = (self.config, self.config.node_id);
         let listed = config.quorum.voters.iter();
-        let mut voters: Voters = listed
-            .map(|one| (one.id, one.address.to_string()))
-            .collect();
-        let plan = |exists, voters| Plan {
-            cluster_id: self.stored.cluster_id.clone(),
-            exists,
-            voters,
-        };
+        let mut voters: Voters = listed.map(|one| (one.id, one.address.to_string())).collect();
+        let plan =
+            |exists, voters| Plan { cluster_id: self.stored.cluster_id.clone(), exists, voters };
         if self.stored.state == State::Member {
             return Ok(plan(true, voters));
         }
@@ -129,10 +124,8 @@ impl Search<'_> {
             for (node, address) in probes.probe(addresses.iter().copied(), responds).await {
                 peers.learn(node, &address);
             }
-            let found: Vec<Server> = addresses
-                .iter()
-                .map(|address| server(&probes, address, &configured))
-                .collect();
+            let found: Vec<Server> =
+                addresses.iter().map(|address| server(&probes, address, &configured)).collect();
             let mut nodes = linked_nodes(&*self.joined.mesh);
             nodes.remove(&own);
             let requests = nodes.iter().map(async |node| {
@@ -144,11 +137,7 @@ impl Search<'_> {
                 is_controller: self.config.roles.controller,
                 own_endpoint: &address::own_endpoint(self.config),
                 stored: self.stored,
-                known_voters: if configured.is_empty() {
-                    &described
-                } else {
-                    &configured
-                },
+                known_voters: if configured.is_empty() { &described } else { &configured },
                 servers: &found,
                 presences: &presences,
                 has_listened: self.joined.cluster.is_none()
@@ -171,9 +160,7 @@ impl Search<'_> {
                         && self.clock.monotonic() >= next_describe
                     {
                         described = self.describe_quorum().await.unwrap_or_default();
-                        described
-                            .iter()
-                            .for_each(|(node, address)| peers.learn(*node, address));
+                        described.iter().for_each(|(node, address)| peers.learn(*node, address));
                         next_describe = self.clock.monotonic() + DESCRIBE_TIMEOUT;
                     }
                     self.clock.sleep(ROUND_INTERVAL).await;
@@ -183,11 +170,7 @@ impl Search<'_> {
             // A configured address takes precedence. A sole voter may have found a cluster with more voters.
             let voters: BTreeMap<_, _> = voters.into_iter().chain(configured).collect();
             let voters = voters.into_iter().collect();
-            return Ok(Plan {
-                cluster_id,
-                exists,
-                voters,
-            });
+            return Ok(Plan { cluster_id, exists, voters });
         }
     }
 
@@ -195,9 +178,7 @@ impl Search<'_> {
         match self.stored.state {
             State::LostMetadata(_) => Presence::LostMetadata,
             _ if !self.config.roles.controller => Presence::NewBroker,
-            _ => Presence::NewController {
-                voters: voters.to_vec(),
-            },
+            _ => Presence::NewController { voters: voters.to_vec() },
         }
     }
 
@@ -216,9 +197,7 @@ impl Search<'_> {
         client.api_timeout = DESCRIBE_TIMEOUT;
         let client = Client::with_config(client).await?;
         let addresses = client.admin().quorum().await?.addresses.into_iter();
-        Ok(addresses
-            .map(|(id, address)| (id, address.to_string()))
-            .collect())
+        Ok(addresses.map(|(id, address)| (id, address.to_string())).collect())
     }
 }
 

@@ -65,10 +65,7 @@ pub(super) struct Startup {
 impl Startup {
     pub(super) fn new(clock: &SharedClock) -> Self {
         let state = ("starting".to_owned(), Reports::default());
-        Self {
-            clock: clock.clone(),
-            state: Arc::new(Mutex::new(state)),
-        }
+        Self { clock: clock.clone(), state: Arc::new(Mutex::new(state)) }
     }
 
     /// Notes work that the node does by itself.
@@ -176,18 +173,13 @@ impl Health {
             *led_at = Some(now);
         }
         let heard_at = self.quorum.leader_last_heard().map(|(_, at)| at);
-        heard_at
-            .max(*led_at)
-            .is_some_and(|at| now.saturating_sub(at) <= self.grace)
+        heard_at.max(*led_at).is_some_and(|at| now.saturating_sub(at) <= self.grace)
     }
 
     /// Returns why the node does not serve, or `None` if it does.
     pub(super) fn problem(&self, status: &BrokerStatus) -> Option<String> {
         if let Some(dir) = self.hung_dirs.borrow().first() {
-            return Some(format!(
-                "the disk of {} does not complete writes",
-                dir.display()
-            ));
+            return Some(format!("the disk of {} does not complete writes", dir.display()));
         }
         if !self.has_leader() {
             return Some(self.quorum_problem());
@@ -298,9 +290,8 @@ impl Health {
 /// Whether this node and those that it has links to are a majority of the voters.
 pub(super) fn reaches_majority(quorum: &Quorum, mesh: &dyn Mesh) -> bool {
     let (voters, linked) = (quorum.status().voters, linked_nodes(mesh));
-    let reached = voters
-        .iter()
-        .filter(|one| one.node_id == mesh.node_id() || linked.contains(&one.node_id));
+    let reached =
+        voters.iter().filter(|one| one.node_id == mesh.node_id() || linked.contains(&one.node_id));
     reached.count() * 2 > voters.len()
 }
 

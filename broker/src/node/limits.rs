@@ -67,10 +67,7 @@ impl WarningLog {
         if self.0.get(&key).is_none_or(|at| now >= *at + REMINDER) {
             self.0.insert(key, now);
             let (text, advice) = (&warning.text, warning.kind.advice());
-            tracing::warn!(
-                setting = key.0,
-                "this node is near or at a limit: {text}. {advice}"
-            );
+            tracing::warn!(setting = key.0, "this node is near or at a limit: {text}. {advice}");
         }
     }
 }

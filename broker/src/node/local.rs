@@ -35,10 +35,7 @@ impl Node {
             let Some(sasl) = gateway.logins.listener(&peer.listener) else {
                 return connection::serve(stream, gateway, peer, limits).await;
             };
-            let address = peer
-                .host
-                .parse()
-                .unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
+            let address = peer.host.parse().unwrap_or(std::net::Ipv4Addr::UNSPECIFIED.into());
             let (pending, (read, write)) =
                 (gateway.logins.admit(address), tokio::io::split(stream));
             Box::pin(connection::serve_secured(
@@ -80,13 +77,7 @@ impl Node {
     /// this node unless `odeon.acl.local.principal` is set. The client stops working when the node stops.
     pub fn client_config(&self) -> ClientConfig {
         let principal = super::acls::local_principal(&self.handle.config);
-        client_config(
-            &self.gateway,
-            None,
-            principal,
-            self.life.subscribe(),
-            Handle::current(),
-        )
+        client_config(&self.gateway, None, principal, self.life.subscribe(), Handle::current())
     }
 }
 
@@ -128,10 +119,7 @@ fn peer(listener: Option<&Listener>, host: &str) -> Peer {
 fn address(node: &NodeHandle, listener: Option<&Listener>) -> Option<HostPort> {
     let image = node.image.get();
     let endpoint = image.broker(node.node_id)?.endpoint(&listener?.name)?;
-    Some(HostPort {
-        host: endpoint.host.clone(),
-        port: endpoint.port,
-    })
+    Some(HostPort { host: endpoint.host.clone(), port: endpoint.port })
 }
 
 /// The way from this process to a node in it. Holds nothing of the node's when that has ended.
@@ -152,10 +140,7 @@ impl Transport for LocalPath {
             return None;
         }
         let config = &gateway.node.config;
-        let peer = Peer {
-            principal: self.principal.clone(),
-            ..peer(listener, HOST)
-        };
+        let peer = Peer { principal: self.principal.clone(), ..peer(listener, HOST) };
         let limits = tree::connection_limits(config);
         let (requests, queue) = mpsc::channel(QUEUE);
         let mut life = self.life.clone();
@@ -167,10 +152,7 @@ impl Transport for LocalPath {
                 () = serve_local(queue, gateway, peer, limits) => {}
             }
         });
-        Some(Box::new(LocalSession {
-            requests,
-            client_id: client_id.clone(),
-        }))
+        Some(Box::new(LocalSession { requests, client_id: client_id.clone() }))
     }
 }
 

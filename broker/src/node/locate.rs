@@ -45,10 +45,7 @@ impl Locator {
     /// another cluster.
     async fn check_bootstrap_servers(&self) {
         let quorum = &self.config.quorum;
-        let servers = quorum
-            .bootstrap_servers
-            .iter()
-            .filter(|_| quorum.voters.is_empty());
+        let servers = quorum.bootstrap_servers.iter().filter(|_| quorum.voters.is_empty());
         let checks = servers.map(async |server| {
             let found = self.mesh.identify(&server.to_string()).await;
             if let Err(reason @ (IdentifyError::Incompatible(_) | IdentifyError::OtherCluster(_))) = found {
@@ -60,16 +57,11 @@ impl Locator {
 
     async fn round(&self, probes: &mut Probes) {
         let links = self.mesh.status().into_iter();
-        let seen: BTreeSet<NodeId> = links
-            .filter(|link| link.seen)
-            .map(|link| link.node)
-            .collect();
+        let seen: BTreeSet<NodeId> = links.filter(|link| link.seen).map(|link| link.node).collect();
         let is_settled = |node: NodeId| node == self.config.node_id || seen.contains(&node);
         let status = self.quorum.status();
         let members = status.voters.iter().chain(&status.observers);
-        let mut wanted: Vec<_> = members
-            .map(|one| (one.node_id, one.endpoint.clone()))
-            .collect();
+        let mut wanted: Vec<_> = members.map(|one| (one.node_id, one.endpoint.clone())).collect();
         let has_leader = self.health.has_leader();
         if has_leader && wanted.iter().all(|(node, _)| is_settled(*node)) {
             return;
@@ -93,16 +85,10 @@ impl Locator {
         let other_cluster = probes.other_cluster(of_voters).filter(|_| is_isolated);
         self.health.set_other_cluster(other_cluster);
         let problem = |address: String| {
-            probes
-                .problem_at(&address)
-                .map(|problem| (address, problem.to_string()))
+            probes.problem_at(&address).map(|problem| (address, problem.to_string()))
         };
-        self.health.set_unreachable(
-            addresses
-                .into_iter()
-                .filter_map(problem)
-                .collect::<BTreeMap<_, _>>(),
-        );
+        self.health
+            .set_unreachable(addresses.into_iter().filter_map(problem).collect::<BTreeMap<_, _>>());
     }
 
     /// The voters in the logs of other nodes, which may be more recent than this node's.

@@ -34,11 +34,7 @@ impl MeshSource {
     pub fn of_process(config: &BrokerConfig) -> Self {
         let others = names_other_nodes(config) || !config.roles.broker;
         let secret = [SECRET, SECRET_FILE];
-        if others
-            || secret
-                .iter()
-                .any(|key| config.properties.contains_key(*key))
-        {
+        if others || secret.iter().any(|key| config.properties.contains_key(*key)) {
             Self::Cluster
         } else {
             Self::Alone
@@ -130,16 +126,10 @@ pub(super) async fn join(source: MeshSource, entry: Entry<'_>) -> Result<Joined,
             let started = started.map_err(|error| NodeError::Failed(error.to_string()))?;
             let mesh = started.map_err(|error| NodeError::Failed(error.to_string()))?;
             links.share(&mesh, entry.bound)?;
-            return Ok(Joined {
-                mesh: Arc::new(mesh.clone()),
-                cluster: Some(mesh),
-            });
+            return Ok(Joined { mesh: Arc::new(mesh.clone()), cluster: Some(mesh) });
         }
     };
-    Ok(Joined {
-        mesh: Arc::new(network.node_as(node, incarnation)),
-        cluster: None,
-    })
+    Ok(Joined { mesh: Arc::new(network.node_as(node, incarnation)), cluster: None })
 }
 
 /// Ends the node when the mesh ends, and tells the mesh where brokers are reached.
@@ -159,20 +149,13 @@ impl MeshGuard {
             exit = mesh.ended() => exit,
             () = teach(self) => mesh.ended().await,
         };
-        Err(format!(
-            "the network between nodes (mesh) stopped: {exit:?}"
-        ))
+        Err(format!("the network between nodes (mesh) stopped: {exit:?}"))
     }
 }
 
 /// Passes on what brokers register. Voters are reached at their controller listeners.
 async fn teach(guard: MeshGuard) {
-    let MeshGuard {
-        mesh,
-        config,
-        mut image,
-        quorum,
-    } = guard;
+    let MeshGuard { mesh, config, mut image, quorum } = guard;
     let voters = &config.quorum.voters;
     loop {
         let now = image.get();

@@ -50,29 +50,22 @@ pub(super) async fn bind(config: &BrokerConfig) -> Result<Vec<Bound>, NodeError>
     for listener in &config.network.listeners {
         let listening = bind_one(&listener.name, &listener.host, listener.port).await?;
         let options = odeon_actors::settings::listen_options(&config.properties);
-        options
-            .apply(&listening.socket())
-            .map_err(|source| NodeError::Listen {
-                address: listening.address().to_string(),
-                listener: listener.name.clone(),
-                source,
-            })?;
-        bound.push(Bound {
-            listener: listener.clone(),
-            listening,
-        });
+        options.apply(&listening.socket()).map_err(|source| NodeError::Listen {
+            address: listening.address().to_string(),
+            listener: listener.name.clone(),
+            source,
+        })?;
+        bound.push(Bound { listener: listener.clone(), listening });
     }
     Ok(bound)
 }
 
 pub(super) async fn bind_one(name: &str, host: &str, port: u16) -> Result<Listening, NodeError> {
-    Listening::bind(host, port)
-        .await
-        .map_err(|source| NodeError::Listen {
-            address: format!("{host}:{port}"),
-            listener: name.to_owned(),
-            source,
-        })
+    Listening::bind(host, port).await.map_err(|source| NodeError::Listen {
+        address: format!("{host}:{port}"),
+        listener: name.to_owned(),
+        source,
+    })
 }
 
 /// Returns the maximum size of each log directory's journal.
@@ -211,11 +204,7 @@ pub(super) fn timers(config: &BrokerConfig) -> Timers {
 
 /// Joins the cluster that was found, or waits for the other voters to join or bootstrap one.
 async fn agree(parts: &QuorumParts, directory_id: Uuid) -> Result<Founding, NodeError> {
-    let Plan {
-        cluster_id,
-        exists,
-        voters,
-    } = parts.plan.clone();
+    let Plan { cluster_id, exists, voters } = parts.plan.clone();
     if let Some(cluster_id) = cluster_id.clone().filter(|_| exists) {
         let voters = Vec::new();
         return Ok(Founding { cluster_id, voters });
@@ -258,9 +247,7 @@ fn with_advice(error: StartError) -> NodeError {
 
 fn waiting_for(voters: &[(i32, String)], missing: &[i32]) -> String {
     let missing = voters.iter().filter(|(id, _)| missing.contains(id));
-    let missing: Vec<_> = missing
-        .map(|(id, address)| format!("{id}@{address}"))
-        .collect();
+    let missing: Vec<_> = missing.map(|(id, address)| format!("{id}@{address}")).collect();
     match missing.is_empty() {
         true => "waiting for the voter with the lowest id to bootstrap the cluster".to_owned(),
         false if voters.len() == 1 => format!(
@@ -290,15 +277,10 @@ async fn quorum(parts: QuorumParts) -> Result<Opened, NodeError> {
     parts.startup.working("opening the metadata log");
     let cluster_id: Arc<str> = founding.cluster_id.as_str().into();
     let (logs, joined) = (parts.logs.clone(), cluster_id.clone());
-    let (disk, apart) = (
-        parts.disk.clone(),
-        is_apart.then(|| metadata_dir.to_owned()),
-    );
+    let (disk, apart) = (parts.disk.clone(), is_apart.then(|| metadata_dir.to_owned()));
     let join = move || {
         logs.join_cluster(&joined)?;
-        apart.map_or(Ok(()), |dir| {
-            odeon_log::join_directory(&disk, &dir, &joined)
-        })
+        apart.map_or(Ok(()), |dir| odeon_log::join_directory(&disk, &dir, &joined))
     };
     parts.blocking.run(join).await?;
     super::permissions::restrict_metadata(&parts.disk, &dir, parts.blocking).await?;
@@ -322,9 +304,5 @@ async fn quorum(parts: QuorumParts) -> Result<Opened, NodeError> {
     quorum.limits.snapshot_bytes = u64::try_from(config.quorum.max_record_bytes_between_snapshots)
         .unwrap_or(quorum.limits.snapshot_bytes);
     let quorum = Quorum::start(quorum).await?;
-    Ok(Opened {
-        cluster_id,
-        quorum,
-        image,
-    })
+    Ok(Opened { cluster_id, quorum, image })
 }

@@ -48,11 +48,7 @@ struct Probe {
 impl Probes {
     pub(super) fn new(mesh: Option<ClusterMesh>, clock: SharedClock) -> Self {
         let latest = BTreeMap::new();
-        Self {
-            mesh,
-            clock,
-            latest,
-        }
+        Self { mesh, clock, latest }
     }
 
     /// Probes the addresses that are due, apart from those of nodes that are `settled`. Returns the other nodes

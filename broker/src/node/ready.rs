@@ -26,11 +26,7 @@ async fn give_up(
         if let Some(error) = health.fatal(&status.get(), &node.image.get()) {
             return error;
         }
-        left = if node.quorum.is_out_of_space() {
-            limit
-        } else {
-            left - step
-        };
+        left = if node.quorum.is_out_of_space() { limit } else { left - step };
     }
     health.timed_out(&status.get(), limit)
 }
@@ -49,15 +45,9 @@ impl Node {
         let ready = async {
             if !is_broker {
                 // A controller serves as soon as it has heard from the leader, or leads.
-                return image
-                    .wait_for(|image| image.position().index > 0)
-                    .await
-                    .map(drop);
+                return image.wait_for(|image| image.position().index > 0).await.map(drop);
             }
-            let epoch = status
-                .wait_for(|status| status.unfenced)
-                .await?
-                .broker_epoch;
+            let epoch = status.wait_for(|status| status.unfenced).await?.broker_epoch;
             // Others may have decided it, and this node learns of it later.
             let shown = |image: &MetadataImage| {
                 let broker = image.broker(own);

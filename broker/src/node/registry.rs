@@ -36,11 +36,7 @@ pub(super) enum Port {
 }
 
 pub(super) async fn prepare(node: &NodeOptions, rest: &Rest) -> Result<Port, NodeError> {
-    let configured = node
-        .config
-        .properties
-        .get(LISTENER_KEY)
-        .map(|text| text.trim());
+    let configured = node.config.properties.get(LISTENER_KEY).map(|text| text.trim());
     let address = match (rest, configured) {
         _ if !node.serves => return Ok(Port::Off),
         (Rest::At(address), _) => address.clone(),
@@ -104,14 +100,8 @@ impl NodeRegistry {
     }
 
     fn rest(&self) -> Option<ChildSpec> {
-        let (slot, listening) = (
-            Slot::new(self.gateway.node.clock.clone()),
-            self.socket.get()?,
-        );
-        let arguments = (
-            listening.socket(),
-            HttpAccess::new(&self.gateway, listening.address()),
-        );
+        let (slot, listening) = (Slot::new(self.gateway.node.clock.clone()), self.socket.get()?);
+        let arguments = (listening.socket(), HttpAccess::new(&self.gateway, listening.address()));
         let create = move || (RegistryRest, arguments.clone());
         Some(ChildSpec::actor("Rest", Restart::Permanent, &slot, create).backoff(backoff()))
     }
@@ -161,12 +151,8 @@ impl Node {
     /// The node's schema registry, without a socket and with the rights of [`Node::client`]. Its requests block, so
     /// make them outside the threads of the node's runtime.
     pub fn registry(&self) -> Arc<dyn Transport> {
-        let caller = Caller::new(
-            acls::local_principal(&self.handle.config).to_owned(),
-            HOST.to_owned(),
-        );
-        self.gateway
-            .registry
-            .transport(self.gateway.registry_rights(vec![caller]))
+        let caller =
+            Caller::new(acls::local_principal(&self.handle.config).to_owned(), HOST.to_owned());
+        self.gateway.registry.transport(self.gateway.registry_rights(vec![caller]))
     }
 }

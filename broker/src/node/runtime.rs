@@ -29,10 +29,7 @@ impl SystemRuntime {
 
 impl From<tokio::runtime::Runtime> for SystemRuntime {
     fn from(runtime: tokio::runtime::Runtime) -> Self {
-        Self {
-            handle: runtime.handle().clone(),
-            runtime: Some(runtime),
-        }
+        Self { handle: runtime.handle().clone(), runtime: Some(runtime) }
     }
 }
 

@@ -289,11 +289,7 @@ fn monitors(
         clock: tree.handle.clock.clone(),
     });
     let locator = locator.map(|locator| TaskGuard::spawn(locator.run()));
-    locator
-        .into_iter()
-        .chain([reporter, TaskGuard::spawn(joining)])
-        .chain(watchdogs)
-        .collect()
+    locator.into_iter().chain([reporter, TaskGuard::spawn(joining)]).chain(watchdogs).collect()
 }
 
 impl Node {

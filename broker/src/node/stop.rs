@@ -36,16 +36,7 @@ impl Node {
     pub async fn abandon(self) -> usize {
         self.stop_connect().await;
         self.application.stop().await;
-        let Self {
-            handle,
-            root,
-            status,
-            life,
-            membership,
-            monitors,
-            system,
-            ..
-        } = self;
+        let Self { handle, root, status, life, membership, monitors, system, .. } = self;
         drop(monitors);
         drop(life);
         let exit = root.shutdown().await;
@@ -56,10 +47,7 @@ impl Node {
             -1 => logs.previous_broker_epoch(),
             epoch => epoch,
         };
-        let clean = handle
-            .blocking
-            .run(move || logs.shutdown(broker_epoch))
-            .await;
+        let clean = handle.blocking.run(move || logs.shutdown(broker_epoch)).await;
         handle.quorum.shutdown().await;
         drop(membership);
         drop(system);

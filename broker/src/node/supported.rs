@@ -10,11 +10,7 @@ use super::{MeshSource, NodeError};
 /// Refuses what this version does not do, instead of doing something else.
 pub(super) fn check_supported(config: &BrokerConfig, mesh: &MeshSource) -> Result<(), NodeError> {
     let refuse = |text: String| Err(NodeError::Unsupported(text));
-    if config
-        .properties
-        .get("config.providers")
-        .is_some_and(|list| !list.trim().is_empty())
-    {
+    if config.properties.get("config.providers").is_some_and(|list| !list.trim().is_empty()) {
         return refuse(
             "config.providers: the references are not resolved; use odeon::resolve_config".into(),
         );
@@ -87,10 +83,7 @@ pub(super) fn warn_of_ignored(config: &BrokerConfig) {
 fn warnings(config: &BrokerConfig) -> Vec<String> {
     let mut by_reason = std::collections::BTreeMap::<_, Vec<_>>::new();
     for setting in ignored_settings(config) {
-        by_reason
-            .entry(setting.reason)
-            .or_default()
-            .push(setting.key);
+        by_reason.entry(setting.reason).or_default().push(setting.key);
     }
     let ignored = by_reason.iter();
     let ignored =
@@ -113,10 +106,7 @@ mod tests {
     use crate::default_properties;
 
     fn config(lines: &str) -> BrokerConfig {
-        let listen = HostPort {
-            host: "127.0.0.1".to_owned(),
-            port: 0,
-        };
+        let listen = HostPort { host: "127.0.0.1".to_owned(), port: 0 };
         let mut properties = default_properties(&listen, "data");
         properties.extend(parse_properties(lines).unwrap());
         BrokerConfig::from_properties(&properties).unwrap().0
@@ -148,10 +138,6 @@ mod tests {
              listener.security.protocol.map=ssl:plaintext,CONTROLLER:PLAINTEXT",
         );
         let error = check_supported(&config, &MeshSource::Alone).unwrap_err();
-        assert!(
-            error
-                .to_string()
-                .starts_with("security.inter.broker.protocol is SSL")
-        );
+        assert!(error.to_string().starts_with("security.inter.broker.protocol is SSL"));
     }
 }

@@ -52,16 +52,7 @@ impl Node {
     ) -> Result<Self, NodeError> {
         supported::check_supported(&options.config, &options.mesh)?;
         let sasl = sasl::prepare(&options.config, None, seams.blocking).await?;
-        super::start::run(
-            options,
-            (seams, store),
-            Vec::new(),
-            None,
-            None,
-            sasl,
-            Vec::new(),
-        )
-        .await
+        super::start::run(options, (seams, store), Vec::new(), None, None, sasl, Vec::new()).await
     }
 }
 
@@ -74,12 +65,7 @@ pub(super) async fn open(
     rng: &Arc<Rng>,
 ) -> Result<Option<RemoteStorage>, NodeError> {
     let is_enabled = config.layers().value(ENABLE) == Some(Value::Boolean(true));
-    if !is_enabled
-        && config
-            .properties
-            .keys()
-            .any(|key| key.starts_with("rsm.config."))
-    {
+    if !is_enabled && config.properties.keys().any(|key| key.starts_with("rsm.config.")) {
         tracing::warn!("not honoured: rsm.config.*: {ENABLE} is false");
     }
     if !is_enabled || !config.roles.broker {
@@ -93,12 +79,7 @@ pub(super) async fn open(
     if let Some(warning) = warning {
         tracing::warn!("{warning}");
     }
-    Ok(Some(RemoteStorage::new(
-        store,
-        cache_bytes,
-        clock.clone(),
-        rng.clone(),
-    )))
+    Ok(Some(RemoteStorage::new(store, cache_bytes, clock.clone(), rng.clone())))
 }
 
 #[cfg(feature = "s3")]

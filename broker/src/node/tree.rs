@@ -124,18 +124,9 @@ pub(super) async fn start_tree(
     let (root_handle, edge_handle) = (new_handle(), new_handle());
     let application = Application::new(&parts.actors, &gateway, &life);
     let connect = connect.map(|prepared| NodeWorker::new(prepared, &gateway, life.clone()));
-    super::limits::monitor(
-        &gateway,
-        connect.as_ref().map(|one| one.worker.clone()),
-        life,
-    );
-    let metrics = super::metrics::start(
-        &gateway,
-        connect.as_ref(),
-        &edge_handle,
-        &parts.health,
-        &watch,
-    );
+    super::limits::monitor(&gateway, connect.as_ref().map(|one| one.worker.clone()), life);
+    let metrics =
+        super::metrics::start(&gateway, connect.as_ref(), &edge_handle, &parts.health, &watch);
     let registry = NodeRegistry::new(&gateway);
     let edge = edge(
         &parts,
@@ -146,9 +137,7 @@ pub(super) async fn start_tree(
         options("Edge"),
         &edge_handle,
     );
-    let node = options("Node")
-        .strategy(Strategy::RestForOne)
-        .intensity(3, Duration::from_secs(60));
+    let node = options("Node").strategy(Strategy::RestForOne).intensity(3, Duration::from_secs(60));
     let root = Supervisor::start_root_as(root_handle, node, vec![ground, roles, edge])
         .await
         .map_err(|error| NodeError::Failed(error.to_string()))?;
@@ -180,15 +169,8 @@ fn node_handle(parts: &TreeArguments, supervisor: &SupervisorHandle) -> NodeHand
     let controller = ControllerHandle::new(Slot::new(parts.clock.clone()), link);
     controller::serve(&*parts.mesh, controller.slot().clone());
     let producer_ids: Arc<ProducerIds> = Arc::default();
-    let limits = Limits {
-        producers: parts.logs.producer_limit().clone(),
-        ..Limits::default()
-    };
-    limits.configure(
-        &parts.image.get(),
-        parts.config.node_id,
-        &parts.config.properties,
-    );
+    let limits = Limits { producers: parts.logs.producer_limit().clone(), ..Limits::default() };
+    limits.configure(&parts.image.get(), parts.config.node_id, &parts.config.properties);
     let coordinating =
         coordinators::coordinators(parts, &controller, &producer_ids, &limits, supervisor);
     NodeHandle::new(NodeParts {
@@ -343,10 +325,8 @@ fn edge(
         let listeners = arguments.clone().into_iter().map(|(name, arguments)| {
             let name = format!("Gateway {name}");
             let slot = Slot::new(clock.clone());
-            ChildSpec::actor(name, Restart::Permanent, &slot, move || {
-                (Listener, arguments.clone())
-            })
-            .backoff(backoff())
+            ChildSpec::actor(name, Restart::Permanent, &slot, move || (Listener, arguments.clone()))
+                .backoff(backoff())
         });
         let console = console.clone().map(|arguments| {
             let slot = Slot::new(clock.clone());

@@ -62,9 +62,7 @@ impl ConnectorTest {
             ("errors.retry.delay.max.ms", "1"),
         ];
         Self {
-            config: config
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .into(),
+            config: config.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
             allows_duplicates: !plugin.is_source(),
             plugin,
             node: Node::builder(),
@@ -146,10 +144,7 @@ impl ConnectorTest {
     fn run<T: Send>(&self, work: impl AsyncFnOnce(&Run<'_>) -> Outcome<T> + Send) -> (u64, T) {
         let crashes = Arc::new(Mutex::new(Crashes::new(self.seed)));
         let points = Arc::clone(&crashes);
-        let plugin = self
-            .plugin
-            .clone()
-            .inject_crashes(move || lock(&points).should_crash());
+        let plugin = self.plugin.clone().inject_crashes(move || lock(&points).should_crash());
         let on_thread = || {
             tokio::runtime::Runtime::new()?.block_on(async {
                 let node = self.node.clone().plugin(plugin).start().await?;
@@ -183,17 +178,11 @@ impl ConnectorTest {
                 _ => {}
             }
         }
-        let problems = [
-            ("missing", missing),
-            ("duplicated", duplicated),
-            ("unexpected", unexpected),
-        ];
+        let problems =
+            [("missing", missing), ("duplicated", duplicated), ("unexpected", unexpected)];
         let describe = |(what, values): &(&str, Vec<&[u8]>)| {
             let first = String::from_utf8_lossy(values.first()?);
-            Some(format!(
-                "{} values are {what}, such as {first:?}",
-                values.len()
-            ))
+            Some(format!("{} values are {what}, such as {first:?}", values.len()))
         };
         let problems: Vec<_> = problems.iter().filter_map(describe).collect();
         let (seed, crashes) = (self.seed, report.crashes);
@@ -207,10 +196,7 @@ impl ConnectorTest {
 }
 
 fn owned<V: AsRef<[u8]>>(values: impl IntoIterator<Item = V>) -> Vec<Vec<u8>> {
-    values
-        .into_iter()
-        .map(|value| value.as_ref().to_vec())
-        .collect()
+    values.into_iter().map(|value| value.as_ref().to_vec()).collect()
 }
 
 /// How often each value is expected, and how often it has arrived.
@@ -219,12 +205,8 @@ fn tally<'a>(
     arrived: &'a [Vec<u8>],
 ) -> BTreeMap<&'a [u8], (usize, usize)> {
     let mut counts: BTreeMap<&[u8], (usize, usize)> = BTreeMap::new();
-    expected
-        .iter()
-        .for_each(|value| counts.entry(value).or_default().0 += 1);
-    arrived
-        .iter()
-        .for_each(|value| counts.entry(value).or_default().1 += 1);
+    expected.iter().for_each(|value| counts.entry(value).or_default().0 += 1);
+    arrived.iter().for_each(|value| counts.entry(value).or_default().1 += 1);
     counts
 }
 
@@ -243,13 +225,7 @@ struct Crashes {
 impl Crashes {
     fn new(seed: u64) -> Self {
         let rng = Rng::from_seed(seed);
-        Self {
-            next: 2 + rng.below(4),
-            rng,
-            points: 0,
-            is_last: false,
-            count: 0,
-        }
+        Self { next: 2 + rng.below(4), rng, points: 0, is_last: false, count: 0 }
     }
 
     fn should_crash(&mut self) -> bool {
@@ -260,11 +236,7 @@ impl Crashes {
         self.count += 1;
         // Short gaps hit a task that has just opened. Long ones let it make progress.
         let gap = 1 + self.rng.below(4 << self.rng.below(5));
-        self.next = if self.is_last {
-            u64::MAX
-        } else {
-            self.points + gap
-        };
+        self.next = if self.is_last { u64::MAX } else { self.points + gap };
         true
     }
 }
@@ -279,10 +251,8 @@ struct Run<'a> {
 
 impl Run<'_> {
     async fn create(&self, defaults: &[(&str, &str)]) -> Outcome<()> {
-        let mut config: Properties = defaults
-            .iter()
-            .map(|(key, value)| (key.to_string(), value.to_string()))
-            .collect();
+        let mut config: Properties =
+            defaults.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
         config.extend(self.test.config.clone());
         let request =
             Request::new("POST", "/connectors").json(&json!({"name": NAME, "config": config}));
@@ -310,22 +280,13 @@ impl Run<'_> {
         if self.clock.monotonic() > self.test.timeout {
             return Err(format!("timed out; the tasks are {}", details["tasks"]).into());
         }
-        Ok((
-            tasks().all(|task| task["state"] == "RUNNING"),
-            details["lag"].as_u64(),
-        ))
+        Ok((tasks().all(|task| task["state"] == "RUNNING"), details["lag"].as_u64()))
     }
 
     async fn source(&self, topic: &str, expected: &[Vec<u8>]) -> Outcome<Vec<Vec<u8>>> {
         let client = self.node.client().await?;
-        let one_partition = NewTopic {
-            partitions: Some(1),
-            ..NewTopic::named(topic)
-        };
-        client
-            .admin()
-            .create_topics(&[one_partition], false)
-            .await?;
+        let one_partition = NewTopic { partitions: Some(1), ..NewTopic::named(topic) };
+        client.admin().create_topics(&[one_partition], false).await?;
         let mut consumer = client.consumer(ConsumerConfig {
             isolation: Isolation::ReadCommitted,
             ..ConsumerConfig::default()
@@ -341,11 +302,8 @@ impl Run<'_> {
             }
             let is_idle = now.0 > last_record.0 + self.test.idle_timeout
                 && now.1 > last_record.1 + IDLE_POINTS;
-            let is_complete = || {
-                tally(expected, &values)
-                    .values()
-                    .all(|(wanted, arrived)| arrived >= wanted)
-            };
+            let is_complete =
+                || tally(expected, &values).values().all(|(wanted, arrived)| arrived >= wanted);
             if is_idle || values.len() >= expected.len() && is_complete() {
                 break;
             }
@@ -367,23 +325,15 @@ impl Run<'_> {
         for batch in input.chunks(input.len().div_ceil(INPUT_BATCHES).max(1)) {
             let mut deliveries = Vec::new();
             for value in batch {
-                deliveries.push(
-                    producer
-                        .enqueue(Record::to(INPUT).value(value.clone()))
-                        .await?,
-                );
+                deliveries.push(producer.enqueue(Record::to(INPUT).value(value.clone())).await?);
             }
             for mut delivery in deliveries {
                 delivery.wait().await?;
             }
         }
         let one_batch_a_call = ("consumer.override.max.partition.fetch.bytes", "1");
-        self.create(&[
-            ("topics", INPUT),
-            ("odeon.flush.interval.ms", "5"),
-            one_batch_a_call,
-        ])
-        .await?;
+        self.create(&[("topics", INPUT), ("odeon.flush.interval.ms", "5"), one_batch_a_call])
+            .await?;
         while self.status().await?.1 != Some(0) {}
         // The last crash takes the place of the final flush and `close`, which could hide a loss.
         let mut crashes = lock(self.crashes);
@@ -395,16 +345,9 @@ impl Run<'_> {
 /// Appends the committed values that the topic has now. Returns whether there were any.
 async fn read_to_end(consumer: &mut Consumer, values: &mut Vec<Vec<u8>>) -> Outcome<bool> {
     let (before, ends) = (values.len(), consumer.end_offsets().await?);
-    while ends
-        .iter()
-        .any(|(partition, end)| consumer.position(partition) < Some(*end))
-    {
+    while ends.iter().any(|(partition, end)| consumer.position(partition) < Some(*end)) {
         let records = consumer.poll(POLL_INTERVAL).await?;
-        values.extend(
-            records
-                .into_iter()
-                .map(|record| record.value.unwrap_or_default().to_vec()),
-        );
+        values.extend(records.into_iter().map(|record| record.value.unwrap_or_default().to_vec()));
     }
     Ok(values.len() > before)
 }

@@ -80,12 +80,7 @@ impl Broker {
         let started = started.recv().expect("the test broker's thread panicked");
         let (bootstrap, listeners) =
             started.unwrap_or_else(|error| panic!("failed to start the test broker: {error}"));
-        Self {
-            bootstrap,
-            listeners,
-            stop: Some(stop),
-            thread: Some(thread),
-        }
+        Self { bootstrap, listeners, stop: Some(stop), thread: Some(thread) }
     }
 
     /// Returns the value for `bootstrap.servers`: one `HOST:PORT` for each node, separated by commas.

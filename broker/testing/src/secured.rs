@@ -14,22 +14,13 @@ const USERS: [&str; 3] = ["admin", "alice", "bob"];
 const DAY_S: i64 = 86_400;
 const SETTINGS: [(&str, &str); 9] = [
     ("listeners", "SASL_SSL://127.0.0.1:0,SSL://127.0.0.1:0"),
-    (
-        "listener.security.protocol.map",
-        "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL",
-    ),
+    ("listener.security.protocol.map", "SASL_SSL:SASL_SSL,SSL:SSL,CONTROLLER:SSL"),
     ("inter.broker.listener.name", "SSL"),
-    (
-        "sasl.enabled.mechanisms",
-        "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
-    ),
+    ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
     ("ssl.client.auth", "required"),
     ("ssl.principal.mapping.rules", "RULE:^CN=(.*)$/$1/"),
     ("ssl.keystore.type", "PEM"),
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:admin"),
 ];
 
@@ -79,9 +70,8 @@ impl SecuredBroker {
                 scram += &format!("SCRAM-SHA-{bits}=[name={user},password={password}]\n");
             }
         }
-        let builder = SETTINGS
-            .iter()
-            .fold(builder, |builder, (key, value)| builder.set(key, *value));
+        let builder =
+            SETTINGS.iter().fold(builder, |builder, (key, value)| builder.set(key, *value));
         let builder = builder
             .set("ssl.keystore.key", own.key)
             .set("ssl.keystore.certificate.chain", own.certificate)
@@ -92,11 +82,7 @@ impl SecuredBroker {
                 "listener.name.sasl_ssl.plain.sasl.jaas.config",
                 format!("org.apache.kafka.common.security.plain.PlainLoginModule required{plain};"),
             );
-        Self {
-            broker: Broker::start(builder, 1),
-            authority,
-            passwords,
-        }
+        Self { broker: Broker::start(builder, 1), authority, passwords }
     }
 
     /// Returns the `HOST:PORT` of the `SASL_SSL` listener.
@@ -114,9 +100,7 @@ impl SecuredBroker {
     /// # Panics
     /// For any other user.
     pub fn password(&self, user: &str) -> &str {
-        self.passwords
-            .get(user)
-            .expect("the users are admin, alice and bob")
+        self.passwords.get(user).expect("the users are admin, alice and bob")
     }
 
     /// Returns the properties with which a Java client logs in as `admin`, `alice` or `bob`, by SCRAM-SHA-512.
@@ -124,10 +108,8 @@ impl SecuredBroker {
     /// # Panics
     /// For any other user.
     pub fn client_properties(&self, user: &str) -> BTreeMap<String, String> {
-        let (module, password) = (
-            "org.apache.kafka.common.security.scram.ScramLoginModule",
-            self.password(user),
-        );
+        let (module, password) =
+            ("org.apache.kafka.common.security.scram.ScramLoginModule", self.password(user));
         self.properties(&[
             ("bootstrap.servers", self.bootstrap()),
             ("security.protocol", "SASL_SSL"),
@@ -147,9 +129,7 @@ impl SecuredBroker {
         self.properties(&[
             (
                 "bootstrap.servers",
-                &listener
-                    .map(|(_, address)| address.to_string())
-                    .unwrap_or_default(),
+                &listener.map(|(_, address)| address.to_string()).unwrap_or_default(),
             ),
             ("security.protocol", "SSL"),
             ("ssl.keystore.type", "PEM"),
@@ -164,26 +144,20 @@ impl SecuredBroker {
     /// For a user other than `admin`, `alice` and `bob`.
     pub fn client_config(&self, user: &str) -> ClientConfig {
         let read = ClientConfig::from_properties(&self.client_properties(user));
-        read.expect("the test broker's client properties are valid")
-            .0
+        read.expect("the test broker's client properties are valid").0
     }
 
     fn properties(&self, own: &[(&str, &str)]) -> BTreeMap<String, String> {
-        let trust = [
-            ("ssl.truststore.type", "PEM"),
-            ("ssl.truststore.certificates", self.authority()),
-        ];
+        let trust =
+            [("ssl.truststore.type", "PEM"), ("ssl.truststore.certificates", self.authority())];
         let all = trust.iter().chain(own);
-        all.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-            .collect()
+        all.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 }
 
 impl std::fmt::Debug for SecuredBroker {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("SecuredBroker")
-            .field(&self.bootstrap())
-            .finish()
+        f.debug_tuple("SecuredBroker").field(&self.bootstrap()).finish()
     }
 }
 
@@ -206,37 +180,22 @@ mod tests {
     #[tokio::test]
     async fn only_the_super_user_has_rights_by_password_or_by_certificate() {
         let broker = secured_broker();
-        let by_certificate = |user| {
-            ClientConfig::from_properties(&broker.certificate_properties(user))
-                .unwrap()
-                .0
-        };
+        let by_certificate =
+            |user| ClientConfig::from_properties(&broker.certificate_properties(user)).unwrap().0;
         let mut plain = broker.client_config("admin");
         plain.sasl = Some(Sasl::plain("admin", broker.password("admin")));
-        for (offset, config) in (0..).zip([
-            broker.client_config("admin"),
-            plain,
-            by_certificate("admin"),
-        ]) {
-            let producer = Client::with_config(config)
-                .await
-                .unwrap()
-                .producer(Default::default())
-                .unwrap();
+        for (offset, config) in
+            (0..).zip([broker.client_config("admin"), plain, by_certificate("admin")])
+        {
+            let producer =
+                Client::with_config(config).await.unwrap().producer(Default::default()).unwrap();
             let written = producer.send(Record::to("orders").value("paid")).await;
             assert_eq!(written.unwrap().offset, offset);
         }
         for config in [broker.client_config("alice"), by_certificate("carol")] {
-            let listed = Client::with_config(config)
-                .await
-                .unwrap()
-                .admin()
-                .scram_credentials()
-                .await;
-            assert_eq!(
-                listed.unwrap_err().code(),
-                Some(ErrorCode::ClusterAuthorizationFailed)
-            );
+            let listed =
+                Client::with_config(config).await.unwrap().admin().scram_credentials().await;
+            assert_eq!(listed.unwrap_err().code(), Some(ErrorCode::ClusterAuthorizationFailed));
         }
     }
 }

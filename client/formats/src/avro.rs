@@ -141,11 +141,7 @@ impl Kind {
 impl Node {
     /// The full name or else the keyword, which identifies a branch of a union.
     pub fn label(&self) -> &str {
-        if self.name.is_empty() {
-            self.kind.keyword()
-        } else {
-            &self.name
-        }
+        if self.name.is_empty() { self.kind.keyword() } else { &self.name }
     }
 
     /// The value of a property, if it is a string.
@@ -160,9 +156,7 @@ impl Node {
         {
             return None;
         }
-        self.properties
-            .get("scale")
-            .map_or(Some(0), Json::as_number)
+        self.properties.get("scale").map_or(Some(0), Json::as_number)
     }
 
     /// The depth of the parts of a value at `depth`. A union is not a level of its own.
@@ -214,19 +208,12 @@ pub fn split_name(name: &str) -> (&str, &str) {
 }
 
 fn deeper(depth: usize) -> Result<usize, Error> {
-    ensure(
-        depth < MAX_DEPTH,
-        format_args!("more than {MAX_DEPTH} levels are nested"),
-    )?;
+    ensure(depth < MAX_DEPTH, format_args!("more than {MAX_DEPTH} levels are nested"))?;
     Ok(depth + 1)
 }
 
 fn ensure(condition: bool, problem: std::fmt::Arguments<'_>) -> Result<(), Error> {
-    if condition {
-        Ok(())
-    } else {
-        Err(Error::new(problem))
-    }
+    if condition { Ok(()) } else { Err(Error::new(problem)) }
 }
 
 /// Quotes the start of a name for a message, with control characters escaped.

@@ -66,11 +66,7 @@ pub struct Definition {
     #[serde(rename = "schema")]
     pub text: String,
     /// The schemas that it refers to directly.
-    #[serde(
-        default,
-        deserialize_with = "null_as_default",
-        skip_serializing_if = "Vec::is_empty"
-    )]
+    #[serde(default, deserialize_with = "null_as_default", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<Reference>,
     /// Lists of rules, such as field encryption, by their kind.
     #[serde(rename = "ruleSet", skip_serializing)]
@@ -80,12 +76,7 @@ pub struct Definition {
 impl Definition {
     /// A schema without references.
     pub fn new(format: Format, text: impl Into<String>) -> Self {
-        Self {
-            format,
-            text: text.into(),
-            references: Vec::new(),
-            rules: None,
-        }
+        Self { format, text: text.into(), references: Vec::new(), rules: None }
     }
 }
 
@@ -148,10 +139,7 @@ struct Imports {
 impl RegistryClient {
     /// Creates a client. This sends no request.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
-        Self {
-            transport,
-            cache: Mutex::default(),
-        }
+        Self { transport, cache: Mutex::default() }
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -206,11 +194,7 @@ impl RegistryClient {
             *cache = Cache::default();
         }
         cache.bytes += subject.len() + resolved.memory_bytes;
-        cache
-            .subjects
-            .entry(subject.to_owned())
-            .or_default()
-            .insert(id, Arc::clone(&resolved));
+        cache.subjects.entry(subject.to_owned()).or_default().insert(id, Arc::clone(&resolved));
         Ok(resolved)
     }
 
@@ -222,21 +206,14 @@ impl RegistryClient {
     ) -> Result<Resolved, RegistryError> {
         let mut imports = Imports::default();
         self.import(&definition, subject, 0, &mut imports)?;
-        let texts: Vec<_> = imports
-            .texts
-            .iter()
-            .map(|(name, text)| Import { name, text })
-            .collect();
+        let texts: Vec<_> =
+            imports.texts.iter().map(|(name, text)| Import { name, text }).collect();
         let mut schema = Schema::parse(definition.format, &definition.text, &texts, false)?;
         let parsed_bytes = match &mut schema {
             Schema::Protobuf(schema) => schema.shrink(),
             _ => 1024 + 16 * imports.bytes,
         };
-        Ok(Resolved {
-            definition,
-            schema,
-            memory_bytes: parsed_bytes + imports.bytes,
-        })
+        Ok(Resolved { definition, schema, memory_bytes: parsed_bytes + imports.bytes })
     }
 
     fn import(
@@ -255,23 +232,12 @@ impl RegistryClient {
                 "the schema exceeds {MAX_REFERENCES} references, {MAX_DEPTH} levels of them or {MAX_SCHEMA_BYTES} bytes"
             )));
         }
-        for Reference {
-            name,
-            subject,
-            version,
-        } in &of.references
-        {
+        for Reference { name, subject, version } in &of.references {
             if imports.seen.insert(name.clone()) {
-                let inherited = if context(subject).is_empty() {
-                    context(parent)
-                } else {
-                    ""
-                };
+                let inherited = if context(subject).is_empty() { context(parent) } else { "" };
                 let subject = format!("{inherited}{subject}");
-                let path = format!(
-                    "/subjects/{}/versions/{version}?deleted=true",
-                    escape(&subject)
-                );
+                let path =
+                    format!("/subjects/{}/versions/{version}?deleted=true", escape(&subject));
                 let found: Definition = self.request("GET", &path, &[])?;
                 self.import(&found, &subject, depth + 1, imports)?;
                 imports.texts.push((name.clone(), found.text));
@@ -291,10 +257,7 @@ impl RegistryClient {
         struct Registered {
             id: i32,
         }
-        let path = format!(
-            "/subjects/{}/versions?normalize={normalize}",
-            escape(subject)
-        );
+        let path = format!("/subjects/{}/versions?normalize={normalize}", escape(subject));
         self.post(&path, schema).map(|Registered { id }| id)
     }
 
@@ -305,10 +268,7 @@ impl RegistryClient {
         schema: &Definition,
         normalize: bool,
     ) -> Result<Version, RegistryError> {
-        self.post(
-            &format!("/subjects/{}?normalize={normalize}", escape(subject)),
-            schema,
-        )
+        self.post(&format!("/subjects/{}?normalize={normalize}", escape(subject)), schema)
     }
 
     /// Returns the number that a schema has in a subject, even after a soft delete, or `None` if it has none.
@@ -317,10 +277,7 @@ impl RegistryClient {
         subject: &str,
         schema: &Definition,
     ) -> Result<Option<i32>, RegistryError> {
-        match self.post(
-            &format!("/subjects/{}?deleted=true", escape(subject)),
-            schema,
-        ) {
+        match self.post(&format!("/subjects/{}?deleted=true", escape(subject)), schema) {
             Ok(Version { version, .. }) => Ok(Some(version)),
             Err(RegistryError::Rejected(_)) => Ok(None),
             Err(error) => Err(error),
@@ -329,11 +286,7 @@ impl RegistryClient {
 
     /// Returns the latest version of a subject.
     pub fn latest(&self, subject: &str) -> Result<Version, RegistryError> {
-        self.request(
-            "GET",
-            &format!("/subjects/{}/versions/latest", escape(subject)),
-            &[],
-        )
+        self.request("GET", &format!("/subjects/{}/versions/latest", escape(subject)), &[])
     }
 
     fn post<T: DeserializeOwned>(
@@ -341,11 +294,7 @@ impl RegistryClient {
         path: &str,
         schema: &Definition,
     ) -> Result<T, RegistryError> {
-        self.request(
-            "POST",
-            path,
-            &serde_json::to_vec(schema).map_err(Error::new)?,
-        )
+        self.request("POST", path, &serde_json::to_vec(schema).map_err(Error::new)?)
     }
 
     /// Sends any request, and parses the response. Use [`escape`] for a subject in `path`.
@@ -365,18 +314,12 @@ impl RegistryClient {
             format!("the schema registry request {method} {path} failed: {reason}")
         };
         let unavailable = |reason| RegistryError::Unavailable(failed(reason));
-        let (status, body) = self
-            .transport
-            .request(method, path, body)
-            .map_err(unavailable)?;
+        let (status, body) = self.transport.request(method, path, body).map_err(unavailable)?;
         if (200..300).contains(&status) {
             return serde_json::from_slice(&body)
                 .map_err(|error| unavailable(format!("invalid response: {error}")));
         }
-        let Problem {
-            error_code,
-            message,
-        } = serde_json::from_slice(&body).unwrap_or_default();
+        let Problem { error_code, message } = serde_json::from_slice(&body).unwrap_or_default();
         let reason = format!("status {status} {message}").trim_end().to_owned();
         // A plain 404 comes from a proxy or a wrong URL, and 42205 from a registry in read-only or import mode.
         Err(match (status, error_code) {

@@ -20,13 +20,10 @@ pub struct Schema {
 
 impl Schema {
     pub(crate) fn parse(text: &str, imports: &[Import<'_>], strict: bool) -> Result<Self, Error> {
-        let imports = imports
-            .iter()
-            .map(|import| Ok((import.name.to_owned(), Json::parse(import.text)?)));
-        let schema = Self {
-            root: Json::parse(text)?,
-            imports: imports.collect::<Result<_, Error>>()?,
-        };
+        let imports =
+            imports.iter().map(|import| Ok((import.name.to_owned(), Json::parse(import.text)?)));
+        let schema =
+            Self { root: Json::parse(text)?, imports: imports.collect::<Result<_, Error>>()? };
         if strict {
             schema.links()?;
         }
@@ -78,15 +75,11 @@ impl Schema {
 }
 
 /// The values of `type`.
-const TYPES: [&str; 7] = [
-    "null", "boolean", "integer", "number", "string", "array", "object",
-];
+const TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
 
 /// The values of a keyword that takes one value or a list.
 pub fn list<'a>(schema: &'a Json, keyword: &str) -> &'a [Json] {
-    schema.get(keyword).map_or(&[], |value| {
-        value.as_array().unwrap_or(std::slice::from_ref(value))
-    })
+    schema.get(keyword).map_or(&[], |value| value.as_array().unwrap_or(std::slice::from_ref(value)))
 }
 
 /// The members of a keyword that takes an object.
@@ -94,19 +87,12 @@ pub fn members<'a>(
     schema: &'a Json,
     keyword: &str,
 ) -> impl Iterator<Item = (&'a String, &'a Json)> + use<'a> {
-    schema
-        .get(keyword)
-        .and_then(Json::as_object)
-        .into_iter()
-        .flatten()
+    schema.get(keyword).and_then(Json::as_object).into_iter().flatten()
 }
 
 /// The subschemas that apply to a schema's own value, but only to some values.
 pub fn branches(schema: &Json) -> impl Iterator<Item = &Json> {
     let lists = ["oneOf", "anyOf", "if", "then", "else"].map(|keyword| list(schema, keyword));
     let dependent = members(schema, "dependentSchemas").chain(members(schema, "dependencies"));
-    lists
-        .into_iter()
-        .flatten()
-        .chain(dependent.map(|(_, child)| child))
+    lists.into_iter().flatten().chain(dependent.map(|(_, child)| child))
 }

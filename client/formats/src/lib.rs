@@ -164,17 +164,11 @@ fn protobuf_and_json_verdicts_equal_confluents() {
         let columns: Vec<_> = line.split('\t').collect();
         let format = serde_json::from_value(columns[0].into()).unwrap();
         let [old, new] = [3, 4].map(|at| Schema::parse(format, columns[at], &[], true).unwrap());
-        for (reader, writer, expected) in [
-            (&new, &old, columns[1]),
-            (&old, &new, columns[2]),
-            (&new, &new, "true"),
-        ] {
+        for (reader, writer, expected) in
+            [(&new, &old, columns[1]), (&old, &new, columns[2]), (&new, &new, "true")]
+        {
             let problems = reader.incompatibilities(writer).unwrap();
-            assert_eq!(
-                problems.is_empty().to_string(),
-                expected,
-                "{line}: {problems:?}"
-            );
+            assert_eq!(problems.is_empty().to_string(), expected, "{line}: {problems:?}");
         }
     }
 }

@@ -151,9 +151,7 @@ fn take_string(text: &mut &str) -> Result<String, Error> {
 /// Takes the next value from text whose syntax was already validated.
 fn take_value(text: &mut &str, depth: usize) -> Result<Json, Error> {
     if depth > MAX_JSON_DEPTH {
-        return Err(Error(format!(
-            "the JSON nests more than {MAX_JSON_DEPTH} levels"
-        )));
+        return Err(Error(format!("the JSON nests more than {MAX_JSON_DEPTH} levels")));
     }
     Ok(if take(text, "{") {
         let mut members = Object::default();
@@ -189,10 +187,7 @@ fn quote(text: &str, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         if byte < b' ' || byte == b'"' || byte == b'\\' {
             out.write_str(&text[start..at])?;
             start = at + 1;
-            match b"\"\\\x08\x0c\n\r\t"
-                .iter()
-                .position(|&short| short == byte)
-            {
+            match b"\"\\\x08\x0c\n\r\t".iter().position(|&short| short == byte) {
                 Some(index) => write!(out, "\\{}", &"\"\\bfnrt"[index..=index])?,
                 None => write!(out, "\\u{byte:04X}")?,
             }
@@ -257,12 +252,7 @@ mod tests {
         ] {
             assert_eq!(float(text), text.parse().ok(), "{text}");
         }
-        for text in [
-            "9007199254740993",
-            "12345678901234567.89",
-            "1e400",
-            "1e-400",
-        ] {
+        for text in ["9007199254740993", "12345678901234567.89", "1e400", "1e-400"] {
             assert_eq!(float(text), None, "{text}");
         }
     }

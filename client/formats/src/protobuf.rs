@@ -83,9 +83,7 @@ impl Schema {
             self.file = file;
         }
         let files = self.file.parent_pool().files();
-        files
-            .map(|file| 4096 + 24 * file.encode_to_vec().len())
-            .sum()
+        files.map(|file| 4096 + 24 * file.encode_to_vec().len()).sum()
     }
 
     pub(crate) fn text(&self) -> String {
@@ -101,9 +99,7 @@ impl Schema {
     /// Includes the messages' positions, which change when normalizing removes an explicit map entry.
     pub(crate) fn identity(&self) -> String {
         let positions = messages(&self.file).filter(|message| !message.is_map_entry());
-        positions.fold(self.normalized(), |text, message| {
-            text + &format!("{:?}", message.path())
-        })
+        positions.fold(self.normalized(), |text, message| text + &format!("{:?}", message.path()))
     }
 
     pub(crate) fn serialized(&self) -> String {
@@ -111,10 +107,7 @@ impl Schema {
     }
 
     pub(crate) fn name(&self) -> Option<String> {
-        self.file
-            .messages()
-            .next()
-            .map(|message| message.full_name().to_owned())
+        self.file.messages().next().map(|message| message.full_name().to_owned())
     }
 
     pub(crate) fn incompatibilities(&self, writer: &Self) -> Result<Vec<String>, Error> {
@@ -126,9 +119,7 @@ impl Schema {
 fn messages(file: &FileDescriptor) -> impl Iterator<Item = MessageDescriptor> {
     let mut pending: Vec<_> = file.messages().collect();
     std::iter::from_fn(move || {
-        pending
-            .pop()
-            .inspect(|message| pending.extend(message.child_messages()))
+        pending.pop().inspect(|message| pending.extend(message.child_messages()))
     })
 }
 
@@ -156,9 +147,7 @@ fn compile(
         // The last value of a field counts, so this renames the file.
         prost::encoding::string::encode(1, &name.to_owned(), bytes);
         File::decode_file_descriptor_proto(&bytes[..]).map_err(|error| {
-            Error(format!(
-                "the schema is neither .proto text nor a descriptor: {error}"
-            ))
+            Error(format!("the schema is neither .proto text nor a descriptor: {error}"))
         })?
     } else {
         limits::check_nesting(text)?;
@@ -185,40 +174,29 @@ fn compile(
     file.source_code_info = None;
     let mut verbatim = None;
     if let Some(bytes) = encoded {
-        pool.decode_file_descriptor_proto(&bytes[..])
-            .map_err(Error::new)?;
+        pool.decode_file_descriptor_proto(&bytes[..]).map_err(Error::new)?;
     } else if let Err(error) = options::add_with_meta(pool, &mut file) {
         options::remove_custom(&mut file);
         if strict || pool.add_file_descriptor_proto(file).is_err() {
             // The unchanged descriptor fails too, and knows the lines.
             return Err(located(
-                pool.add_file_descriptor_proto(source.into())
-                    .err()
-                    .unwrap_or(error),
+                pool.add_file_descriptor_proto(source.into()).err().unwrap_or(error),
             ));
         }
         verbatim = Some(text.to_owned());
     }
-    let file = pool
-        .get_file_by_name(name)
-        .ok_or_else(|| Error::new("the descriptor has no name"))?;
+    let file =
+        pool.get_file_by_name(name).ok_or_else(|| Error::new("the descriptor has no name"))?;
     check_messages(&file)?;
     limits::check_options(&file)?;
-    Ok(Schema {
-        file,
-        spelling,
-        verbatim,
-    })
+    Ok(Schema { file, spelling, verbatim })
 }
 
 fn check_messages(file: &FileDescriptor) -> Result<(), Error> {
     if let Some(entry) =
         messages(file).find(|message| message.is_map_entry() && !is_valid_entry(message))
     {
-        return Err(Error(format!(
-            "{} is not a valid map entry",
-            entry.full_name()
-        )));
+        return Err(Error(format!("{} is not a valid map entry", entry.full_name())));
     }
     // Printing a group would move its message, and so change the positions of the others.
     let has_group = |message: MessageDescriptor| {
@@ -226,9 +204,7 @@ fn check_messages(file: &FileDescriptor) -> Result<(), Error> {
             || message.child_extensions().any(|field| field.is_group())
     };
     if messages(file).any(has_group) || file.extensions().any(|field| field.is_group()) {
-        return Err(Error::new(
-            "the groups of proto2 are not supported: use a nested message",
-        ));
+        return Err(Error::new("the groups of proto2 are not supported: use a nested message"));
     }
     Ok(())
 }
@@ -238,10 +214,7 @@ fn is_valid_entry(entry: &MessageDescriptor) -> bool {
         _ if field.is_list() => false,
         (1, Kind::Float | Kind::Double | Kind::Bytes | Kind::Message(_) | Kind::Enum(_)) => false,
         (number, kind) => {
-            number <= 2
-                && !kind
-                    .as_message()
-                    .is_some_and(MessageDescriptor::is_map_entry)
+            number <= 2 && !kind.as_message().is_some_and(MessageDescriptor::is_map_entry)
         }
     };
     entry.fields().len() == 2 && entry.fields().all(valid)
@@ -259,38 +232,23 @@ impl Spelling {
         is_text: bool,
     ) -> Result<(), Error> {
         if scope.len() > MAX_NAME_BYTES {
-            return Err(Error(format!(
-                "a full name is longer than {MAX_NAME_BYTES} bytes"
-            )));
+            return Err(Error(format!("a full name is longer than {MAX_NAME_BYTES} bytes")));
         }
         // An option in the text is not interpreted yet.
         let implied = |message: &DescriptorProto| {
-            message
-                .options
-                .as_ref()
-                .is_some_and(|options| options.map_entry())
+            message.options.as_ref().is_some_and(|options| options.map_entry())
         };
         if is_text {
             messages.sort_by_key(implied);
         }
         let last_explicit = messages.iter().rposition(|message| !implied(message));
         for (index, message) in messages.iter_mut().enumerate() {
-            let name = format!("{scope}.{}", message.name())
-                .trim_start_matches('.')
-                .to_owned();
+            let name = format!("{scope}.{}", message.name()).trim_start_matches('.').to_owned();
             self.record(&name, &mut message.nested_type, is_text)?;
-            for field in message
-                .field
-                .iter()
-                .filter(|field| field.type_name.is_some())
-            {
-                self.types.insert(
-                    format!("{name}.{}", field.name()),
-                    field.type_name().to_owned(),
-                );
+            for field in message.field.iter().filter(|field| field.type_name.is_some()) {
+                self.types.insert(format!("{name}.{}", field.name()), field.type_name().to_owned());
             }
-            self.implied
-                .extend((Some(index) > last_explicit).then_some(name));
+            self.implied.extend((Some(index) > last_explicit).then_some(name));
         }
         Ok(())
     }

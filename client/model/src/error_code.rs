@@ -264,10 +264,7 @@ mod tests {
     #[test]
     fn an_unknown_code_is_an_unknown_server_error() {
         assert_eq!(ErrorCode::from_code(-2), ErrorCode::UnknownServerError);
-        assert_eq!(
-            ErrorCode::from_code(i16::MAX),
-            ErrorCode::UnknownServerError
-        );
+        assert_eq!(ErrorCode::from_code(i16::MAX), ErrorCode::UnknownServerError);
     }
 
     #[test]

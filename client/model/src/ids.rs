@@ -118,15 +118,8 @@ impl FromStr for Uuid {
         }
         let mut bits = 0u128;
         for (index, character) in text_bytes.iter().enumerate() {
-            let sextet = ALPHABET
-                .iter()
-                .position(|c| c == character)
-                .ok_or_else(invalid)? as u128;
-            bits = if index == 21 {
-                (bits << 2) | (sextet >> 4)
-            } else {
-                (bits << 6) | sextet
-            };
+            let sextet = ALPHABET.iter().position(|c| c == character).ok_or_else(invalid)? as u128;
+            bits = if index == 21 { (bits << 2) | (sextet >> 4) } else { (bits << 6) | sextet };
         }
         Ok(Self(bits.to_be_bytes()))
     }
@@ -144,10 +137,7 @@ pub struct TopicPartition {
 impl TopicPartition {
     /// Names a partition.
     pub fn new(topic: impl Into<Arc<str>>, partition: PartitionId) -> Self {
-        Self {
-            topic: topic.into(),
-            partition,
-        }
+        Self { topic: topic.into(), partition }
     }
 
     /// Whether its topic [`is_internal`].
@@ -161,10 +151,7 @@ pub const CONTROL_TOPIC_PREFIX: &str = "odeon-connect-";
 
 /// Whether a topic is one that a broker keeps for itself; clients may read it but not write.
 pub fn is_internal(topic: &str) -> bool {
-    matches!(
-        topic,
-        "__consumer_offsets" | "__transaction_state" | "__share_group_state"
-    )
+    matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }
 
 /// Whether a topic has users' records, and not the state of the brokers or of another part of Odeon.

@@ -51,11 +51,7 @@ impl RecordLoss {
 
     /// Describes a loss.
     pub fn new(partition: TopicPartition, kind: LossKind, offsets: Range<Offset>) -> Self {
-        Self {
-            partition,
-            kind,
-            offsets,
-        }
+        Self { partition, kind, offsets }
     }
 
     /// Encodes the loss as one line of the tagged field.

@@ -158,9 +158,7 @@ pub fn join_error(cause: &str, remedy: &str) -> String {
 /// Returns the cause and the remedy in a value of [`ERROR`]. Release 0.1.2 stored no remedy.
 pub fn split_error(error: &str) -> (&str, &str) {
     let retry = "unset the copy's odeon.mirror.error; the copier then resumes, or stops again and names a remedy";
-    error
-        .rsplit_once(REMEDY_SEPARATOR)
-        .unwrap_or((error, retry))
+    error.rsplit_once(REMEDY_SEPARATOR).unwrap_or((error, retry))
 }
 
 /// Encodes the value of [`COMPACTED`]: the id of the source's topic, and an offset for each partition.
@@ -200,36 +198,20 @@ pub struct MirrorAppend {
 impl MirrorAppend {
     /// A write that changes nothing. It confirms the state and the source, and returns the committed log end.
     pub fn probe(state: MirrorState, source: MirrorSource) -> Self {
-        Self {
-            state,
-            source,
-            expected_end: None,
-            advance_to: 0,
-            log_start: 0,
-        }
+        Self { state, source, expected_end: None, advance_to: 0, log_start: 0 }
     }
 
     /// Encodes the value of [`TAG`]: `STATE EXPECTED_END ADVANCE_TO LOG_START SOURCE`, with -1 for any end.
     pub fn encode(&self) -> Vec<u8> {
         let (state, end) = (self.state, self.expected_end.unwrap_or(-1));
-        format!(
-            "{state} {end} {} {} {}",
-            self.advance_to, self.log_start, self.source
-        )
-        .into()
+        format!("{state} {end} {} {} {}", self.advance_to, self.log_start, self.source).into()
     }
 
     /// Decodes the result of [`MirrorAppend::encode`].
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut words = str::from_utf8(bytes).ok()?.splitn(5, ' ');
         let state = MirrorState::parse(words.next()?)?;
-        let mut offset = |min| {
-            words
-                .next()?
-                .parse::<Offset>()
-                .ok()
-                .filter(|offset| *offset >= min)
-        };
+        let mut offset = |min| words.next()?.parse::<Offset>().ok().filter(|offset| *offset >= min);
         Some(Self {
             state,
             expected_end: Some(offset(-1)?).filter(|end| *end >= 0),
@@ -294,17 +276,8 @@ impl MirrorReport {
     /// The key of the report's record, which is the same for all copiers of one source and selection.
     pub fn key(&self) -> String {
         let all = &self.selection;
-        let lists = [
-            &all.topics,
-            &all.topics_exclude,
-            &all.groups,
-            &all.groups_exclude,
-        ];
-        format!(
-            "{} {}",
-            self.source_cluster_id,
-            lists.map(|list| list.join(",")).join(" ")
-        )
+        let lists = [&all.topics, &all.topics_exclude, &all.groups, &all.groups_exclude];
+        format!("{} {}", self.source_cluster_id, lists.map(|list| list.join(",")).join(" "))
     }
 }
 
@@ -342,10 +315,8 @@ mod tests {
 
     #[test]
     fn an_append_survives_its_encoding_and_malformed_ones_are_rejected() {
-        let source = MirrorSource {
-            cluster_id: "any text/at all".to_owned(),
-            topic_id: TopicId::ONE,
-        };
+        let source =
+            MirrorSource { cluster_id: "any text/at all".to_owned(), topic_id: TopicId::ONE };
         let probe = MirrorAppend::probe(MirrorState::Sealed, source.clone());
         let append = MirrorAppend {
             expected_end: Some(0),
@@ -356,13 +327,7 @@ mod tests {
         for append in [probe, append] {
             assert_eq!(MirrorAppend::decode(&append.encode()), Some(append));
         }
-        for start in [
-            "",
-            "paused 0 0 0",
-            "copying -2 0 0",
-            "copying 0 -1 0",
-            "copying 0 0",
-        ] {
+        for start in ["", "paused 0 0 0", "copying -2 0 0", "copying 0 -1 0", "copying 0 0"] {
             assert_eq!(
                 MirrorAppend::decode(format!("{start} {source}").as_bytes()),
                 None,

@@ -36,12 +36,8 @@ pub fn parse_properties(text: &str) -> Result<BTreeMap<String, String>, Properti
             }
         }
         let (key, value) = split_entry(&logical);
-        let read = |part| {
-            unescape(part).map_err(|reason| PropertiesError {
-                line: index + 1,
-                reason,
-            })
-        };
+        let read =
+            |part| unescape(part).map_err(|reason| PropertiesError { line: index + 1, reason });
         entries.insert(read(key)?, read(value)?);
     }
     Ok(entries)
@@ -51,8 +47,7 @@ const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
 
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    text.split('\n')
-        .flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
+    text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
 }
 
 /// Whether a line ends in an odd number of backslashes.
@@ -82,11 +77,7 @@ fn unescape(text: &str) -> Result<String, &'static str> {
     let mut out = String::with_capacity(text.len());
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
-        let escape = if character == '\\' {
-            characters.next()
-        } else {
-            None
-        };
+        let escape = if character == '\\' { characters.next() } else { None };
         if escape == Some('u') {
             let digits: String = characters.by_ref().take(4).collect();
             let valid = digits.len() == 4 && digits.bytes().all(|b| b.is_ascii_hexdigit());
@@ -127,14 +118,7 @@ mod tests {
 
     #[test]
     fn keys_end_at_a_sign_or_a_blank() {
-        for text in [
-            "a=b c",
-            "a:b c",
-            "a b c",
-            "a = b c",
-            "  a\t:\tb c",
-            "a    b c",
-        ] {
+        for text in ["a=b c", "a:b c", "a b c", "a = b c", "  a\t:\tb c", "a    b c"] {
             assert_eq!(one(text), ("a".to_owned(), "b c".to_owned()), "{text:?}");
         }
         assert_eq!(one("a"), ("a".to_owned(), String::new()));
@@ -145,33 +129,21 @@ mod tests {
 
     #[test]
     fn comments_and_empty_lines_are_skipped() {
-        assert_eq!(
-            parsed("# a=1\n  ! b=2\n\n \t\nc=3 # not a comment\n").len(),
-            1
-        );
+        assert_eq!(parsed("# a=1\n  ! b=2\n\n \t\nc=3 # not a comment\n").len(), 1);
         assert_eq!(parsed("# never goes on \\\na=1").len(), 1);
     }
 
     #[test]
     fn a_backslash_at_the_end_goes_on_in_the_next_line() {
-        assert_eq!(
-            one("a=1,\\\n   2,\\\r\n\t3"),
-            ("a".to_owned(), "1,2,3".to_owned())
-        );
+        assert_eq!(one("a=1,\\\n   2,\\\r\n\t3"), ("a".to_owned(), "1,2,3".to_owned()));
         assert_eq!(one("a=1\\\\"), ("a".to_owned(), "1\\".to_owned()));
         assert_eq!(one("a=1\\"), ("a".to_owned(), "1".to_owned()));
     }
 
     #[test]
     fn escapes_become_what_they_stand_for() {
-        assert_eq!(
-            one(r"a\=b\:c\ d=\t\n\q"),
-            ("a=b:c d".to_owned(), "\t\nq".to_owned())
-        );
-        assert_eq!(
-            one(r"a=\u0041\uD83D\uDE00!"),
-            ("a".to_owned(), "A\u{1f600}!".to_owned())
-        );
+        assert_eq!(one(r"a\=b\:c\ d=\t\n\q"), ("a=b:c d".to_owned(), "\t\nq".to_owned()));
+        assert_eq!(one(r"a=\u0041\uD83D\uDE00!"), ("a".to_owned(), "A\u{1f600}!".to_owned()));
     }
 
     #[test]

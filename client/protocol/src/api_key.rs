@@ -1129,9 +1129,7 @@ impl ApiKey {
 
     /// The API of this key, if Kafka 4 has it.
     pub fn from_code(code: i16) -> Option<Self> {
-        let index = ROWS
-            .binary_search_by_key(&code, |row| row.key.code())
-            .ok()?;
+        let index = ROWS.binary_search_by_key(&code, |row| row.key.code()).ok()?;
         Some(ROWS[index].key)
     }
 
@@ -1182,11 +1180,7 @@ impl ApiKey {
 
     /// The version of the header before this API's request: 2 if flexible, 1 if not.
     pub fn request_header_version(self, version: i16) -> i16 {
-        if version >= self.flexible_from() {
-            2
-        } else {
-            1
-        }
+        if version >= self.flexible_from() { 2 } else { 1 }
     }
 
     /// The version of the header before this API's response: 1 if flexible, 0 if not. That of

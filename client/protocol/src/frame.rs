@@ -32,11 +32,7 @@ pub fn decode_request_header(frame: Bytes) -> Result<RequestFrame, DecodeError> 
     let version = ahead.i16()?;
     let api_key = ApiKey::from_code(code).ok_or(DecodeError::UnknownApiKey(code))?;
     let header = RequestHeader::decode(&mut body, api_key.request_header_version(version))?;
-    Ok(RequestFrame {
-        api_key,
-        header,
-        body,
-    })
+    Ok(RequestFrame { api_key, header, body })
 }
 
 /// Writes a response's frame, the four bytes of its length included, as segments to write in order.
@@ -53,10 +49,7 @@ pub fn encode_response<M: Message>(
 ) -> Result<Vec<Bytes>, EncodeError> {
     let mut encoder = Encoder::new();
     encoder.i32(0);
-    let header = ResponseHeader {
-        correlation_id,
-        ..Default::default()
-    };
+    let header = ResponseHeader { correlation_id, ..Default::default() };
     header.encode(&mut encoder, key.response_header_version(version))?;
     response.encode(&mut encoder, version)?;
     encoder.finish_frame()

@@ -46,18 +46,12 @@ fn keys_know_their_versions_and_headers() {
     assert_eq!(ApiKey::InitProducerId.valid_versions(), 0..=6);
     assert_eq!(ApiKey::InitProducerId.stable_versions(), 0..=5);
     assert!(ApiKey::Vote.is_controller_api() && !ApiKey::Vote.is_broker_api());
-    assert_eq!(
-        ApiKey::OffsetForLeaderEpoch.to_string(),
-        "OffsetForLeaderEpoch"
-    );
+    assert_eq!(ApiKey::OffsetForLeaderEpoch.to_string(), "OffsetForLeaderEpoch");
 }
 
 #[test]
 fn a_request_s_frame_reads_back() {
-    let request = FetchRequest {
-        max_wait_ms: 500,
-        ..Default::default()
-    };
+    let request = FetchRequest { max_wait_ms: 500, ..Default::default() };
     for version in [4, 12, 18] {
         let frame = split_length(&encode_request(9, Some("me"), version, &request).unwrap());
         let mut read = decode_request_header(frame).unwrap();
@@ -65,10 +59,7 @@ fn a_request_s_frame_reads_back() {
         assert_eq!(read.header.request_api_version, version);
         assert_eq!(read.header.correlation_id, 9);
         assert_eq!(read.header.client_id.as_deref(), Some("me"));
-        assert_eq!(
-            FetchRequest::decode(&mut read.body, version),
-            Ok(request.clone())
-        );
+        assert_eq!(FetchRequest::decode(&mut read.body, version), Ok(request.clone()));
         assert_eq!(read.body.finish(), Ok(()));
     }
 }
@@ -82,14 +73,9 @@ fn the_header_of_a_version_that_does_not_exist_is_read() {
     assert_eq!(read.api_key, ApiKey::ApiVersions);
     assert_eq!(read.header.request_api_version, i16::MAX);
     assert_eq!(read.header.correlation_id, 3);
-    let error = DecodeError::UnsupportedVersion {
-        message: "ApiVersionsRequest",
-        version: i16::MAX,
-    };
-    assert_eq!(
-        ApiVersionsRequest::decode(&mut read.body, i16::MAX),
-        Err(error)
-    );
+    let error =
+        DecodeError::UnsupportedVersion { message: "ApiVersionsRequest", version: i16::MAX };
+    assert_eq!(ApiVersionsRequest::decode(&mut read.body, i16::MAX), Err(error));
 }
 
 #[test]
@@ -101,10 +87,7 @@ fn a_key_that_does_not_exist_is_refused() {
 
 #[test]
 fn the_answer_to_api_versions_has_the_header_of_version_0() {
-    let response = ApiVersionsResponse {
-        error_code: 35,
-        ..Default::default()
-    };
+    let response = ApiVersionsResponse { error_code: 35, ..Default::default() };
     let frame = split_length(&encode_response(7, ApiKey::ApiVersions, 4, &response).unwrap());
     assert_eq!(frame[..6], [0, 0, 0, 7, 0, 35]);
     let (header, read) = decode_response::<ApiVersionsRequest>(frame, 4).unwrap();
@@ -114,40 +97,21 @@ fn the_answer_to_api_versions_has_the_header_of_version_0() {
 #[test]
 fn fetched_records_are_written_without_a_copy() {
     let records = Bytes::from(vec![1; 100_000]);
-    let partition = PartitionData {
-        records: Some(records.clone()),
-        ..Default::default()
-    };
-    let topic = FetchableTopicResponse {
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let response = FetchResponse {
-        responses: vec![topic],
-        ..Default::default()
-    };
+    let partition = PartitionData { records: Some(records.clone()), ..Default::default() };
+    let topic = FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
+    let response = FetchResponse { responses: vec![topic], ..Default::default() };
     for version in FetchResponse::MIN_VERSION..=FetchResponse::MAX_VERSION {
         let segments = encode_response(1, FetchRequest::KEY, version, &response).unwrap();
-        assert!(
-            segments
-                .iter()
-                .any(|segment| segment.as_ptr() == records.as_ptr())
-        );
+        assert!(segments.iter().any(|segment| segment.as_ptr() == records.as_ptr()));
         let frame = split_length(&segments);
         let (_, read) = decode_response::<FetchRequest>(frame, version).unwrap();
-        assert_eq!(
-            read.responses[0].partitions[0].records.as_ref(),
-            Some(&records)
-        );
+        assert_eq!(read.responses[0].partitions[0].records.as_ref(), Some(&records));
     }
 }
 
 #[test]
 fn a_null_that_the_version_does_not_allow_is_refused() {
-    let request = MetadataRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let request = MetadataRequest { topics: None, ..Default::default() };
     let error = EncodeError::UnexpectedNull { field: "topics" };
     assert_eq!(request.encode(&mut Encoder::new(), 0), Err(error));
     assert_eq!(request.encode(&mut Encoder::new(), 1), Ok(()));

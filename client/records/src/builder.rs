@@ -122,11 +122,7 @@ impl BatchBuilder {
     }
 
     fn set_flag(&mut self, bit: i16, on: bool) {
-        self.attributes = if on {
-            self.attributes | bit
-        } else {
-            self.attributes & !bit
-        };
+        self.attributes = if on { self.attributes | bit } else { self.attributes & !bit };
     }
 
     /// The number of records so far.
@@ -185,18 +181,13 @@ impl BatchBuilder {
         let size = length + varlong_bytes(length as i64);
         let limit = i32::MAX as usize;
         if self.bytes.len().saturating_add(size) > limit {
-            return Err(RecordsError::TooLarge {
-                what: "the size of a batch in bytes",
-                limit,
-            });
+            return Err(RecordsError::TooLarge { what: "the size of a batch in bytes", limit });
         }
         self.base_timestamp = Some(base_timestamp);
         self.max_timestamp = self.max_timestamp.max(timestamp_ms);
         self.count += 1;
-        self.last_offset_delta = Some(
-            self.last_offset_delta
-                .map_or(offset_delta, |last| last.max(offset_delta)),
-        );
+        self.last_offset_delta =
+            Some(self.last_offset_delta.map_or(offset_delta, |last| last.max(offset_delta)));
 
         self.bytes.reserve(size);
         put_varint(&mut self.bytes, length as i32);
@@ -252,8 +243,7 @@ impl BatchBuilder {
         } else {
             let mut batch = Vec::with_capacity(HEADER_BYTES + self.bytes.len() / 2);
             batch.resize(HEADER_BYTES, 0);
-            self.codec
-                .compress_into(&self.bytes[HEADER_BYTES..], &mut batch)?;
+            self.codec.compress_into(&self.bytes[HEADER_BYTES..], &mut batch)?;
             batch
         };
         seal(header, batch)
@@ -263,11 +253,8 @@ impl BatchBuilder {
 /// Writes `header`, with the length and the CRC that belong to it, over the head of `batch`.
 pub(crate) fn seal(mut header: BatchHeader, mut batch: Vec<u8>) -> Result<Vec<u8>, RecordsError> {
     let limit = i32::MAX as usize;
-    header.batch_length =
-        i32::try_from(batch.len() - LENGTH_OVERHEAD).map_err(|_| RecordsError::TooLarge {
-            what: "the size of a batch in bytes",
-            limit,
-        })?;
+    header.batch_length = i32::try_from(batch.len() - LENGTH_OVERHEAD)
+        .map_err(|_| RecordsError::TooLarge { what: "the size of a batch in bytes", limit })?;
     batch[..HEADER_BYTES].copy_from_slice(&header.to_bytes());
     let crc = batch_crc(&batch);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());

@@ -57,10 +57,7 @@ pub struct Codec {
 
 impl From<Compression> for Codec {
     fn from(compression: Compression) -> Self {
-        Self {
-            compression,
-            level: None,
-        }
+        Self { compression, level: None }
     }
 }
 
@@ -73,10 +70,7 @@ impl Compression {
     /// # Errors
     /// [`RecordsError::UnknownCompression`].
     pub fn from_id(id: u8) -> Result<Self, RecordsError> {
-        Self::ALL
-            .get(usize::from(id))
-            .copied()
-            .ok_or(RecordsError::UnknownCompression(id))
+        Self::ALL.get(usize::from(id)).copied().ok_or(RecordsError::UnknownCompression(id))
     }
 
     /// The codec's number in a batch's attributes.
@@ -146,10 +140,7 @@ impl Compression {
     }
 
     fn failed(self, error: &io::Error) -> RecordsError {
-        RecordsError::Compression {
-            codec: self.name(),
-            reason: error.to_string(),
-        }
+        RecordsError::Compression { codec: self.name(), reason: error.to_string() }
     }
 }
 
@@ -185,9 +176,7 @@ fn gzip(data: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 fn zstd_frame(data: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> io::Result<()> {
-    let level = level
-        .unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL)
-        .clamp(-131_072, 22);
+    let level = level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL).clamp(-131_072, 22);
     let mut encoder = zstd::stream::write::Encoder::new(out, level)?;
     encoder.set_pledged_src_size(Some(data.len() as u64))?;
     encoder.write_all(data)?;

@@ -105,10 +105,7 @@ impl BatchHeader {
             return Err(RecordsError::UnsupportedMagic(magic as i8));
         }
         let Some(head) = bytes.first_chunk::<HEADER_BYTES>() else {
-            return Err(RecordsError::Truncated {
-                needed: HEADER_BYTES,
-                available: bytes.len(),
-            });
+            return Err(RecordsError::Truncated { needed: HEADER_BYTES, available: bytes.len() });
         };
         let header = Self {
             base_offset: i64::from_be_bytes(field(head, 0)),
@@ -125,9 +122,7 @@ impl BatchHeader {
             record_count: i32::from_be_bytes(field(head, 57)),
         };
         if header.batch_length < (HEADER_BYTES - LENGTH_OVERHEAD) as i32 {
-            return Err(RecordsError::Corrupt(
-                "a batch's length is smaller than the batch header",
-            ));
+            return Err(RecordsError::Corrupt("a batch's length is smaller than the batch header"));
         }
         Ok(header)
     }
@@ -159,8 +154,7 @@ impl BatchHeader {
 
     /// The offset of the last record, even when compaction has removed that record.
     pub fn last_offset(&self) -> i64 {
-        self.base_offset
-            .saturating_add(i64::from(self.last_offset_delta))
+        self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
     /// The offset after the batch.
@@ -229,16 +223,9 @@ pub fn batch_crc(batch: &[u8]) -> u32 {
 /// [`RecordsError::Crc`], or [`RecordsError::Truncated`] below 61 bytes.
 pub fn check_crc(batch: &[u8]) -> Result<(), RecordsError> {
     let Some(head) = batch.first_chunk::<HEADER_BYTES>() else {
-        return Err(RecordsError::Truncated {
-            needed: HEADER_BYTES,
-            available: batch.len(),
-        });
+        return Err(RecordsError::Truncated { needed: HEADER_BYTES, available: batch.len() });
     };
     let stored = u32::from_be_bytes(field(head, CRC_AT));
     let computed = batch_crc(batch);
-    if stored == computed {
-        Ok(())
-    } else {
-        Err(RecordsError::Crc { stored, computed })
-    }
+    if stored == computed { Ok(()) } else { Err(RecordsError::Crc { stored, computed }) }
 }

@@ -32,9 +32,7 @@ impl PreparedBatch {
     pub fn from_trusted(batch: Bytes) -> Result<Self, RecordsError> {
         let header = BatchHeader::parse(&batch)?;
         if header.size_bytes() != batch.len() {
-            return Err(RecordsError::Corrupt(
-                "a batch's length does not match its data",
-            ));
+            return Err(RecordsError::Corrupt("a batch's length does not match its data"));
         }
         let body = batch.slice(HEADER_BYTES..);
         Ok(Self::from_parts(header, body, header.last_offset_delta))
@@ -80,9 +78,7 @@ impl PreparedBatch {
     /// The offset of the first record that has the batch's max timestamp, where the batch was
     /// looked into; the last offset otherwise. The first offset for log-append time.
     pub fn max_timestamp_offset(&self) -> i64 {
-        self.header
-            .base_offset
-            .saturating_add(i64::from(self.max_timestamp_delta))
+        self.header.base_offset.saturating_add(i64::from(self.max_timestamp_delta))
     }
 
     /// Sets the offset of record 0. The CRC does not cover it.

@@ -30,11 +30,7 @@ pub fn rebuild_batch(
         .codec(original.compression()?)
         .base_offset(original.base_offset)
         .leader_epoch(original.partition_leader_epoch)
-        .producer(
-            original.producer_id,
-            original.producer_epoch,
-            original.base_sequence,
-        )
+        .producer(original.producer_id, original.producer_epoch, original.base_sequence)
         .transactional(original.is_transactional())
         .control(original.is_control())
         .last_offset_delta(original.last_offset_delta);

@@ -56,10 +56,7 @@ pub struct RecordHeader {
 impl RecordHeader {
     /// A header with a value.
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
-        Self {
-            key: key.into(),
-            value: Some(value.into()),
-        }
+        Self { key: key.into(), value: Some(value.into()) }
     }
 }
 
@@ -105,10 +102,7 @@ fn open(batch: &Bytes, limits: Limits) -> Result<Records, RecordsError> {
     let header = BatchHeader::parse(batch)?;
     if batch.len() < header.size_bytes() {
         let needed = header.size_bytes();
-        return Err(RecordsError::Truncated {
-            needed,
-            available: batch.len(),
-        });
+        return Err(RecordsError::Truncated { needed, available: batch.len() });
     }
     let compression = header.compression()?;
     let body = batch.slice(HEADER_BYTES..header.size_bytes());
@@ -191,9 +185,7 @@ impl Iterator for Records {
 impl Records {
     fn read(&mut self) -> Result<RecordView, RecordsError> {
         let mut source = SliceSource::new(&self.payload);
-        let length = source
-            .varint()
-            .map_err(|fault| fault.into_error(&Limits::default()))?;
+        let length = source.varint().map_err(|fault| fault.into_error(&Limits::default()))?;
         let length = usize::try_from(length).map_err(|_| BAD_LENGTH)?;
         if length > self.limits.max_record_bytes {
             return Err(Fault::RecordTooLarge.into_error(&self.limits));
@@ -276,10 +268,7 @@ impl Fields<'_> {
         let mut headers = Vec::with_capacity(count);
         for _ in 0..count {
             let key = self.nullable()?.ok_or(BAD_HEADER)?;
-            headers.push(RecordHeader {
-                key,
-                value: self.nullable()?,
-            });
+            headers.push(RecordHeader { key, value: self.nullable()? });
         }
         Ok(headers)
     }

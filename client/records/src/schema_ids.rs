@@ -36,9 +36,7 @@ pub(crate) fn collect(mut records: &[u8], sides: [bool; 2]) -> Result<SchemaIds,
                 && let Some(field) = fields[side]
                 && previous[side].is_none_or(|prefix| field.first_chunk() != Some(prefix))
             {
-                previous[side] = field
-                    .first_chunk()
-                    .filter(|prefix: &&[u8; 5]| prefix[0] == 0);
+                previous[side] = field.first_chunk().filter(|prefix: &&[u8; 5]| prefix[0] == 0);
                 add(&mut ids, side, field, index)?;
             }
         }
@@ -107,9 +105,7 @@ fn take_number(bytes: &mut &[u8]) -> Option<u32> {
 #[cold]
 fn large_number(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let (number, rest) = bytes.split_at(1 + bytes.iter().position(|byte| *byte < 0x80)?);
-    let zigzag = number
-        .iter()
-        .rfold(0, |high, byte| high << 7 | u32::from(byte & 0x7f));
+    let zigzag = number.iter().rfold(0, |high, byte| high << 7 | u32::from(byte & 0x7f));
     Some((zigzag, rest))
 }
 
@@ -122,8 +118,5 @@ fn each_id_is_found_once_among_records_with_large_numbers() {
     }
     let batch = builder.build().unwrap();
     let ids = collect(&batch[crate::header::HEADER_BYTES..], [true; 2]).unwrap();
-    assert_eq!(
-        ids,
-        SchemaIds::from([((1, SchemaId::Id(1)), 0), ((1, SchemaId::Id(2)), 2)])
-    );
+    assert_eq!(ids, SchemaIds::from([((1, SchemaId::Id(1)), 0), ((1, SchemaId::Id(2)), 2)]));
 }

@@ -39,10 +39,7 @@ impl Iterator for Batches {
             }
             Ok(header) => {
                 self.rest = Bytes::new();
-                Some(Err(RecordsError::Truncated {
-                    needed: header.size_bytes(),
-                    available,
-                }))
+                Some(Err(RecordsError::Truncated { needed: header.size_bytes(), available }))
             }
             Err(error) => {
                 self.rest = Bytes::new();

@@ -16,21 +16,12 @@ struct Input {
 
 fn inputs() -> impl Strategy<Value = Vec<Input>> {
     let field = || proptest::option::of(proptest::collection::vec(0u8..4, 0..300));
-    let header = (proptest::collection::vec(b'a'..b'c', 0..3), field()).prop_map(|(key, value)| {
-        RecordHeader {
-            key: key.into(),
-            value: value.map(Bytes::from),
-        }
-    });
+    let header = (proptest::collection::vec(b'a'..b'c', 0..3), field())
+        .prop_map(|(key, value)| RecordHeader { key: key.into(), value: value.map(Bytes::from) });
     let timestamp = prop_oneof![Just(-1), 0..i64::MAX];
     let headers = proptest::collection::vec(header, 0..4);
-    let record =
-        (timestamp, field(), field(), headers).prop_map(|(timestamp, key, value, headers)| Input {
-            timestamp,
-            key,
-            value,
-            headers,
-        });
+    let record = (timestamp, field(), field(), headers)
+        .prop_map(|(timestamp, key, value, headers)| Input { timestamp, key, value, headers });
     proptest::collection::vec(record, 1..20)
 }
 
@@ -42,12 +33,7 @@ fn build(codec: Compression, inputs: &[Input]) -> Bytes {
     let mut builder = BatchBuilder::new().codec(codec).base_offset(1000);
     for input in inputs {
         builder
-            .push(
-                input.timestamp,
-                input.key.as_deref(),
-                input.value.as_deref(),
-                &input.headers,
-            )
+            .push(input.timestamp, input.key.as_deref(), input.value.as_deref(), &input.headers)
             .unwrap();
     }
     Bytes::from(builder.build().unwrap())
@@ -152,13 +138,7 @@ fn batches_are_cut_apart_and_share_their_bytes() {
     assert_eq!(found.len(), 3);
     assert_eq!(found[0].as_ref().unwrap().1, one);
     assert_eq!(found[1].as_ref().unwrap().1, two);
-    assert_eq!(
-        found[2],
-        Err(RecordsError::Truncated {
-            needed: one.len(),
-            available: 70
-        })
-    );
+    assert_eq!(found[2], Err(RecordsError::Truncated { needed: one.len(), available: 70 }));
 }
 
 fn sample(count: usize) -> Vec<Input> {
@@ -195,25 +175,15 @@ fn a_batch_in_used_memory_is_the_same_as_in_new_memory() {
 fn log_append_time_is_every_record_s_time() {
     let mut prepared = PreparedBatch::from_trusted(build(Compression::Zstd, &sample(3))).unwrap();
     prepared.set_log_append_time(1234);
-    assert!(
-        read(&prepared.to_bytes())
-            .unwrap()
-            .iter()
-            .all(|r| r.timestamp == 1234)
-    );
+    assert!(read(&prepared.to_bytes()).unwrap().iter().all(|r| r.timestamp == 1234));
 }
 
 #[test]
 fn a_bomb_is_refused_by_every_codec() {
-    let limits = Limits {
-        max_decompressed_bytes: 100_000,
-        ..Limits::default()
-    };
+    let limits = Limits { max_decompressed_bytes: 100_000, ..Limits::default() };
     for codec in Compression::ALL.into_iter().skip(1) {
         let mut builder = BatchBuilder::new().codec(codec);
-        builder
-            .push(0, None, Some(&vec![0; 5_000_000]), &[])
-            .unwrap();
+        builder.push(0, None, Some(&vec![0; 5_000_000]), &[]).unwrap();
         let batch = Bytes::from(builder.build().unwrap());
         let found: Result<Vec<_>, _> = records(&batch, limits).collect();
         assert!(
@@ -245,57 +215,33 @@ fn bytes_after_the_last_record_are_an_error() {
 #[test]
 fn an_end_marker_reads_back() {
     for marker in [
-        ControlRecord::Abort {
-            coordinator_epoch: 3,
-        },
-        ControlRecord::Commit {
-            coordinator_epoch: 4,
-        },
+        ControlRecord::Abort { coordinator_epoch: 3 },
+        ControlRecord::Commit { coordinator_epoch: 4 },
     ] {
         let prepared = control_batch(marker, 9, 2, 100).unwrap();
         let header = prepared.header();
         assert!(header.is_control() && header.is_transactional());
-        assert_eq!(
-            (
-                header.producer_id,
-                header.producer_epoch,
-                header.base_sequence
-            ),
-            (9, 2, -1)
-        );
+        assert_eq!((header.producer_id, header.producer_epoch, header.base_sequence), (9, 2, -1));
         let found = read(&prepared.to_bytes()).unwrap();
         let parsed = ControlRecord::parse(found[0].key.as_deref(), found[0].value.as_deref());
         assert_eq!(parsed, Ok(marker));
     }
     assert!(ControlRecord::parse(Some(&[0, 0, 0]), None).is_err());
     assert!(ControlRecord::parse(Some(&[0, 0, 0, 1]), None).is_err());
-    assert_eq!(
-        ControlRecord::parse(Some(&[0, 0, 0, 2]), None),
-        Ok(ControlRecord::Other(2))
-    );
+    assert_eq!(ControlRecord::parse(Some(&[0, 0, 0, 2]), None), Ok(ControlRecord::Other(2)));
 }
 
 #[test]
 fn compaction_keeps_offsets_horizon_and_empty_batches() {
-    let mut builder = BatchBuilder::new()
-        .base_offset(50)
-        .delete_horizon(900)
-        .last_offset_delta(9);
+    let mut builder = BatchBuilder::new().base_offset(50).delete_horizon(900).last_offset_delta(9);
     builder.push_at(4, 800, Some(b"k"), None, &[]).unwrap();
     let batch = Bytes::from(builder.build().unwrap());
     let header = BatchHeader::parse(&batch).unwrap();
-    assert_eq!(
-        (header.delete_horizon_ms(), header.last_offset()),
-        (Some(900), 59)
-    );
+    assert_eq!((header.delete_horizon_ms(), header.last_offset()), (Some(900), 59));
     let found = read(&batch).unwrap();
     assert_eq!((found[0].offset, found[0].timestamp), (54, 800));
 
-    let empty = BatchBuilder::new()
-        .producer(1, 0, 5)
-        .last_offset_delta(9)
-        .build()
-        .unwrap();
+    let empty = BatchBuilder::new().producer(1, 0, 5).last_offset_delta(9).build().unwrap();
     let empty = Bytes::from(empty);
     assert_eq!(BatchHeader::parse(&empty).unwrap().last_sequence(), 14);
     assert_eq!(read(&empty), Ok(Vec::new()));
@@ -304,10 +250,6 @@ fn compaction_keeps_offsets_horizon_and_empty_batches() {
 
 #[test]
 fn a_sequence_wraps_to_zero() {
-    let batch = BatchBuilder::new()
-        .producer(1, 0, i32::MAX)
-        .last_offset_delta(1)
-        .build()
-        .unwrap();
+    let batch = BatchBuilder::new().producer(1, 0, i32::MAX).last_offset_delta(1).build().unwrap();
     assert_eq!(BatchHeader::parse(&batch).unwrap().last_sequence(), 0);
 }

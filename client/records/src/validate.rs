@@ -111,11 +111,7 @@ impl std::error::Error for ValidationError {}
 
 impl ValidationError {
     fn new(error: ErrorCode, message: impl Into<String>) -> Self {
-        Self {
-            error,
-            message: message.into(),
-            record_errors: Vec::new(),
-        }
+        Self { error, message: message.into(), record_errors: Vec::new() }
     }
 
     fn invalid(message: impl Into<String>) -> Self {
@@ -162,9 +158,7 @@ pub fn validate(batch: Bytes, rules: &ValidationRules) -> Result<PreparedBatch, 
         ));
     }
     if header.base_offset != 0 {
-        return Err(ValidationError::invalid(
-            "a producer's batch must have base offset 0",
-        ));
+        return Err(ValidationError::invalid("a producer's batch must have base offset 0"));
     }
     check_size(batch.len(), rules)?;
     check_crc(&batch)?;
@@ -230,9 +224,7 @@ fn only_batch(bytes: &[u8]) -> Result<BatchHeader, ValidationError> {
             return Err(corrupt("the batch's format is unknown"));
         }
         Some(magic) if magic < MAGIC => {
-            return Err(ValidationError::invalid(
-                "only batches of record format 2 are accepted",
-            ));
+            return Err(ValidationError::invalid("only batches of record format 2 are accepted"));
         }
         _ => {}
     }
@@ -241,14 +233,10 @@ fn only_batch(bytes: &[u8]) -> Result<BatchHeader, ValidationError> {
         return Err(none());
     }
     if size < HEADER_BYTES {
-        return Err(corrupt(
-            "the batch's length is smaller than the batch header",
-        ));
+        return Err(corrupt("the batch's length is smaller than the batch header"));
     }
     if size < bytes.len() {
-        return Err(ValidationError::invalid(
-            "exactly one batch per partition is accepted",
-        ));
+        return Err(ValidationError::invalid("exactly one batch per partition is accepted"));
     }
     BatchHeader::parse(bytes).map_err(ValidationError::from)
 }
@@ -308,9 +296,5 @@ fn recompress(
     header.batch_length = i32::try_from(HEADER_BYTES - LENGTH_OVERHEAD + body.len())
         .map_err(|_| ValidationError::new(ErrorCode::MessageTooLarge, "the batch exceeds 2 GiB"))?;
     header.crc = crc_of_parts(&header.to_bytes(), &body);
-    Ok(PreparedBatch::from_parts(
-        header,
-        body,
-        findings.max_timestamp_delta,
-    ))
+    Ok(PreparedBatch::from_parts(header, body, findings.max_timestamp_delta))
 }

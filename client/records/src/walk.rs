@@ -221,12 +221,7 @@ pub(crate) struct WindowSource<'a> {
 
 impl<'a> WindowSource<'a> {
     pub(crate) fn new(window: Window<'a>) -> Self {
-        Self {
-            window,
-            start: 0,
-            end: 0,
-            failure: None,
-        }
+        Self { window, start: 0, end: 0, failure: None }
     }
 
     /// Goes on to the next piece; `false` at the end of the data.
@@ -372,11 +367,7 @@ fn walk_head<S: Source>(source: &mut S, limits: &Limits) -> Result<(RecordShape,
     skip_within(source, key_length, end)?;
     let value_length = source.varint()?;
     skip_within(source, value_length, end)?;
-    let shape = RecordShape {
-        timestamp_delta,
-        offset_delta,
-        has_key: key_length >= 0,
-    };
+    let shape = RecordShape { timestamp_delta, offset_delta, has_key: key_length >= 0 };
     Ok((shape, end))
 }
 

@@ -32,12 +32,7 @@ fn describe(run: Bytes) -> String {
         for record in records(&batch, Limits::default()) {
             let record = record.unwrap();
             let (key, value) = (field(record.key.as_deref()), field(record.value.as_deref()));
-            write!(
-                text,
-                "record {} {} {key} {value}",
-                record.offset, record.timestamp
-            )
-            .unwrap();
+            write!(text, "record {} {} {key} {value}", record.offset, record.timestamp).unwrap();
             for header in record.headers {
                 // Java shows what is not UTF-8 as question marks.
                 let name = String::from_utf8_lossy(&header.key);
@@ -67,11 +62,7 @@ fn describe_header(text: &mut String, header: &BatchHeader) {
         header.producer_epoch,
         header.base_sequence,
         header.last_sequence(),
-        if header.is_transactional() {
-            " transactional"
-        } else {
-            ""
-        },
+        if header.is_transactional() { " transactional" } else { "" },
         if header.is_control() { " control" } else { "" },
         header.delete_horizon_ms().unwrap_or(-1),
         header.record_count,
@@ -118,16 +109,11 @@ fn what_kafka_s_java_writes_is_read() {
 
 #[test]
 fn a_marker_is_byte_for_byte_kafka_s() {
-    let marker = ControlRecord::Commit {
-        coordinator_epoch: 21,
-    };
+    let marker = ControlRecord::Commit { coordinator_epoch: 21 };
     let mut batch = control_batch(marker, 9, 3, NOW).unwrap();
     batch.set_base_offset(77);
     batch.set_leader_epoch(5);
-    assert_eq!(
-        batch.to_bytes(),
-        include_bytes!("../fixtures/marker.bin")[..]
-    );
+    assert_eq!(batch.to_bytes(), include_bytes!("../fixtures/marker.bin")[..]);
 }
 
 #[test]
@@ -141,8 +127,7 @@ fn uncompressed_records_are_byte_for_byte_kafka_s() {
     for record in records(&theirs, Limits::default()) {
         let record = record.unwrap();
         let (key, value) = (record.key.as_deref(), record.value.as_deref());
-        ours.push(record.timestamp, key, value, &record.headers)
-            .unwrap();
+        ours.push(record.timestamp, key, value, &record.headers).unwrap();
     }
     assert_eq!(ours.build().unwrap(), theirs);
 }
@@ -151,19 +136,14 @@ fn out_dir() -> PathBuf {
     PathBuf::from(std::env::var_os("ODEON_OUT").expect("ODEON_OUT names a directory"))
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "files for a Java program, not a broker's data"
-)]
+#[expect(clippy::disallowed_methods, reason = "files for a Java program, not a broker's data")]
 fn save(name: &str, bytes: &[u8]) {
     std::fs::create_dir_all(out_dir()).unwrap();
     std::fs::write(out_dir().join(name), bytes).unwrap();
 }
 
 fn line(index: usize) -> Vec<u8> {
-    format!("{{\"user\": \"someone\", \"took_ms\": {index}}}\n")
-        .repeat(100 + index)
-        .into_bytes()
+    format!("{{\"user\": \"someone\", \"took_ms\": {index}}}\n").repeat(100 + index).into_bytes()
 }
 
 fn filled(builder: BatchBuilder, count: usize) -> Bytes {
@@ -172,9 +152,7 @@ fn filled(builder: BatchBuilder, count: usize) -> Bytes {
     builder.push(NOW, None, None, &headers).unwrap();
     for index in 0..count {
         let time = NOW + index as i64 * 1000;
-        builder
-            .push(time, Some(&index.to_be_bytes()), Some(&line(index)), &[])
-            .unwrap();
+        builder.push(time, Some(&index.to_be_bytes()), Some(&line(index)), &[]).unwrap();
     }
     Bytes::from(builder.build().unwrap())
 }
@@ -227,9 +205,7 @@ fn sent(dice: &mut Dice) -> Bytes {
         let key = [None, Some(&b"key"[..]), Some(b"")][dice.roll(3).max(dice.roll(3))];
         let time = [NOW, NOW, NOW - 50, -1, NOW - 101, NOW + 11][dice.roll(6)];
         let headers = vec![RecordHeader::new("h", "v"); dice.roll(2)];
-        builder
-            .push(time, key, Some(&line(index)[..dice.roll(90)]), &headers)
-            .unwrap();
+        builder.push(time, key, Some(&line(index)[..dice.roll(90)]), &headers).unwrap();
     }
     let mut batch = builder.build().unwrap();
     for _ in 0..dice.roll(4).saturating_sub(1) {
@@ -286,9 +262,7 @@ fn verdicts_for_java() {
             TimestampType::CreateTime => "CreateTime",
             TimestampType::LogAppendTime => "LogAppendTime",
         };
-        let target = Compression::ALL
-            .get(target)
-            .map_or("producer", |target| target.name());
+        let target = Compression::ALL.get(target).map_or("producer", |target| target.name());
         let (batch, stored) = (hex(&batch), hex(stored.as_bytes()));
         writeln!(
             lines,

@@ -85,10 +85,7 @@ impl ScramHash {
     /// Returns the client's proof over `auth_message`.
     pub fn client_proof(self, salted_password: &[u8], auth_message: &[u8]) -> Vec<u8> {
         let client_key = self.client_key(salted_password);
-        xor(
-            &client_key,
-            &self.hmac(&self.hash(&client_key), auth_message),
-        )
+        xor(&client_key, &self.hmac(&self.hash(&client_key), auth_message))
     }
 
     /// Returns the HMAC of `message` with this hash function.

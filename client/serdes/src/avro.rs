@@ -24,9 +24,7 @@ pub(crate) fn encode<T: Serialize>(
 ) -> Result<(), Error> {
     let (mut packed, start) = (Vec::new(), out.len());
     let serializer = rmp_serde::Serializer::new(&mut packed).with_struct_map();
-    value
-        .serialize(&mut serializer.with_human_readable())
-        .map_err(Error::new)?;
+    value.serialize(&mut serializer.with_human_readable()).map_err(Error::new)?;
     let value = rmpv::decode::read_value(&mut &packed[..]).map_err(Error::new)?;
     write::value(schema, schema.root(), &value, 0, out)?;
     if schema.is_raw() {
@@ -45,11 +43,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
     if writer.is_raw() {
         write_bytes(&mut with_length, payload);
     }
-    let mut input = Reader::new(if writer.is_raw() {
-        &with_length
-    } else {
-        payload
-    });
+    let mut input = Reader::new(if writer.is_raw() { &with_length } else { payload });
     let value =
         read::Resolver { reader, writer }.value(reader.root(), writer.root(), &mut input, 0)?;
     rmpv::encode::write_value(&mut packed, &value).map_err(Error::new)?;

@@ -24,11 +24,7 @@ impl Registry {
     /// # Errors
     /// A URL is invalid.
     pub fn new(urls: &str) -> Result<Self, RegistryError> {
-        Ok(Self::with_transport(Arc::new(Http::new(
-            urls,
-            Login::Url,
-            None,
-        )?)))
+        Ok(Self::with_transport(Arc::new(Http::new(urls, Login::Url, None)?)))
     }
 
     /// Uses an embedded node's registry, one in memory, or [`Http`] with other credentials or TLS settings.
@@ -46,9 +42,7 @@ impl Registry {
         schema: Schema<T>,
     ) -> Result<Serde<T>, RegistryError> {
         let (registry, topic) = (self.clone(), topic.to_owned());
-        Blocking::Pool
-            .run(move || registry.open(&topic, schema, false))
-            .await
+        Blocking::Pool.run(move || registry.open(&topic, schema, false)).await
     }
 
     /// Registers the schema, and returns a serde that writes and reads a topic's records.
@@ -61,9 +55,7 @@ impl Registry {
         schema: Schema<T>,
     ) -> Result<Serde<T>, RegistryError> {
         let (registry, topic) = (self.clone(), topic.to_owned());
-        Blocking::Pool
-            .run(move || registry.open(&topic, schema, true))
-            .await
+        Blocking::Pool.run(move || registry.open(&topic, schema, true)).await
     }
 
     fn open<T>(
@@ -74,13 +66,9 @@ impl Registry {
     ) -> Result<Serde<T>, RegistryError> {
         let client = self.0;
         let own = client.resolve(schema.definition.clone(), "")?.schema;
-        let (indexes, name) = (
-            schema.indexes(&own)?,
-            schema.message.clone().or_else(|| own.name()),
-        );
-        let subject = schema
-            .strategy
-            .subject(topic, schema.part, name.as_deref())?;
+        let (indexes, name) =
+            (schema.indexes(&own)?, schema.message.clone().or_else(|| own.name()));
+        let subject = schema.strategy.subject(topic, schema.part, name.as_deref())?;
         let mut framing = None;
         if is_writer {
             let id = match schema.auto_register {
@@ -151,11 +139,7 @@ impl<T: 'static> Serde<T> {
     /// is unavailable: try the same record again.
     pub async fn read(&self, record: &ConsumedRecord) -> Result<T, HandlerError> {
         let (shared, part) = (&self.0, self.0.schema.part);
-        let bytes = if part == Part::Key {
-            &record.key
-        } else {
-            &record.value
-        };
+        let bytes = if part == Part::Key { &record.key } else { &record.value };
         let bytes = bytes
             .as_ref()
             .ok_or_else(|| Reject::because(format!("the record's {part} is null")))?;
@@ -164,10 +148,8 @@ impl<T: 'static> Serde<T> {
         let writer = match shared.client.cached(id, &shared.subject) {
             Some(writer) => writer,
             None => {
-                let (permit, shared) = (
-                    Arc::clone(&shared.fetching).lock_owned().await,
-                    Arc::clone(shared),
-                );
+                let (permit, shared) =
+                    (Arc::clone(&shared.fetching).lock_owned().await, Arc::clone(shared));
                 let fetch = move || {
                     let _permit = permit;
                     shared.client.schema(id, &shared.subject)
@@ -178,10 +160,7 @@ impl<T: 'static> Serde<T> {
                 }
             }
         };
-        shared
-            .schema
-            .read(&shared.own, &writer.schema, &payload)
-            .map_err(Reject::because)
+        shared.schema.read(&shared.own, &writer.schema, &payload).map_err(Reject::because)
     }
 
     /// [`Serde::read`] as a function for [`odeon_client::TypedConsumer::start_with_decoder`].

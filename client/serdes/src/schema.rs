@@ -54,9 +54,7 @@ impl<T: Serialize + DeserializeOwned> Schema<T> {
                 let start = out.len();
                 serde_json::to_writer(&mut *out, value).map_err(Error::new)?;
                 // NaN and infinity are written as null, which a float cannot read.
-                serde_json::from_slice::<T>(&out[start..])
-                    .map(drop)
-                    .map_err(Error::new)
+                serde_json::from_slice::<T>(&out[start..]).map(drop).map_err(Error::new)
             },
             |_, _, bytes| serde_json::from_slice(bytes).map_err(Error::new),
         )
@@ -72,10 +70,7 @@ impl<T: Message + Default> Schema<T> {
             |_, value, out| value.encode(out).map_err(Error::new),
             |_, _, bytes| T::decode(bytes).map_err(Error::new),
         );
-        Self {
-            message: Some(message.to_owned()),
-            ..schema
-        }
+        Self { message: Some(message.to_owned()), ..schema }
     }
 }
 
@@ -94,20 +89,13 @@ impl<T> Schema<T> {
 
     /// Describes the keys of records instead of their values.
     pub fn for_keys(self) -> Self {
-        Self {
-            part: Part::Key,
-            ..self
-        }
+        Self { part: Part::Key, ..self }
     }
 
     /// Adds a registered schema that this one refers to. `name` is an Avro type, a `.proto` path or a `$ref`.
     pub fn reference(mut self, name: &str, subject: &str, version: i32) -> Self {
         let (name, subject) = (name.to_owned(), subject.to_owned());
-        self.definition.references.push(Reference {
-            name,
-            subject,
-            version,
-        });
+        self.definition.references.push(Reference { name, subject, version });
         self
     }
 
@@ -118,10 +106,7 @@ impl<T> Schema<T> {
 
     /// Sets whether a writer may register the schema, or must find it (`auto.register.schemas`). Default: `true`.
     pub fn auto_register(self, auto_register: bool) -> Self {
-        Self {
-            auto_register,
-            ..self
-        }
+        Self { auto_register, ..self }
     }
 
     /// The bytes that name a Protobuf message in its file. Other formats have none.

@@ -61,12 +61,7 @@ impl Admin {
         let checked = acls.iter().try_for_each(Acl::validate);
         checked.map_err(|error| invalid(&what(), ErrorCode::InvalidRequest, &error))?;
         let creations = acls.iter().cloned().map(|acl| {
-            let [
-                resource_type,
-                resource_pattern_type,
-                operation,
-                permission_type,
-            ] = acl.codes();
+            let [resource_type, resource_pattern_type, operation, permission_type] = acl.codes();
             AclCreation {
                 resource_type,
                 resource_name: acl.name,
@@ -78,10 +73,7 @@ impl Admin {
                 ..Default::default()
             }
         });
-        let request = CreateAclsRequest {
-            creations: creations.collect(),
-            ..Default::default()
-        };
+        let request = CreateAclsRequest { creations: creations.collect(), ..Default::default() };
         let response = self.ask_controller::<CreateAclsRequest>(
             |_| request.clone(),
             |response| response.results.first().map_or(0, |one| one.error_code),
@@ -100,12 +92,8 @@ impl Admin {
     /// The cluster rejects the request, does not respond, or has an ACL of a kind that this client does not know.
     pub async fn acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, ClientError> {
         let what = || "list ACLs".to_owned();
-        let [
-            resource_type_filter,
-            pattern_type_filter,
-            operation,
-            permission_type,
-        ] = filter.codes();
+        let [resource_type_filter, pattern_type_filter, operation, permission_type] =
+            filter.codes();
         let request = DescribeAclsRequest {
             resource_type_filter,
             resource_name_filter: filter.name.clone(),
@@ -122,12 +110,7 @@ impl Admin {
             let (resource_type, pattern_type) = (resource.resource_type, resource.pattern_type);
             let name = resource.resource_name;
             resource.acls.into_iter().map(move |one| {
-                let codes = [
-                    resource_type,
-                    pattern_type,
-                    one.operation,
-                    one.permission_type,
-                ];
+                let codes = [resource_type, pattern_type, one.operation, one.permission_type];
                 Acl::from_codes(codes, name.clone(), one.principal, one.host)
             })
         });
@@ -141,12 +124,8 @@ impl Admin {
     pub async fn delete_acls(&self, filters: &[AclFilter]) -> Result<Vec<Acl>, ClientError> {
         let what = || "delete ACLs".to_owned();
         let filters = filters.iter().cloned().map(|filter| {
-            let [
-                resource_type_filter,
-                pattern_type_filter,
-                operation,
-                permission_type,
-            ] = filter.codes();
+            let [resource_type_filter, pattern_type_filter, operation, permission_type] =
+                filter.codes();
             DeleteAclsFilter {
                 resource_type_filter,
                 resource_name_filter: filter.name,
@@ -158,18 +137,10 @@ impl Admin {
                 ..Default::default()
             }
         });
-        let request = DeleteAclsRequest {
-            filters: filters.collect(),
-            ..Default::default()
-        };
+        let request = DeleteAclsRequest { filters: filters.collect(), ..Default::default() };
         let response = self.ask_controller::<DeleteAclsRequest>(
             |_| request.clone(),
-            |response| {
-                response
-                    .filter_results
-                    .first()
-                    .map_or(0, |one| one.error_code)
-            },
+            |response| response.filter_results.first().map_or(0, |one| one.error_code),
         );
         let results = response.await?.filter_results;
         if results.len() < request.filters.len() {
@@ -180,18 +151,9 @@ impl Admin {
             check(what, result.error_code, result.error_message.as_ref())?;
             for one in result.matching_acls {
                 check(what, one.error_code, one.error_message.as_ref())?;
-                let codes = [
-                    one.resource_type,
-                    one.pattern_type,
-                    one.operation,
-                    one.permission_type,
-                ];
-                deleted.push(Acl::from_codes(
-                    codes,
-                    one.resource_name,
-                    one.principal,
-                    one.host,
-                ));
+                let codes =
+                    [one.resource_type, one.pattern_type, one.operation, one.permission_type];
+                deleted.push(Acl::from_codes(codes, one.resource_name, one.principal, one.host));
             }
         }
         sorted(&what(), deleted.into_iter())
@@ -204,10 +166,7 @@ impl Admin {
     pub async fn identity(&self) -> Result<Option<Identity>, ClientError> {
         let request = DescribeClusterRequest {
             endpoint_type: 1,
-            unknown_tagged_fields: vec![RawTaggedField {
-                tag: IDENTITY_TAG,
-                value: Bytes::new(),
-            }],
+            unknown_tagged_fields: vec![RawTaggedField { tag: IDENTITY_TAG, value: Bytes::new() }],
             ..Default::default()
         };
         let fields = self.client.call_any(&request).await?.unknown_tagged_fields;
@@ -229,11 +188,7 @@ fn acl_settings(text: &str) -> Option<AclSettings> {
     Some(AclSettings {
         is_enforced: parts.next()?.parse().ok()?,
         allow_if_no_acl: parts.next()?.parse().ok()?,
-        super_users: parts
-            .next()?
-            .split_terminator(';')
-            .map(str::to_owned)
-            .collect(),
+        super_users: parts.next()?.split_terminator(';').map(str::to_owned).collect(),
     })
 }
 

@@ -260,9 +260,7 @@ impl Admin {
         topics: &[&str],
         keys: &[&str],
     ) -> Result<Results<Vec<ConfigDetails>>, ClientError> {
-        let mut results = self
-            .describe_many(ConfigResource::Topic, topics, keys)
-            .await?;
+        let mut results = self.describe_many(ConfigResource::Topic, topics, keys).await?;
         let requested = topics.iter().copied().collect();
         fail_missing_topics("describe the configs of", requested, &mut results);
         Ok(results)

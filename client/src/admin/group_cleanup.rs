@@ -83,10 +83,8 @@ impl Admin {
             let name = name.to_owned();
             OffsetDeleteRequestTopic { name, partitions }
         });
-        let request = OffsetDeleteRequest {
-            group_id: group_id.to_owned(),
-            topics: topics.collect(),
-        };
+        let request =
+            OffsetDeleteRequest { group_id: group_id.to_owned(), topics: topics.collect() };
         let mut coordinator = Coordinator::new(self.client.clone(), group_id);
         let timeout = self.client.config().request_timeout;
         let request = |_| request.clone();

@@ -112,11 +112,8 @@ impl Admin {
     ) -> BoxFuture<'a, Result<DescribedGroup, ClientError>> {
         Box::pin(async move {
             let mut coordinator = Coordinator::new(self.client.clone(), group_id);
-            let has_new = coordinator
-                .connection()
-                .await?
-                .versions()
-                .has(ApiKey::ConsumerGroupDescribe);
+            let has_new =
+                coordinator.connection().await?.versions().has(ApiKey::ConsumerGroupDescribe);
             if has_new {
                 let group = describe_consumer_group(&mut coordinator).await?;
                 if let Some(group) = group {
@@ -125,9 +122,7 @@ impl Admin {
             }
             match describe_classic_group(&mut coordinator).await {
                 Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                    Box::pin(super::streams_groups::describe(&mut coordinator))
-                        .await?
-                        .ok_or(error)
+                    Box::pin(super::streams_groups::describe(&mut coordinator)).await?.ok_or(error)
                 }
                 described => described,
             }
@@ -147,10 +142,7 @@ impl Admin {
         };
         let response = coordinator
             .call::<DeleteGroupsRequest>(i16::MAX, timeout, request, |response| {
-                response
-                    .results
-                    .first()
-                    .map_or(0, |result| result.error_code)
+                response.results.first().map_or(0, |result| result.error_code)
             })
             .await?;
         let what = || format!("delete group '{group_id}'");
@@ -184,13 +176,8 @@ impl Admin {
         let offsets = offsets
             .map(|(partition, offset)| (partition.clone(), CommittedOffset::at(*offset)))
             .collect();
-        committed::commit(
-            &mut coordinator,
-            &Committer::outsider(),
-            &offsets,
-            &Default::default(),
-        )
-        .await
+        committed::commit(&mut coordinator, &Committer::outsider(), &offsets, &Default::default())
+            .await
     }
 
     /// Looks up offsets by position or timestamp. A partition has no offset if all its records are older than
@@ -237,10 +224,7 @@ async fn describe_consumer_group(
     let what = || format!("describe group '{group_id}'");
     let group = first_result(what, response.groups)?;
     let code = ErrorCode::from_code(group.error_code);
-    if matches!(
-        code,
-        ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion
-    ) {
+    if matches!(code, ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion) {
         return Ok(None);
     }
     check(what, group.error_code, group.error_message.as_ref())?;
@@ -272,10 +256,8 @@ async fn describe_classic_group(
 ) -> Result<DescribedGroup, ClientError> {
     let group_id = coordinator.key.to_string();
     let timeout = coordinator.client.config().request_timeout;
-    let request = |_| DescribeGroupsRequest {
-        groups: vec![group_id.clone()],
-        ..Default::default()
-    };
+    let request =
+        |_| DescribeGroupsRequest { groups: vec![group_id.clone()], ..Default::default() };
     let response = coordinator
         .call::<DescribeGroupsRequest>(i16::MAX, timeout, request, |response| {
             response.groups.first().map_or(0, |group| group.error_code)

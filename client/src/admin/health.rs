@@ -326,10 +326,7 @@ impl Admin {
         skipped: &mut Vec<ClientError>,
     ) -> Result<BTreeMap<String, usize>, ClientError> {
         let mut min_isr: BTreeMap<String, usize> = BTreeMap::new();
-        for (topic, entries) in self
-            .topics_configs(topics, &["min.insync.replicas"])
-            .await?
-        {
+        for (topic, entries) in self.topics_configs(topics, &["min.insync.replicas"]).await? {
             match entries {
                 Ok(entries) => {
                     let value = entries.first().and_then(|one| one.value.as_ref());

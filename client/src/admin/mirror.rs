@@ -93,14 +93,10 @@ impl Admin {
         let keys = [STATE, SOURCE, ORIGIN, ERROR];
         let settings = |entries: Vec<ConfigDetails>| {
             let entries = entries.into_iter();
-            entries
-                .filter_map(|one| Some((one.name, one.value?)))
-                .collect()
+            entries.filter_map(|one| Some((one.name, one.value?))).collect()
         };
         let results = self.topics_configs(topics, &keys).await?.into_iter();
-        Ok(results
-            .map(|(topic, entries)| (topic, entries.map(settings)))
-            .collect())
+        Ok(results.map(|(topic, entries)| (topic, entries.map(settings))).collect())
     }
 
     /// As [`Admin::topics_configs`], for the properties that are set on groups.
@@ -114,21 +110,14 @@ impl Admin {
         keys: &[&str],
     ) -> Result<BTreeMap<String, Result<ConfigMap, ClientError>>, ClientError> {
         let own = |entries: Vec<ConfigDetails>| {
-            let own = entries
-                .into_iter()
-                .filter(|one| one.source == ConfigSource::Group);
+            let own = entries.into_iter().filter(|one| one.source == ConfigSource::Group);
             own.filter_map(|one| Some((one.name, one.value?))).collect()
         };
         let results = self.describe_many(ConfigResource::Group, ids, keys).await?;
         if results.len() < ids.len() {
-            return Err(ClientError::no_result(
-                "describe the configs of groups".to_owned(),
-            ));
+            return Err(ClientError::no_result("describe the configs of groups".to_owned()));
         }
-        Ok(results
-            .into_iter()
-            .map(|(id, entries)| (id, entries.map(own)))
-            .collect())
+        Ok(results.into_iter().map(|(id, entries)| (id, entries.map(own))).collect())
     }
 
     /// As [`Admin::group_settings`], for all groups that have settings and that the client may describe.
@@ -140,19 +129,12 @@ impl Admin {
         &self,
         keys: &[&str],
     ) -> Result<BTreeMap<String, ConfigMap>, ClientError> {
-        let request = ListConfigResourcesRequest {
-            resource_types: vec![GROUP],
-            ..Default::default()
-        };
+        let request =
+            ListConfigResourcesRequest { resource_types: vec![GROUP], ..Default::default() };
         let listed = self.client.call_any(&request).await?;
         let what = || "describe the settings of groups".to_owned();
         check(what, listed.error_code, None)?;
-        let ids = Vec::from_iter(
-            listed
-                .config_resources
-                .iter()
-                .map(|one| &*one.resource_name),
-        );
+        let ids = Vec::from_iter(listed.config_resources.iter().map(|one| &*one.resource_name));
         let mut groups = BTreeMap::new();
         for (id, settings) in self.group_settings(&ids, keys).await? {
             match settings {
@@ -196,9 +178,7 @@ impl Admin {
 
     async fn may_have_copies(&self) -> Result<bool, ClientError> {
         let features = self.features().await?;
-        Ok(features
-            .iter()
-            .any(|one| one.name == FEATURE && one.level >= 1))
+        Ok(features.iter().any(|one| one.name == FEATURE && one.level >= 1))
     }
 
     /// Returns the latest report of each mirror that has ever copied into this cluster, the newest first. Records that
@@ -209,8 +189,7 @@ impl Admin {
     #[doc(hidden)]
     pub async fn mirror_reports(&self, limit: Duration) -> Result<Vec<MirrorReport>, ClientError> {
         let what = || format!("the records of {REPORT_TOPIC}");
-        self.within(limit, what, Box::pin(self.read_reports()))
-            .await
+        self.within(limit, what, Box::pin(self.read_reports())).await
     }
 
     async fn read_reports(&self) -> Result<Vec<MirrorReport>, ClientError> {
@@ -243,8 +222,7 @@ impl Reports {
     fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
         self.0.retain(|report| report.key().as_bytes() != key);
         let report = value.and_then(|value| serde_json::from_slice::<MirrorReport>(value).ok());
-        self.0
-            .extend(report.filter(|report| report.key().as_bytes() == key));
+        self.0.extend(report.filter(|report| report.key().as_bytes() == key));
         if self.0.len() > MAX_REPORTS {
             self.0.remove(0);
         }
@@ -294,10 +272,7 @@ mod tests {
         let mut lineages = Lineages::default();
         lineages.insert(copy, &settings.into());
         let matches = |id| lineages.matches(copy, &TopicId::to_string(&id));
-        assert_eq!(
-            [origin, source, copy, other].map(matches),
-            [true, true, true, false]
-        );
+        assert_eq!([origin, source, copy, other].map(matches), [true, true, true, false]);
         assert_eq!([copy, other].map(|id| lineages.origin(id)), [origin, other]);
         assert!(lineages.check_known(copy).is_ok());
 

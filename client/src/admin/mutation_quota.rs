@@ -32,9 +32,7 @@ impl Admin {
                 // The caller must still learn which topics were changed.
                 Err(error) => {
                     finished.extend(
-                        pending
-                            .iter()
-                            .map(|topic| (name(topic).to_owned(), Err(error.clone()))),
+                        pending.iter().map(|topic| (name(topic).to_owned(), Err(error.clone()))),
                     );
                     return Ok(finished);
                 }

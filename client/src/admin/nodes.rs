@@ -105,10 +105,7 @@ impl Admin {
             fenced: one.is_fenced,
             broker: Broker {
                 id: one.broker_id,
-                address: HostPort {
-                    host: one.host,
-                    port: u16::try_from(one.port).unwrap_or(0),
-                },
+                address: HostPort { host: one.host, port: u16::try_from(one.port).unwrap_or(0) },
                 rack: one.rack,
             },
         });
@@ -124,10 +121,7 @@ impl Admin {
     pub async fn restarts(&self, node: NodeId, limit: Duration) -> Option<u64> {
         let request = DescribeClusterRequest {
             endpoint_type: 1,
-            unknown_tagged_fields: vec![RawTaggedField {
-                tag: RESTARTS_TAG,
-                value: Bytes::new(),
-            }],
+            unknown_tagged_fields: vec![RawTaggedField { tag: RESTARTS_TAG, value: Bytes::new() }],
             ..Default::default()
         };
         let ask = async {
@@ -160,9 +154,7 @@ impl Admin {
             last_caught_up_ms: state.last_caught_up_timestamp,
         };
         let voters = state.current_voters.iter();
-        let fetch_times = voters
-            .map(|one| (one.replica_id, one.last_fetch_timestamp))
-            .collect();
+        let fetch_times = voters.map(|one| (one.replica_id, one.last_fetch_timestamp)).collect();
         let quorum = QuorumState {
             leader: state.leader_id,
             leader_epoch: state.leader_epoch,
@@ -177,13 +169,8 @@ impl Admin {
     /// Returns the state of the metadata log, and the voters' addresses.
     pub(super) async fn describe_quorum(
         &self,
-    ) -> Result<
-        (
-            describe_quorum_response::PartitionData,
-            Vec<(NodeId, HostPort)>,
-        ),
-        ClientError,
-    > {
+    ) -> Result<(describe_quorum_response::PartitionData, Vec<(NodeId, HostPort)>), ClientError>
+    {
         let request = DescribeQuorumRequest {
             topics: vec![TopicData {
                 topic_name: METADATA_TOPIC.to_owned(),
@@ -203,9 +190,7 @@ impl Admin {
         let addresses = addresses.collect();
         let topics = response.topics.into_iter();
         let mut partitions = topics.flat_map(|topic| topic.partitions);
-        let state = partitions
-            .next()
-            .ok_or_else(|| ClientError::no_result(what()))?;
+        let state = partitions.next().ok_or_else(|| ClientError::no_result(what()))?;
         check(what, state.error_code, state.error_message.as_ref())?;
         Ok((state, addresses))
     }
@@ -288,10 +273,7 @@ impl Admin {
     /// # Errors
     /// The cluster rejects the request or does not respond.
     pub async fn unregister_broker(&self, node: NodeId) -> Result<(), ClientError> {
-        let request = UnregisterBrokerRequest {
-            broker_id: node,
-            ..Default::default()
-        };
+        let request = UnregisterBrokerRequest { broker_id: node, ..Default::default() };
         let response = self
             .ask_controller::<UnregisterBrokerRequest>(
                 |_| request.clone(),

@@ -123,9 +123,8 @@ impl Admin {
             active_members = share.group.members.len();
             known = share.offsets.keys().cloned().collect();
             let offsets = share.offsets.iter();
-            committed = offsets
-                .filter_map(|(key, offset)| Some((key.clone(), (*offset)?)))
-                .collect();
+            committed =
+                offsets.filter_map(|(key, offset)| Some((key.clone(), (*offset)?))).collect();
         }
         let partitions = match partitions.is_empty() {
             true => known,
@@ -145,9 +144,8 @@ impl Admin {
     /// The group has members, or the coordinator rejects the request or does not respond.
     pub async fn apply_offset_reset(&self, plan: &OffsetResetPlan) -> Result<(), ClientError> {
         let offsets = plan.changes.iter();
-        let offsets: BTreeMap<_, _> = offsets
-            .map(|one| (one.partition.clone(), one.new_offset))
-            .collect();
+        let offsets: BTreeMap<_, _> =
+            offsets.map(|one| (one.partition.clone(), one.new_offset)).collect();
         if plan.is_share {
             return Box::pin(self.alter_share_group_offsets(&plan.group_id, &offsets)).await;
         }
@@ -218,8 +216,6 @@ impl Admin {
         let wanted: BTreeMap<_, _> = partitions.iter().map(|one| (one.clone(), spec)).collect();
         let found = self.list_offsets(&wanted, Isolation::default()).await?;
         let found = found.into_iter();
-        Ok(found
-            .filter_map(|(partition, found)| Some((partition, found?.offset)))
-            .collect())
+        Ok(found.filter_map(|(partition, found)| Some((partition, found?.offset))).collect())
     }
 }

@@ -52,9 +52,7 @@ impl Admin {
             let entity = entry.entity.into_iter();
             let limits = entry.values.into_iter();
             ClientQuotas {
-                entity: entity
-                    .map(|one| (one.entity_type, one.entity_name))
-                    .collect(),
+                entity: entity.map(|one| (one.entity_type, one.entity_name)).collect(),
                 limits: limits.map(|one| (one.key, one.value)).collect(),
             }
         });

@@ -54,10 +54,7 @@ impl Admin {
             let leader = self.client.leader_now(partition).await?;
             let asked = async {
                 let response = self.client.broker(leader).await?.call(&request).await?;
-                let mut answers = response
-                    .topics
-                    .into_iter()
-                    .flat_map(|topic| topic.partitions);
+                let mut answers = response.topics.into_iter().flat_map(|topic| topic.partitions);
                 let answer = answers.next().ok_or_else(|| ClientError::Malformed {
                     address: format!("broker {leader}").into(),
                     reason: format!("the DeleteRecords response has no result for {partition}")

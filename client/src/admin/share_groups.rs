@@ -40,16 +40,11 @@ impl Admin {
     /// # Errors
     /// The group does not exist, or the coordinator rejects a request or does not respond.
     pub async fn group_status(&self, group_id: &str) -> Result<GroupStatus, ClientError> {
-        let (group, offsets) = join(
-            self.describe_group(group_id),
-            Box::pin(self.group_offsets(group_id)),
-        )
-        .await;
+        let (group, offsets) =
+            join(self.describe_group(group_id), Box::pin(self.group_offsets(group_id))).await;
         match group {
             Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => {
-                Box::pin(self.share_group_status(group_id))
-                    .await?
-                    .ok_or(error)
+                Box::pin(self.share_group_status(group_id)).await?.ok_or(error)
             }
             group => Ok(GroupStatus {
                 group: group?,
@@ -95,17 +90,10 @@ impl Admin {
                 if let Ok(lag) = u64::try_from(one.lag) {
                     lags.insert(partition.clone(), lag);
                 }
-                offsets.insert(
-                    partition,
-                    (one.start_offset >= 0).then_some(one.start_offset),
-                );
+                offsets.insert(partition, (one.start_offset >= 0).then_some(one.start_offset));
             }
         }
-        Ok(Some(GroupStatus {
-            group,
-            offsets,
-            share_lags: Some(lags),
-        }))
+        Ok(Some(GroupStatus { group, offsets, share_lags: Some(lags) }))
     }
 
     /// Sets the start offsets of a share group, and creates the group if it does not exist. All records from these

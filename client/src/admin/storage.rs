@@ -68,10 +68,7 @@ const OFFSET_ATTEMPTS: usize = 4;
 impl LogDir {
     /// Returns `None` if one of Odeon's tagged fields is malformed.
     fn read(result: DescribeLogDirsResult) -> Option<Self> {
-        let losses = result
-            .unknown_tagged_fields
-            .iter()
-            .find(|field| field.tag == RecordLoss::TAG);
+        let losses = result.unknown_tagged_fields.iter().find(|field| field.tag == RecordLoss::TAG);
         let losses = str::from_utf8(losses.map_or(&[], |field| &field.value)).ok()?;
         let (mut replica_sizes, mut tiered) = (BTreeMap::new(), BTreeMap::new());
         for topic in result.topics {
@@ -91,10 +88,7 @@ impl LogDir {
             usable_bytes: u64::try_from(result.usable_bytes).ok(),
             replica_sizes,
             tiered,
-            losses: losses
-                .lines()
-                .map(RecordLoss::from_line)
-                .collect::<Option<_>>()?,
+            losses: losses.lines().map(RecordLoss::from_line).collect::<Option<_>>()?,
         })
     }
 }
@@ -135,10 +129,7 @@ impl Admin {
             });
             topics.collect()
         });
-        let request = Arc::new(DescribeLogDirsRequest {
-            topics,
-            ..Default::default()
-        });
+        let request = Arc::new(DescribeLogDirsRequest { topics, ..Default::default() });
         let mut requests = Vec::with_capacity(brokers.len());
         for broker in &brokers {
             requests.push(self.log_dirs_of_broker(*broker, Arc::clone(&request), limit));
@@ -195,11 +186,7 @@ impl Admin {
         let client = self.client.clone();
         let call = async move { client.broker(broker).await?.call(&request).await };
         let response = to_the_end(Box::pin(call)).await?;
-        check(
-            || format!("accept the losses of broker {broker}"),
-            response.error_code,
-            None,
-        )
+        check(|| format!("accept the losses of broker {broker}"), response.error_code, None)
     }
 
     /// Sends a request of `odeon topic restore` to any broker. Returns `None` if the broker lacks that feature.
@@ -210,10 +197,7 @@ impl Admin {
         limit: Duration,
     ) -> Result<Option<Bytes>, ClientError> {
         let request = CreateTopicsRequest {
-            unknown_tagged_fields: vec![RawTaggedField {
-                tag: TieredStats::TAG,
-                value: json,
-            }],
+            unknown_tagged_fields: vec![RawTaggedField { tag: TieredStats::TAG, value: json }],
             ..Default::default()
         };
         let attempt = || async {
@@ -234,10 +218,7 @@ impl Admin {
     ) -> Result<T, ClientError> {
         let result = timeout(&**self.client.clock(), limit, Box::pin(call)).await;
         result.unwrap_or_else(|_| {
-            Err(ClientError::Timeout {
-                what: what(),
-                timeout_ms: limit.as_millis(),
-            })
+            Err(ClientError::Timeout { what: what(), timeout_ms: limit.as_millis() })
         })
     }
 
@@ -277,9 +258,7 @@ impl Admin {
             };
             let replica_sizes: BTreeMap<_, _> = log_dirs.iter().filter_map(size_on).collect();
             let of_leader = leaders.get(partition).and_then(|id| replica_sizes.get(id));
-            let leader_dirs = leaders
-                .get(partition)
-                .and_then(|id| log_dirs.get(id)?.as_ref().ok());
+            let leader_dirs = leaders.get(partition).and_then(|id| log_dirs.get(id)?.as_ref().ok());
             let mut leader_dirs = leader_dirs.into_iter().flatten();
             let one = PartitionStats {
                 tiered: leader_dirs.find_map(|dir| dir.tiered.get(partition).cloned()),

@@ -15,29 +15,19 @@ use crate::error::{check, first_result};
 pub(super) async fn describe(
     coordinator: &mut Coordinator,
 ) -> Result<Option<DescribedGroup>, ClientError> {
-    if !coordinator
-        .connection()
-        .await?
-        .versions()
-        .has(ApiKey::StreamsGroupDescribe)
-    {
+    if !coordinator.connection().await?.versions().has(ApiKey::StreamsGroupDescribe) {
         return Ok(None);
     }
     let group_id = coordinator.key.to_string();
     let timeout = coordinator.client.config().request_timeout;
-    let request = |_| StreamsGroupDescribeRequest {
-        group_ids: vec![group_id.clone()],
-        ..Default::default()
-    };
+    let request =
+        |_| StreamsGroupDescribeRequest { group_ids: vec![group_id.clone()], ..Default::default() };
     let response = coordinator
         .call::<StreamsGroupDescribeRequest>(i16::MAX, timeout, request, |response| {
             response.groups.first().map_or(0, |group| group.error_code)
         })
         .await?;
-    let absent = [
-        ErrorCode::GroupIdNotFound.code(),
-        ErrorCode::UnsupportedVersion.code(),
-    ];
+    let absent = [ErrorCode::GroupIdNotFound.code(), ErrorCode::UnsupportedVersion.code()];
     let what = || format!("describe group '{group_id}'");
     let group = first_result(what, response.groups)?;
     if absent.contains(&group.error_code) {
@@ -45,17 +35,9 @@ pub(super) async fn describe(
     }
     check(what, group.error_code, group.error_message.as_ref())?;
     let mut inputs = BTreeMap::new();
-    for one in group
-        .topology
-        .and_then(|topology| topology.subtopologies)
-        .unwrap_or_default()
-    {
+    for one in group.topology.and_then(|topology| topology.subtopologies).unwrap_or_default() {
         let mut topics = one.source_topics;
-        topics.extend(
-            one.repartition_source_topics
-                .into_iter()
-                .map(|topic| topic.name),
-        );
+        topics.extend(one.repartition_source_topics.into_iter().map(|topic| topic.name));
         inputs.insert(one.subtopology_id, topics);
     }
     // A subtopology has as many tasks as its largest topic has partitions, so its other topics can lack some.
@@ -66,9 +48,7 @@ pub(super) async fn describe(
         for tasks in &member.assignment.active_tasks {
             for name in inputs.get(&tasks.subtopology_id).into_iter().flatten() {
                 let exists = |index: &i32| {
-                    cluster
-                        .topic(name)
-                        .is_none_or(|topic| topic.partition(*index).is_some())
+                    cluster.topic(name).is_none_or(|topic| topic.partition(*index).is_some())
                 };
                 let indexes = tasks.partitions.iter().copied().filter(exists);
                 assignment.extend(indexes.map(|index| TopicPartition::new(name.as_str(), index)));

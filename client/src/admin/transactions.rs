@@ -79,9 +79,7 @@ impl Admin {
     /// # Errors
     /// A broker rejects the request or does not respond. The list is never partial.
     pub async fn list_transactions(&self) -> Result<Vec<TransactionListing>, ClientError> {
-        self.client
-            .patiently(|| self.list_transactions_once())
-            .await
+        self.client.patiently(|| self.list_transactions_once()).await
     }
 
     async fn list_transactions_once(&self) -> Result<Vec<TransactionListing>, ClientError> {
@@ -159,9 +157,7 @@ impl Admin {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<Vec<OpenTransaction>, ClientError> {
-        self.client
-            .patiently(|| self.open_transactions_once(partitions))
-            .await
+        self.client.patiently(|| self.open_transactions_once(partitions)).await
     }
 
     async fn open_transactions_once(
@@ -177,10 +173,8 @@ impl Admin {
                 partition_indexes,
                 ..Default::default()
             });
-            let request = DescribeProducersRequest {
-                topics: topics.collect(),
-                ..Default::default()
-            };
+            let request =
+                DescribeProducersRequest { topics: topics.collect(), ..Default::default() };
             let response = self.client.broker(leader).await?.call(&request).await?;
             for topic in response.topics {
                 for one in topic.partitions {
@@ -256,10 +250,8 @@ impl Admin {
         let partitions: BTreeSet<_> = candidates.iter().map(|one| one.partition.clone()).collect();
         let partitions: Vec<_> = partitions.into_iter().collect();
         let still_open = Box::pin(self.open_transactions(&partitions)).await?;
-        let still_open: BTreeSet<_> = still_open
-            .into_iter()
-            .map(|one| (one.partition, one.start_offset))
-            .collect();
+        let still_open: BTreeSet<_> =
+            still_open.into_iter().map(|one| (one.partition, one.start_offset)).collect();
         candidates.retain(|one| still_open.contains(&(one.partition.clone(), one.start_offset)));
         Ok(candidates)
     }
@@ -281,9 +273,7 @@ impl Admin {
     /// # Errors
     /// The partition's leader rejects the request or does not respond.
     pub async fn abort_transaction(&self, open: &OpenTransaction) -> Result<(), ClientError> {
-        self.client
-            .patiently(|| self.abort_transaction_once(open))
-            .await
+        self.client.patiently(|| self.abort_transaction_once(open)).await
     }
 
     async fn abort_transaction_once(&self, open: &OpenTransaction) -> Result<(), ClientError> {

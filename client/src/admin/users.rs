@@ -47,10 +47,7 @@ impl Admin {
     /// # Errors
     /// The cluster rejects the request or does not respond.
     pub async fn scram_credentials(&self) -> Result<Vec<ScramCredential>, ClientError> {
-        let request = DescribeUserScramCredentialsRequest {
-            users: None,
-            ..Default::default()
-        };
+        let request = DescribeUserScramCredentialsRequest { users: None, ..Default::default() };
         let response = self.client.call_any(&request).await?;
         let what = || "list users".to_owned();
         check(what, response.error_code, response.error_message.as_ref())?;
@@ -104,8 +101,7 @@ impl Admin {
             upsertions: vec![upsertion.await],
             ..Default::default()
         };
-        self.alter_credential(request, || format!("set the password of user {user}"))
-            .await
+        self.alter_credential(request, || format!("set the password of user {user}")).await
     }
 
     /// Deletes a user's credential for one mechanism. Connections that are logged in stay open.
@@ -122,12 +118,9 @@ impl Admin {
             mechanism: hash.code(),
             ..Default::default()
         };
-        let request = AlterUserScramCredentialsRequest {
-            deletions: vec![deletion],
-            ..Default::default()
-        };
-        self.alter_credential(request, || format!("remove user {user}"))
-            .await
+        let request =
+            AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() };
+        self.alter_credential(request, || format!("remove user {user}")).await
     }
 
     async fn alter_credential(

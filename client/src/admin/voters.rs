@@ -20,17 +20,9 @@ impl Admin {
     /// the request or does not respond.
     pub async fn remove_voter(&self, node: NodeId) -> Result<Vec<NodeId>, ClientError> {
         let (state, _) = self.client.patiently(|| self.describe_quorum()).await?;
-        let ids: Vec<_> = state
-            .current_voters
-            .iter()
-            .map(|one| one.replica_id)
-            .collect();
+        let ids: Vec<_> = state.current_voters.iter().map(|one| one.replica_id).collect();
         if !ids.contains(&node) {
-            return Err(refusal(
-                node,
-                ErrorCode::VoterNotFound,
-                format!("the voters are {ids:?}"),
-            ));
+            return Err(refusal(node, ErrorCode::VoterNotFound, format!("the voters are {ids:?}")));
         }
         let attempt = || async {
             let voters = self.describe_quorum().await?.0.current_voters;
@@ -50,11 +42,7 @@ impl Admin {
                     response.error_message.as_ref(),
                 )?;
             }
-            Ok(voters
-                .iter()
-                .map(|one| one.replica_id)
-                .filter(|id| *id != node)
-                .collect())
+            Ok(voters.iter().map(|one| one.replica_id).filter(|id| *id != node).collect())
         };
         self.client.patiently(attempt).await
     }
@@ -67,21 +55,12 @@ fn refusal(node: NodeId, code: ErrorCode, reason: String) -> ClientError {
 /// A missing majority is retriable, because some voters may not have fetched from a new leader yet.
 fn check_majority(voters: &[ReplicaState], node: NodeId) -> Result<(), ClientError> {
     // The leader's own entry has the leader's current time.
-    let now_ms = voters
-        .iter()
-        .map(|one| one.last_fetch_timestamp)
-        .fold(0, i64::max);
+    let now_ms = voters.iter().map(|one| one.last_fetch_timestamp).fold(0, i64::max);
     let others: Vec<_> = voters.iter().filter(|one| one.replica_id != node).collect();
-    let down = others
-        .iter()
-        .filter(|one| one.last_fetch_timestamp < now_ms - RESPONSIVE_MS);
+    let down = others.iter().filter(|one| one.last_fetch_timestamp < now_ms - RESPONSIVE_MS);
     let down: Vec<_> = down.map(|one| one.replica_id).collect();
     if others.is_empty() {
-        Err(refusal(
-            node,
-            ErrorCode::InvalidRequest,
-            "it is the only voter".to_owned(),
-        ))
+        Err(refusal(node, ErrorCode::InvalidRequest, "it is the only voter".to_owned()))
     } else if down.len() * 2 >= others.len() {
         let reason = format!(
             "the quorum would lose its majority; first start or remove the voters {down:?}"
@@ -106,13 +85,11 @@ mod tests {
             (&[9_000, 8_900, -1], false),
             (&[9_000], false),
         ] {
-            let voters = (1..)
-                .zip(fetch_times)
-                .map(|(replica_id, time)| ReplicaState {
-                    replica_id,
-                    last_fetch_timestamp: *time,
-                    ..Default::default()
-                });
+            let voters = (1..).zip(fetch_times).map(|(replica_id, time)| ReplicaState {
+                replica_id,
+                last_fetch_timestamp: *time,
+                ..Default::default()
+            });
             let result = check_majority(&voters.collect::<Vec<_>>(), 1);
             assert_eq!(result.is_ok(), is_allowed, "{fetch_times:?}");
         }

@@ -96,9 +96,8 @@ impl Client {
         let mut addresses: Vec<_> = cluster.brokers.values().map(|one| &one.address).collect();
         addresses.retain(|address| address.to_string() != except);
         for _ in 0..2 {
-            let learned = self
-                .ask_one_of(&mut addresses, |other| self.metadata_from(other, request))
-                .await;
+            let learned =
+                self.ask_one_of(&mut addresses, |other| self.metadata_from(other, request)).await;
             if learned.is_some() {
                 return learned;
             }
@@ -108,11 +107,8 @@ impl Client {
 
     /// Asks another broker in the background whether `leader` still leads its partitions of `topics`.
     pub(crate) fn verify_leader(&self, leader: &HostPort, topics: &[&str]) {
-        let (client, leader, request) = (
-            self.clone(),
-            leader.to_string(),
-            request(Some(named(topics)), false),
-        );
+        let (client, leader, request) =
+            (self.clone(), leader.to_string(), request(Some(named(topics)), false));
         odeon_kernel::spawn(
             async move { drop(client.metadata_from_other(&leader, &request).await) },
         );
@@ -133,10 +129,7 @@ impl Client {
         let index = self.rng().below(addresses.len() as u64);
         let address = addresses.swap_remove(usize::try_from(index).ok()?);
         let asked = async { ask(self.inner.pool.get(address).await?).await };
-        clock::timeout(&**self.clock(), RANDOM_BROKER_TIMEOUT, Box::pin(asked))
-            .await
-            .ok()?
-            .ok()
+        clock::timeout(&**self.clock(), RANDOM_BROKER_TIMEOUT, Box::pin(asked)).await.ok()?.ok()
     }
 
     /// Fetches a topic's metadata, without waiting for the topic to appear.
@@ -172,8 +165,7 @@ impl Client {
         let learned = self.learn(&usual, usual.call(request).await?, request);
         let other = match &learned {
             Err(error) if error.is_retriable() => {
-                self.ask_random_broker(|other| self.metadata_from(other, request))
-                    .await
+                self.ask_random_broker(|other| self.metadata_from(other, request)).await
             }
             Ok(_) if usual.is_stale() => self.metadata_from_other(usual.address(), request).await,
             _ => None,
@@ -233,10 +225,9 @@ pub(crate) fn found((cluster, errors): &Learned, name: &str) -> Result<Arc<Topic
 }
 
 pub(super) fn named(topics: &[&str]) -> Vec<MetadataRequestTopic> {
-    let topics = topics.iter().map(|name| MetadataRequestTopic {
-        name: Some((*name).to_owned()),
-        ..Default::default()
-    });
+    let topics = topics
+        .iter()
+        .map(|name| MetadataRequestTopic { name: Some((*name).to_owned()), ..Default::default() });
     topics.collect()
 }
 
@@ -244,9 +235,5 @@ pub(super) fn request(
     topics: Option<Vec<MetadataRequestTopic>>,
     auto_create: bool,
 ) -> MetadataRequest {
-    MetadataRequest {
-        topics,
-        allow_auto_topic_creation: auto_create,
-        ..Default::default()
-    }
+    MetadataRequest { topics, allow_auto_topic_creation: auto_create, ..Default::default() }
 }

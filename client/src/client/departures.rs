@@ -42,12 +42,7 @@ impl Departures {
         if seen.len() > MAX_REMEMBERED {
             seen.clear();
         }
-        seen.extend(
-            cluster
-                .brokers
-                .values()
-                .map(|one| (one.id, one.address.clone())),
-        );
+        seen.extend(cluster.brokers.values().map(|one| (one.id, one.address.clone())));
     }
 }
 
@@ -96,9 +91,7 @@ pub(crate) fn is_lookup(api: ApiKey) -> bool {
 fn has_departed(client: Client, address: &str, api: ApiKey) -> BoxFuture<'_, bool> {
     Box::pin(async move {
         let state = &client.inner.departures;
-        let was_listed = locks::lock(&state.seen)
-            .values()
-            .any(|one| one.to_string() == address);
+        let was_listed = locks::lock(&state.seen).values().any(|one| one.to_string() == address);
         // A bootstrap address may be another name of a live broker.
         if !was_listed && !is_lookup(api) {
             return false;
@@ -106,19 +99,11 @@ fn has_departed(client: Client, address: &str, api: ApiKey) -> BoxFuture<'_, boo
         let mut valid_until = state.valid_until.lock().await;
         if client.clock().monotonic() >= *valid_until {
             let brokers_only = request(Some(Vec::new()), false);
-            if client
-                .metadata_from_other(address, &brokers_only)
-                .await
-                .is_none()
-            {
+            if client.metadata_from_other(address, &brokers_only).await.is_none() {
                 return false;
             }
             *valid_until = client.clock().monotonic() + RESULT_LIFETIME;
         }
-        !client
-            .cluster()
-            .brokers
-            .values()
-            .any(|one| one.address.to_string() == address)
+        !client.cluster().brokers.values().any(|one| one.address.to_string() == address)
     })
 }

@@ -17,14 +17,8 @@ type Properties = BTreeMap<String, String>;
 const JAAS: &str = "sasl.jaas.config";
 const LOGIN_HANDLER: &str = "sasl.login.callback.handler.class";
 /// The SASL keys that are honoured, with those of the token endpoint. Any other is an error if the client uses SASL.
-const SASL_KEYS: [&str; 6] = [
-    JAAS,
-    LOGIN_HANDLER,
-    "sasl.mechanism",
-    "sasl.mechanisms",
-    "sasl.username",
-    "sasl.password",
-];
+const SASL_KEYS: [&str; 6] =
+    [JAAS, LOGIN_HANDLER, "sasl.mechanism", "sasl.mechanisms", "sasl.username", "sasl.password"];
 
 impl ClientConfig {
     /// Reads the properties of a Kafka client: those that the fields of this struct name, `security.protocol`, and the
@@ -72,9 +66,7 @@ impl ClientConfig {
         for (key, value) in properties {
             let value = value.trim();
             let millis = || {
-                let parsed = value
-                    .parse::<u32>()
-                    .map(|ms| Duration::from_millis(ms.into()));
+                let parsed = value.parse::<u32>().map(|ms| Duration::from_millis(ms.into()));
                 parsed.map_err(|_| invalid(key, "must be a number of milliseconds"))
             };
             match key.as_str() {
@@ -102,9 +94,7 @@ impl ClientConfig {
                 _ => ignored.push(key.clone()),
             }
         }
-        config.tls = uses_tls
-            .then(|| TlsConfig::from_properties(properties))
-            .transpose()?;
+        config.tls = uses_tls.then(|| TlsConfig::from_properties(properties)).transpose()?;
         config.sasl = uses_sasl.then(|| sasl(properties)).transpose()?;
         Ok((config, ignored))
     }
@@ -167,10 +157,9 @@ pub(crate) fn login_module(properties: &Properties) -> Result<Option<LoginModule
         .map_err(|_| invalid(JAAS, "must have exactly one login module"))?;
     match [PLAIN_MODULE, SCRAM_MODULE, OAUTHBEARER_MODULE].contains(&&*module.class) {
         true => Ok(Some(module)),
-        false => Err(invalid(
-            JAAS,
-            &format!("Odeon cannot load the login module {}", module.class),
-        )),
+        false => {
+            Err(invalid(JAAS, &format!("Odeon cannot load the login module {}", module.class)))
+        }
     }
 }
 
@@ -207,10 +196,7 @@ mod tests {
             ("config.providers=env", "config.providers"),
         ] {
             let error = read(&format!("{valid}\n{line}")).unwrap_err().to_string();
-            assert!(
-                error.contains(key) && !error.contains("hunter2"),
-                "{line}: {error}"
-            );
+            assert!(error.contains(key) && !error.contains("hunter2"), "{line}: {error}");
         }
     }
 }

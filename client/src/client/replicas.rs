@@ -32,10 +32,7 @@ impl Client {
         let mut topics: BTreeMap<NodeId, BTreeSet<Arc<str>>> = BTreeMap::new();
         for partition in partitions {
             for replica in live_replicas(&cluster, partition) {
-                topics
-                    .entry(replica)
-                    .or_default()
-                    .insert(Arc::clone(&partition.topic));
+                topics.entry(replica).or_default().insert(Arc::clone(&partition.topic));
             }
         }
         let asks = topics.into_iter().map(|(replica, topics)| async move {
@@ -60,9 +57,7 @@ impl Client {
     ) -> Result<(), ClientError> {
         let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
         let request = request(Some(named(&names)), false);
-        self.metadata_from(self.broker(broker).await?, &request)
-            .await
-            .map(drop)
+        self.metadata_from(self.broker(broker).await?, &request).await.map(drop)
     }
 }
 
@@ -70,7 +65,5 @@ impl Client {
 fn live_replicas(cluster: &Cluster, partition: &TopicPartition) -> BTreeSet<NodeId> {
     let known = cluster.last_known_partition(partition).into_iter();
     let replicas = known.flat_map(|known| known.replicas.iter().copied().chain(known.leader));
-    replicas
-        .filter(|replica| cluster.brokers.contains_key(replica))
-        .collect()
+    replicas.filter(|replica| cluster.brokers.contains_key(replica)).collect()
 }

@@ -31,12 +31,7 @@ pub(crate) struct Pending<R> {
 
 impl<R: Request> Pending<R> {
     pub(super) fn new(answer: Answer, version: i16, connection: Connection) -> Self {
-        Self {
-            answer,
-            version,
-            connection,
-            request: PhantomData,
-        }
+        Self { answer, version, connection, request: PhantomData }
     }
 
     /// Waits for the response.
@@ -84,10 +79,7 @@ impl Connection {
     ) -> Result<T, ClientError> {
         let (options, link) = (&self.inner.options, &self.inner.link);
         let waiting = self.timeout_unthrottled(timeout, answer);
-        let waited = options
-            .departures
-            .guard(&*options.clock, &link.address, api, waiting)
-            .await;
+        let waited = options.departures.guard(&*options.clock, &link.address, api, waiting).await;
         let closed = |reason| {
             link.fail(reason);
             link.failure()
@@ -109,10 +101,7 @@ impl Connection {
             Err(_) => {
                 let what = format!("the response to {api:?} from {}", self.address());
                 link.fail(format!("the {api:?} request timed out"));
-                Err(ClientError::Timeout {
-                    what,
-                    timeout_ms: timeout.as_millis(),
-                })
+                Err(ClientError::Timeout { what, timeout_ms: timeout.as_millis() })
             }
         }
     }

@@ -24,9 +24,7 @@ pub(super) async fn authenticate(
     connection: &Connection,
     sasl: &Sasl,
 ) -> Result<Option<Duration>, ClientError> {
-    let request = SaslHandshakeRequest {
-        mechanism: sasl.name().to_owned(),
-    };
+    let request = SaslHandshakeRequest { mechanism: sasl.name().to_owned() };
     let answer = connection.call(&request).await?;
     if answer.error_code != 0 {
         let offered = format!("the broker supports {}", answer.mechanisms.join(", "));
@@ -61,9 +59,7 @@ pub(super) async fn authenticate(
             let limit = options.connect_timeout;
             let token = clock::timeout(&*options.clock, limit, tokens()).await;
             let token = token.map_err(|_| {
-                nonsense(format!(
-                    "the OAuth token provider timed out after {limit:?}"
-                ))
+                nonsense(format!("the OAuth token provider timed out after {limit:?}"))
             })?;
             let token = token
                 .map_err(|error| nonsense(format!("the OAuth token provider failed: {error}")))?;
@@ -84,10 +80,7 @@ async fn say(
     connection: &Connection,
     message: String,
 ) -> Result<SaslAuthenticateResponse, ClientError> {
-    let request = SaslAuthenticateRequest {
-        auth_bytes: message.into(),
-        ..Default::default()
-    };
+    let request = SaslAuthenticateRequest { auth_bytes: message.into(), ..Default::default() };
     let answer = connection.call(&request).await?;
     let what = || "authenticate".to_owned();
     check(what, answer.error_code, answer.error_message.as_ref())?;

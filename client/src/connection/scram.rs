@@ -43,11 +43,7 @@ impl Scram {
     /// `nonce` is random, and without commas.
     pub(super) fn new(hash: ScramHash, username: &str, nonce: String) -> Self {
         let name = escape_name(username);
-        Self {
-            hash,
-            opening: format!("n={name},r={nonce}"),
-            nonce,
-        }
+        Self { hash, opening: format!("n={name},r={nonce}"), nonce }
     }
 
     /// Marks the credentials as those of a delegation token (KIP-48).
@@ -85,10 +81,7 @@ impl Scram {
         let salted = self.hash.salted_password(password, &salt, iterations);
         let proof = self.hash.client_proof(&salted, signed.as_bytes());
         let signature = self.hash.keys(&salted).server_signature(signed.as_bytes());
-        Ok(Answer {
-            message: format!("{unproved},p={}", BASE64_STANDARD.encode(proof)),
-            signature,
-        })
+        Ok(Answer { message: format!("{unproved},p={}", BASE64_STANDARD.encode(proof)), signature })
     }
 }
 
@@ -121,11 +114,7 @@ mod tests {
     }
 
     fn credentials() -> Credentials {
-        Credentials {
-            username: "user".to_owned(),
-            password: "pencil".to_owned(),
-            is_token: false,
-        }
+        Credentials { username: "user".to_owned(), password: "pencil".to_owned(), is_token: false }
     }
 
     /// The first is that of RFC 7677.
@@ -183,10 +172,7 @@ mod tests {
             "r=abcdef,s=c2FsdA==,i=4000000000",
             "m=x,r=abcdef,s=c2FsdA==,i=4096",
         ] {
-            assert!(
-                scram.answer(&credentials(), challenge).is_err(),
-                "{challenge}"
-            );
+            assert!(scram.answer(&credentials(), challenge).is_err(), "{challenge}");
         }
     }
 }

@@ -72,9 +72,7 @@ impl Connection {
             if result.is_ok() || until.is_zero() {
                 return result;
             }
-            left = until
-                .saturating_add(timeout)
-                .saturating_sub(clock.monotonic());
+            left = until.saturating_add(timeout).saturating_sub(clock.monotonic());
             if left.is_zero() {
                 return result;
             }

@@ -48,7 +48,5 @@ impl Tls {
 }
 
 pub(super) fn is_tls_error(error: &io::Error) -> bool {
-    error
-        .get_ref()
-        .is_some_and(|cause| cause.is::<rustls::Error>())
+    error.get_ref().is_some_and(|cause| cause.is::<rustls::Error>())
 }

@@ -43,12 +43,8 @@ impl BrokerVersions {
         let ranges = response.api_keys.iter();
         let features = response.finalized_features.into_iter();
         Self {
-            ranges: ranges
-                .map(|api| (api.api_key, (api.min_version, api.max_version)))
-                .collect(),
-            features: features
-                .map(|feature| (feature.name, feature.max_version_level))
-                .collect(),
+            ranges: ranges.map(|api| (api.api_key, (api.min_version, api.max_version))).collect(),
+            features: features.map(|feature| (feature.name, feature.max_version_level)).collect(),
         }
     }
 }
@@ -78,26 +74,17 @@ pub(super) async fn negotiate(connection: &Connection) -> Result<BrokerVersions,
     loop {
         let timeout = connection.inner.options.request_timeout;
         let answer = connection.submit_frame(&request(version), version)?;
-        let frame = connection
-            .wait_for(ApiKey::ApiVersions, answer, timeout)
-            .await?;
+        let frame = connection.wait_for(ApiKey::ApiVersions, answer, timeout).await?;
         // Behind the correlation id stands the error code, in every version.
-        let code = frame
-            .get(4..6)
-            .and_then(|bytes| bytes.first_chunk().copied());
-        let code = code.map_or(ErrorCode::None, |bytes| {
-            ErrorCode::from_code(i16::from_be_bytes(bytes))
-        });
+        let code = frame.get(4..6).and_then(|bytes| bytes.first_chunk().copied());
+        let code =
+            code.map_or(ErrorCode::None, |bytes| ErrorCode::from_code(i16::from_be_bytes(bytes)));
         if code == ErrorCode::UnsupportedVersion && version > 0 {
             version = 0;
             continue;
         }
         if code.is_error() {
-            return Err(ClientError::refused(
-                "negotiate API versions",
-                code.code(),
-                None,
-            ));
+            return Err(ClientError::refused("negotiate API versions", code.code(), None));
         }
         let (_, response) = decode_response::<ApiVersionsRequest>(frame, version)
             .map_err(|error| ClientError::malformed(&Arc::clone(connection.address()), &error))?;

@@ -73,15 +73,10 @@ pub(super) type Assignment = BTreeMap<String, Vec<TopicPartition>>;
 pub(super) fn assign(subscribers: &[Subscriber], partitions: &BTreeMap<String, u32>) -> Assignment {
     let mut ranked: Vec<_> = subscribers.iter().collect();
     ranked.sort_by_key(|one| one.rank());
-    let mut assignment: Assignment = ranked
-        .iter()
-        .map(|one| (one.member_id.clone(), Vec::new()))
-        .collect();
+    let mut assignment: Assignment =
+        ranked.iter().map(|one| (one.member_id.clone(), Vec::new())).collect();
     for (topic, count) in partitions {
-        let wanting: Vec<_> = ranked
-            .iter()
-            .filter(|one| one.topics.contains(topic))
-            .collect();
+        let wanting: Vec<_> = ranked.iter().filter(|one| one.topics.contains(topic)).collect();
         let Ok(members) = u32::try_from(wanting.len()) else {
             continue;
         };
@@ -112,10 +107,7 @@ pub(super) fn encode_subscription(
     let mut topics = topics.to_vec();
     topics.sort_unstable();
     let owned = by_topic(owned.iter().map(|one| (one, one.partition))).into_iter();
-    let owned = owned.map(|(name, partitions)| OwnedTopic {
-        topic: name.to_string(),
-        partitions,
-    });
+    let owned = owned.map(|(name, partitions)| OwnedTopic { topic: name.to_string(), partitions });
     let mut subscription = ConsumerProtocolSubscription {
         topics,
         owned_partitions: owned.collect(),
@@ -134,14 +126,10 @@ pub(super) fn encode_subscription(
 pub(super) fn encode_assignment(partitions: &[TopicPartition]) -> Result<Bytes, EncodeError> {
     let indexes = partitions.iter().map(|one| (one, one.partition));
     let topics = by_topic(indexes).into_iter();
-    let topics = topics.map(|(name, partitions)| AssignedTopic {
-        topic: name.to_string(),
-        partitions,
-    });
-    let assignment = ConsumerProtocolAssignment {
-        assigned_partitions: topics.collect(),
-        ..Default::default()
-    };
+    let topics =
+        topics.map(|(name, partitions)| AssignedTopic { topic: name.to_string(), partitions });
+    let assignment =
+        ConsumerProtocolAssignment { assigned_partitions: topics.collect(), ..Default::default() };
     encode(&assignment, 1)
 }
 
@@ -172,10 +160,7 @@ pub(crate) fn encode<M: Message>(message: &M, version: i16) -> Result<Bytes, Enc
     encoder.i16(version);
     message.encode(&mut encoder, version)?;
     let mut bytes = BytesMut::new();
-    encoder
-        .finish()
-        .iter()
-        .for_each(|segment| bytes.extend_from_slice(segment));
+    encoder.finish().iter().for_each(|segment| bytes.extend_from_slice(segment));
     Ok(bytes.freeze())
 }
 
@@ -206,18 +191,12 @@ mod tests {
             let texts: Vec<_> = partitions.iter().map(ToString::to_string).collect();
             texts.join(" ")
         };
-        assignment
-            .iter()
-            .map(|(id, partitions)| (id.clone(), show(partitions)))
-            .collect()
+        assignment.iter().map(|(id, partitions)| (id.clone(), show(partitions))).collect()
     }
 
     #[test]
     fn the_first_members_get_what_does_not_divide() {
-        let members = [
-            member("b", None, &["t", "u"]),
-            member("a", None, &["t", "u"]),
-        ];
+        let members = [member("b", None, &["t", "u"]), member("a", None, &["t", "u"])];
         let partitions = [("t".to_owned(), 3), ("u".to_owned(), 2)].into();
         let expected = [("a", "t-0 t-1 u-0"), ("b", "t-2 u-1")];
         for (got, want) in zip(shown(&assign(&members, &partitions)), expected) {
@@ -227,11 +206,8 @@ mod tests {
 
     #[test]
     fn members_without_a_share_are_listed_with_nothing() {
-        let members = [
-            member("a", None, &["t"]),
-            member("b", None, &["t"]),
-            member("c", None, &[]),
-        ];
+        let members =
+            [member("a", None, &["t"]), member("b", None, &["t"]), member("c", None, &[])];
         let assignment = assign(&members, &[("t".to_owned(), 1)].into());
         let sizes: Vec<_> = assignment.values().map(Vec::len).collect();
         assert_eq!(sizes, [1, 0, 0]);

@@ -75,9 +75,7 @@ impl Consumer {
         if let Err(error) = self.end_commit().await {
             tracing::debug!(%error, group = self.group_id(), "the previous offset commit failed");
         }
-        self.begin_commit()?
-            .commit(&offsets, &self.topic_ids())
-            .await
+        self.begin_commit()?.commit(&offsets, &self.topic_ids()).await
     }
 
     /// Commits the current positions in the background. First waits for the previous background commit and
@@ -224,10 +222,7 @@ impl Consumer {
             let limit = TROUBLE / 2;
             let result = clock::timeout(&*clock, limit, self.commit_at(starts.to_vec())).await;
             let result = result.unwrap_or_else(|_| {
-                Err(ClientError::timeout(
-                    "the commit of the starting offset",
-                    limit,
-                ))
+                Err(ClientError::timeout("the commit of the starting offset", limit))
             });
             for (partition, _) in starts {
                 let Some(position) = self.positions.get_mut(partition) else {

@@ -140,11 +140,7 @@ impl OffsetReset {
             Self::Latest => Ok(Start::Find(OffsetSpec::Latest)),
             Self::Error => {
                 let code = ErrorCode::OffsetOutOfRange.code();
-                Err(ClientError::refused(
-                    format!("read {partition}"),
-                    code,
-                    None,
-                ))
+                Err(ClientError::refused(format!("read {partition}"), code, None))
             }
         }
     }

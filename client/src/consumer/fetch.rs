@@ -182,18 +182,12 @@ pub(super) fn read(
     config: &ConsumerConfig,
     max_bytes: usize,
 ) -> Result<Read, RecordsError> {
-    let mut read = Read {
-        next: fetched.asked,
-        ..Read::default()
-    };
+    let mut read = Read { next: fetched.asked, ..Read::default() };
     let mut transactions = Transactions::new(fetched, config.isolation);
     let mut bytes = 0;
     for batch in &fetched.batches {
         let count = read.records.len();
-        let epoch = batch
-            .as_ref()
-            .ok()
-            .map(|(header, _)| header.partition_leader_epoch);
+        let epoch = batch.as_ref().ok().map(|(header, _)| header.partition_leader_epoch);
         if max_bytes != usize::MAX && count > 0 && epoch != read.epoch {
             break;
         }
@@ -279,10 +273,7 @@ impl Transactions {
             Isolation::ReadUncommitted => Vec::new(),
         };
         to_come.sort_by_key(|one| std::cmp::Reverse(one.first_offset));
-        Self {
-            to_come,
-            aborted: HashSet::new(),
-        }
+        Self { to_come, aborted: HashSet::new() }
     }
 
     /// Takes the next batch into account. Returns whether its records are for the application.

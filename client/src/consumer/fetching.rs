@@ -108,10 +108,7 @@ impl Consumer {
         let served = self.served.get(&node);
         let config = ConsumerConfig {
             max_bytes: self.config.max_bytes.min(self.limits.response_bytes),
-            max_partition_bytes: self
-                .config
-                .max_partition_bytes
-                .min(self.limits.partition_bytes),
+            max_partition_bytes: self.config.max_partition_bytes.min(self.limits.partition_bytes),
             ..self.config.clone()
         };
         let (mut request, newest) = fetch::build(&wanted, served, &cluster, &config);
@@ -133,12 +130,7 @@ impl Consumer {
             };
             let answer = answer.await;
             // Sending fails only if the consumer was dropped.
-            let _ = done.send(Done {
-                node,
-                wanted,
-                cluster,
-                answer,
-            });
+            let _ = done.send(Done { node, wanted, cluster, answer });
         });
     }
 
@@ -255,10 +247,8 @@ impl Consumer {
             }
             return Err(error);
         }
-        let (group, partition) = (
-            self.group_id(),
-            wanted.keys().next().map(tracing::field::display),
-        );
+        let (group, partition) =
+            (self.group_id(), wanted.keys().next().map(tracing::field::display));
         tracing::debug!(%error, group, partition, partitions = wanted.len(), broker, "fetch request failed; retrying");
         for partition in wanted.keys() {
             self.client.forget_topic(&partition.topic);
@@ -276,12 +266,7 @@ impl Consumer {
             let request = session.close_request()?;
             Some(async move { client.broker(*node).await?.call(&request).await })
         });
-        let _ = clock::timeout(
-            &**client.clock(),
-            CLOSE_SESSIONS_TIMEOUT,
-            join_all(requests),
-        )
-        .await;
+        let _ = clock::timeout(&**client.clock(), CLOSE_SESSIONS_TIMEOUT, join_all(requests)).await;
     }
 
     /// Resumes where the log was truncated, after the election of a leader that lacked the later records.
@@ -300,10 +285,8 @@ impl Consumer {
         }
         if self.config.reset == OffsetReset::Error {
             self.put_off(partition, self.client.config().retry_backoff_max);
-            let (code, message) = (
-                ErrorCode::OffsetOutOfRange,
-                format!("the log was truncated at offset {cut_at}"),
-            );
+            let (code, message) =
+                (ErrorCode::OffsetOutOfRange, format!("the log was truncated at offset {cut_at}"));
             let what = format!("read {partition}");
             return Err(ClientError::refused(what, code.code(), Some(message)));
         }
@@ -357,10 +340,7 @@ impl Consumer {
             return Ok(Vec::new());
         }
         let read = fetch::read(fetched, &self.config, self.limits.decoded_bytes);
-        if read
-            .as_ref()
-            .map_or(true, |read| read.next < fetched.end().offset)
-        {
+        if read.as_ref().map_or(true, |read| read.next < fetched.end().offset) {
             // The rest is fetched again. A corrupt batch may have been damaged in transit.
             position.ahead = None;
         }

@@ -112,11 +112,7 @@ impl Consumer {
         let Some(position) = self.positions.get_mut(partition) else {
             return;
         };
-        if position
-            .outage
-            .get_or_insert(Outage::new(now))
-            .note_failure(now)
-        {
+        if position.outage.get_or_insert(Outage::new(now)).note_failure(now) {
             let group = self.group_id();
             tracing::warn!(%partition, group, %error, "cannot read the partition; the consumer keeps retrying");
         }

@@ -198,10 +198,7 @@ impl Group {
     pub(super) fn keeps(&self, partition: &TopicPartition) -> bool {
         let share = &self.ties.standing.borrow().share;
         self.is_continuous(share)
-            && share
-                .partitions
-                .as_ref()
-                .is_some_and(|all| all.contains(partition))
+            && share.partitions.as_ref().is_some_and(|all| all.contains(partition))
     }
 
     /// Completes when [`Group::must_rebalance`] is true.

@@ -37,9 +37,7 @@ impl LeaderCheck {
     /// Whether the consumer must not fetch from a leader in `leader_epoch` yet.
     fn is_needed(&self, position_epoch: LeaderEpoch, leader_epoch: LeaderEpoch) -> bool {
         self.is_leader_behind(position_epoch, leader_epoch)
-            || self
-                .rejected
-                .is_some_and(|(epoch, _)| epoch == leader_epoch)
+            || self.rejected.is_some_and(|(epoch, _)| epoch == leader_epoch)
     }
 
     fn is_leader_behind(&self, position_epoch: LeaderEpoch, leader_epoch: LeaderEpoch) -> bool {
@@ -96,9 +94,7 @@ impl Consumer {
         self.positions.get(partition).is_some_and(|position| {
             let position_epoch = position.wanted().map_or(-1, |place| place.epoch);
             let leader_epoch = self.client.cluster().leader_epoch(partition);
-            position
-                .leader_check
-                .is_needed(position_epoch, leader_epoch)
+            position.leader_check.is_needed(position_epoch, leader_epoch)
         })
     }
 

@@ -16,11 +16,8 @@ pub(crate) struct FetchLimits {
 }
 
 impl FetchLimits {
-    pub(super) const NONE: Self = Self {
-        response_bytes: usize::MAX,
-        partition_bytes: usize::MAX,
-        decoded_bytes: usize::MAX,
-    };
+    pub(super) const NONE: Self =
+        Self { response_bytes: usize::MAX, partition_bytes: usize::MAX, decoded_bytes: usize::MAX };
 }
 
 impl Consumer {
@@ -43,9 +40,7 @@ impl Consumer {
 
     /// The leader epoch of a partition's last poll, or -1.
     pub(crate) fn polled_epoch(&self, partition: &TopicPartition) -> LeaderEpoch {
-        self.positions
-            .get(partition)
-            .map_or(-1, |position| position.epoch)
+        self.positions.get(partition).map_or(-1, |position| position.epoch)
     }
 
     /// Moves a position back into its last poll. Unlike after a seek, a truncation of the log is still detected.

@@ -67,10 +67,7 @@ impl Consumer {
     /// Subscribes on behalf of a [`Subscription`](crate::Subscription) or a sink, which commit only processed records.
     #[doc(hidden)]
     pub fn subscribe_managed(&mut self, group: &GroupConfig) {
-        self.subscribe(GroupConfig {
-            auto_commit_interval: None,
-            ..group.clone()
-        });
+        self.subscribe(GroupConfig { auto_commit_interval: None, ..group.clone() });
         self.commits_starts = true;
     }
 
@@ -83,9 +80,7 @@ impl Consumer {
 
     /// Whether the group is taking an assigned partition away.
     pub(crate) fn is_revoked(&self, partition: &TopicPartition) -> bool {
-        self.group
-            .as_ref()
-            .is_some_and(|group| !group.keeps(partition))
+        self.group.as_ref().is_some_and(|group| !group.keeps(partition))
     }
 
     pub(super) fn unsubscribe(&mut self) -> Option<PendingLeave> {
@@ -157,19 +152,15 @@ impl Consumer {
         const GRACE: Duration = Duration::from_secs(1);
         let group = self.group_id().map(str::to_owned);
         if self.is_member()
-            && let Err(error) = deadline
-                .run(2 * GRACE, "the coordinator", self.commit_at(offsets))
-                .await
+            && let Err(error) =
+                deadline.run(2 * GRACE, "the coordinator", self.commit_at(offsets)).await
         {
             tracing::warn!(%error, group, "the last offset commit failed; records may be delivered again");
         }
         if let Some(mut pending_leave) = self.unsubscribe() {
-            let revoked = deadline
-                .run(GRACE, "the rebalance listener", pending_leave.revoke())
-                .await;
-            let left = deadline
-                .run(GRACE, "the coordinator", pending_leave.group.leave())
-                .await;
+            let revoked =
+                deadline.run(GRACE, "the rebalance listener", pending_leave.revoke()).await;
+            let left = deadline.run(GRACE, "the coordinator", pending_leave.group.leave()).await;
             if let Err(error) = revoked.and(left) {
                 tracing::warn!(%error, group, "failed to leave the consumer group cleanly");
             }
@@ -303,11 +294,7 @@ impl Consumer {
             let is_continuous = group.is_continuous(&share);
             let partitions = share.partitions.clone().unwrap_or_default();
             let is_kept = |one: &TopicPartition| is_continuous && partitions.contains(one);
-            if self
-                .positions
-                .iter()
-                .any(|(one, position)| position.is_in_use && !is_kept(one))
-            {
+            if self.positions.iter().any(|(one, position)| position.is_in_use && !is_kept(one)) {
                 break;
             }
             let gone = self.positions.keys().filter(|one| !is_kept(one));
@@ -349,10 +336,7 @@ impl Consumer {
 
     /// Notifies the listener and waits for it. If this is cancelled, the next poll waits instead.
     async fn notify_listener(&mut self, change: Rebalance) {
-        self.listener_call = self
-            .group
-            .as_ref()
-            .and_then(|group| group.notify_listener(change));
+        self.listener_call = self.group.as_ref().and_then(|group| group.notify_listener(change));
         self.wait_for_listener().await;
     }
 

@@ -50,17 +50,12 @@ impl FetchSession {
         }
         for topic in &mut request.topics {
             let mut old = before.get_mut(&topic.topic);
-            let new = self
-                .topics
-                .entry(topic.topic.clone())
-                .or_insert_with(|| SessionTopic {
-                    id: topic.topic_id,
-                    partitions: BTreeMap::new(),
-                });
+            let new = self.topics.entry(topic.topic.clone()).or_insert_with(|| SessionTopic {
+                id: topic.topic_id,
+                partitions: BTreeMap::new(),
+            });
             topic.partitions.retain(|wanted| {
-                let old = old
-                    .as_mut()
-                    .and_then(|old| old.partitions.remove(&wanted.partition));
+                let old = old.as_mut().and_then(|old| old.partitions.remove(&wanted.partition));
                 let partition = SessionPartition {
                     sent: wanted.clone(),
                     high_watermark: old.as_ref().and_then(|old| old.high_watermark),
@@ -70,9 +65,7 @@ impl FetchSession {
             });
         }
         request.topics.retain(|topic| !topic.partitions.is_empty());
-        let removed = before
-            .into_iter()
-            .filter(|(_, topic)| !topic.partitions.is_empty());
+        let removed = before.into_iter().filter(|(_, topic)| !topic.partitions.is_empty());
         let removed = removed.map(|(name, topic)| ForgottenTopic {
             topic: name,
             topic_id: topic.id,
@@ -129,11 +122,7 @@ impl FetchSession {
     }
 
     pub(super) fn high_watermark(&self, of: &TopicPartition) -> Option<Offset> {
-        self.topics
-            .get(&*of.topic)?
-            .partitions
-            .get(&of.partition)?
-            .high_watermark
+        self.topics.get(&*of.topic)?.partitions.get(&of.partition)?.high_watermark
     }
 
     /// Returns the request that closes the session, if there is one.

@@ -13,9 +13,7 @@ impl Consumer {
             if self.config.reset == OffsetReset::Error {
                 // Seeking is how the application accepts a recreated topic.
                 let cluster = self.client.cluster();
-                position
-                    .topic_id
-                    .take_if(|id| cluster.is_recreated(&partition.topic, *id));
+                position.topic_id.take_if(|id| cluster.is_recreated(&partition.topic, *id));
             }
             self.buffered.retain(|one| one.partition != *partition);
         }

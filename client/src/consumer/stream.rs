@@ -33,14 +33,8 @@ struct Reader {
 impl Consumer {
     /// Turns the consumer into a stream of its records. Subscribe or assign partitions first.
     pub fn stream(self) -> RecordStream {
-        let reader = Reader {
-            consumer: self,
-            records: Default::default(),
-        };
-        RecordStream {
-            reader: Arc::new(Mutex::new(reader)),
-            next: None,
-        }
+        let reader = Reader { consumer: self, records: Default::default() };
+        RecordStream { reader: Arc::new(Mutex::new(reader)), next: None }
     }
 }
 
@@ -86,8 +80,7 @@ impl Reader {
 
     fn rewind(&mut self) {
         if let Some(first) = std::mem::take(&mut self.records).next() {
-            self.consumer
-                .seek(&first.partition, Start::At(first.offset));
+            self.consumer.seek(&first.partition, Start::At(first.offset));
         }
     }
 }

@@ -97,18 +97,12 @@ fn versions() -> ApiVersionsResponse {
         ..Default::default()
     };
     let keys = [ApiKey::ApiVersions, ApiKey::Metadata, ApiKey::Fetch];
-    ApiVersionsResponse {
-        api_keys: keys.map(version).into(),
-        ..Default::default()
-    }
+    ApiVersionsResponse { api_keys: keys.map(version).into(), ..Default::default() }
 }
 
 /// A consumer that has heard of the cluster from the first broker.
 async fn consumer() -> Consumer {
-    let address = HostPort {
-        host: HOST.to_owned(),
-        port: 1,
-    };
+    let address = HostPort { host: HOST.to_owned(), port: 1 };
     let client = Client::with_config(ClientConfig {
         transport: Some(Arc::new(Brokers)),
         metadata_max_age: Duration::from_millis(1),
@@ -130,10 +124,7 @@ async fn a_group_that_commits_by_itself_leaves_nothing_to_transactions() {
     let mut consumer = consumer().await;
     consumer.subscribe(GroupConfig::new("copiers", vec!["t".to_owned()]));
     let refused = consumer.group_metadata();
-    assert!(
-        matches!(refused, Err(ClientError::InvalidConfig(_))),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(ClientError::InvalidConfig(_))), "{refused:?}");
     consumer.subscribe(GroupConfig {
         auto_commit_interval: None,
         ..GroupConfig::new("copiers", vec!["t".to_owned()])

@@ -19,9 +19,7 @@ impl Consumer {
 
     pub(super) fn topic_ids(&self) -> TopicIds {
         let positions = self.positions.iter();
-        positions
-            .filter_map(|(partition, one)| Some((partition.clone(), one.topic_id?)))
-            .collect()
+        positions.filter_map(|(partition, one)| Some((partition.clone(), one.topic_id?))).collect()
     }
 
     /// Removes the results that come from another topic than their positions, and resets those positions. `cluster`
@@ -32,21 +30,17 @@ impl Consumer {
         cluster: &Cluster,
     ) -> Result<(), ClientError> {
         let mut failure = None;
-        results.retain(
-            |Fetched {
-                 partition, code, ..
-             }| {
-                if matches!(code, ErrorCode::None | ErrorCode::OffsetOutOfRange)
-                    && let Some(id) = cluster.topic_id(&partition.topic)
-                    && let Some(position) = self.positions.get_mut(partition)
-                    && *position.topic_id.get_or_insert(id) != id
-                {
-                    failure = self.follow_recreated(partition, id).err();
-                    return false;
-                }
-                true
-            },
-        );
+        results.retain(|Fetched { partition, code, .. }| {
+            if matches!(code, ErrorCode::None | ErrorCode::OffsetOutOfRange)
+                && let Some(id) = cluster.topic_id(&partition.topic)
+                && let Some(position) = self.positions.get_mut(partition)
+                && *position.topic_id.get_or_insert(id) != id
+            {
+                failure = self.follow_recreated(partition, id).err();
+                return false;
+            }
+            true
+        });
         failure.map_or(Ok(()), Err)
     }
 

@@ -17,9 +17,7 @@ pub(crate) struct FailedBatches(Mutex<BTreeMap<(String, TopicPartition), u32>>);
 
 impl FailedBatches {
     pub(super) fn note_failure(&self, group: &str, partition: &TopicPartition) {
-        *locks::lock(&self.0)
-            .entry((group.to_owned(), partition.clone()))
-            .or_default() += 1;
+        *locks::lock(&self.0).entry((group.to_owned(), partition.clone())).or_default() += 1;
     }
 
     pub(super) fn note_success(&self, group: &str, partition: &TopicPartition) {

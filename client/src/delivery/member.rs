@@ -95,16 +95,9 @@ impl Member {
             false => timeout,
         };
         self.drain(limit).await;
-        if let Some(Reply {
-            origin,
-            result: Err(reason),
-            ..
-        }) = self.failed.take()
-        {
+        if let Some(Reply { origin, result: Err(reason), .. }) = self.failed.take() {
             let group = &self.config.group.group_id;
-            self.client
-                .failed_batches()
-                .note_failure(group, &origin.partition);
+            self.client.failed_batches().note_failure(group, &origin.partition);
             let error = ClientError::Unprocessed {
                 partition: origin.partition,
                 offset: origin.offsets.start,
@@ -144,10 +137,7 @@ impl Member {
             let _ =
                 odeon_kernel::spawn(async move { previous.close_by(Vec::new(), &deadline).await })
                     .await;
-            self.client
-                .clock()
-                .sleep(self.client.config().retry_backoff_max)
-                .await;
+            self.client.clock().sleep(self.client.config().retry_backoff_max).await;
         }
         Ok(())
     }
@@ -197,10 +187,7 @@ impl Member {
             // The error concerns one partition, and the others continue.
             Err(error) if self.consumer.is_member() && !self.consumer.must_rebalance() => {
                 tracing::warn!(%error, group = self.consumer.group_id(), "poll failed during delivery; retrying");
-                self.client
-                    .clock()
-                    .sleep(self.client.config().retry_backoff)
-                    .await;
+                self.client.clock().sleep(self.client.config().retry_backoff).await;
             }
             Err(error) => return Err(error),
         }
@@ -209,9 +196,7 @@ impl Member {
 
     fn delay_failing_partition(&mut self) {
         let group = &self.config.group.group_id;
-        if let Some(ConsumedRecord {
-            partition, offset, ..
-        }) = self.waiting.as_slice().first()
+        if let Some(ConsumedRecord { partition, offset, .. }) = self.waiting.as_slice().first()
             && !self.delayed.get(partition).is_some_and(Deadline::is_over)
             && let Some(delay) = self.client.failed_batches().delay(group, partition)
         {
@@ -226,18 +211,14 @@ impl Member {
     /// Returns the undelivered records to the consumer.
     fn rewind(&mut self) {
         if let Some(first) = std::mem::take(&mut self.waiting).next() {
-            self.consumer
-                .seek(&first.partition, Start::At(first.offset));
+            self.consumer.seek(&first.partition, Start::At(first.offset));
         }
     }
 
     fn deliver(&mut self) {
         while self.has_capacity() {
-            let records: Vec<_> = self
-                .waiting
-                .by_ref()
-                .take(self.config.max_records.max(1))
-                .collect();
+            let records: Vec<_> =
+                self.waiting.by_ref().take(self.config.max_records.max(1)).collect();
             let Some((first, last)) = records.first().zip(records.last()) else {
                 break;
             };
@@ -247,27 +228,20 @@ impl Member {
                 topic_id: self.consumer.topic_id(&partition),
                 offsets: first.offset..last.offset + 1,
             };
-            self.outstanding
-                .push(origin, self.recipient.send(Batch { partition, records }));
+            self.outstanding.push(origin, self.recipient.send(Batch { partition, records }));
         }
     }
 
     fn note(&mut self, reply: Reply) {
         if reply.result.is_err() {
-            if self
-                .failed
-                .as_ref()
-                .is_none_or(|failed| reply.sequence < failed.sequence)
-            {
+            if self.failed.as_ref().is_none_or(|failed| reply.sequence < failed.sequence) {
                 self.failed = Some(reply);
             }
         } else if !self.is_late {
             // Progress counts as a poll, because the next poll waits until the last one's records are delivered.
             self.consumer.attend();
             let partition = reply.origin.partition.clone();
-            self.client
-                .failed_batches()
-                .note_success(&self.config.group.group_id, &partition);
+            self.client.failed_batches().note_success(&self.config.group.group_id, &partition);
             self.acknowledged.insert(partition, reply.origin);
         }
         self.is_late &= self.outstanding.count > 0;

@@ -40,13 +40,7 @@ pub(super) struct Outstanding {
 impl Outstanding {
     pub(super) fn new() -> Self {
         let (sender, replies) = mpsc::unbounded_channel();
-        Self {
-            newest: BTreeMap::new(),
-            sender,
-            replies,
-            sequence: 0,
-            count: 0,
-        }
+        Self { newest: BTreeMap::new(), sender, replies, sequence: 0, count: 0 }
     }
 
     pub(super) fn push(&mut self, origin: Origin, processed: BoxFuture<'static, bool>) {
@@ -65,11 +59,7 @@ impl Outstanding {
                 Err(panic) => Err(format!("the recipient panicked: {panic}")),
             };
             let is_processed = result.is_ok();
-            let _ = sender.send(Reply {
-                origin,
-                sequence,
-                result,
-            });
+            let _ = sender.send(Reply { origin, sequence, result });
             is_processed
         });
         self.newest.insert(partition, (sequence, task));

@@ -29,18 +29,13 @@ pub(super) fn decode_subscriber(
 ) -> Result<Subscriber, ClientError> {
     let subscription: ConsumerProtocolSubscription = decode(bytes)
         .map_err(|error| ClientError::malformed(&"a group's member".into(), &error))?;
-    Ok(Subscriber {
-        member_id,
-        user_data: subscription.user_data.unwrap_or_default(),
-    })
+    Ok(Subscriber { member_id, user_data: subscription.user_data.unwrap_or_default() })
 }
 
 pub(super) fn encode_assignment(assignment: Assignment) -> Result<Bytes, ClientError> {
     let topics = by_topic(assignment.partitions.iter().map(|one| (one, one.partition))).into_iter();
-    let topics = topics.map(|(name, partitions)| AssignedTopic {
-        topic: name.to_string(),
-        partitions,
-    });
+    let topics =
+        topics.map(|(name, partitions)| AssignedTopic { topic: name.to_string(), partitions });
     let message = ConsumerProtocolAssignment {
         assigned_partitions: topics.collect(),
         user_data: Some(assignment.user_data),
@@ -55,12 +50,6 @@ pub(super) fn decode_assignment(bytes: Bytes) -> Result<Assignment, ClientError>
     }
     let message: ConsumerProtocolAssignment = decode(bytes)
         .map_err(|error| ClientError::malformed(&"the group's leader".into(), &error))?;
-    let topics = message
-        .assigned_partitions
-        .into_iter()
-        .map(|one| (one.topic, one.partitions));
-    Ok(Assignment::new(
-        partitions(topics).collect(),
-        message.user_data.unwrap_or_default(),
-    ))
+    let topics = message.assigned_partitions.into_iter().map(|one| (one.topic, one.partitions));
+    Ok(Assignment::new(partitions(topics).collect(), message.user_data.unwrap_or_default()))
 }

@@ -88,11 +88,7 @@ fn the_highest_epoch_survives_every_invalidation() {
         |cluster| cluster.forget("t"),
         Cluster::forget_all,
         |cluster| *cluster = merged(cluster, answer(0, 0, 3)),
-        |cluster| {
-            *cluster = cluster
-                .with(MetadataResponse::default(), true, Duration::ZERO)
-                .0
-        },
+        |cluster| *cluster = cluster.with(MetadataResponse::default(), true, Duration::ZERO).0,
     ];
     for invalidate in invalidations {
         let mut cluster = merged(&Cluster::default(), with_id(1, 5, 1));
@@ -105,19 +101,11 @@ fn the_highest_epoch_survives_every_invalidation() {
 
 #[test]
 fn a_recreated_topic_or_cluster_starts_with_its_own_epoch() {
-    let in_cluster = |id: &str, response| MetadataResponse {
-        cluster_id: Some(id.to_owned()),
-        ..response
-    };
+    let in_cluster =
+        |id: &str, response| MetadataResponse { cluster_id: Some(id.to_owned()), ..response };
     let cluster = merged(&Cluster::default(), in_cluster("a", with_id(1, 5, 1)));
-    assert_eq!(
-        epoch(&merged(&cluster, in_cluster("a", with_id(2, 0, 1)))),
-        0
-    );
-    assert_eq!(
-        epoch(&merged(&cluster, in_cluster("b", with_id(1, 0, 1)))),
-        0
-    );
+    assert_eq!(epoch(&merged(&cluster, in_cluster("a", with_id(2, 0, 1)))), 0);
+    assert_eq!(epoch(&merged(&cluster, in_cluster("b", with_id(1, 0, 1)))), 0);
 
     let mut without_ids = merged(&Cluster::default(), answer(5, 1, 0));
     without_ids.forget("t");
@@ -128,42 +116,25 @@ fn a_recreated_topic_or_cluster_starts_with_its_own_epoch() {
 fn a_leader_without_an_epoch_is_accepted() {
     let cluster = merged(&Cluster::default(), with_id(1, 5, 2));
     let cluster = merged(&cluster, with_id(1, -1, 1));
-    assert_eq!(
-        (epoch(&cluster), cluster.leader("t", 0).unwrap().0),
-        (-1, 1)
-    );
+    assert_eq!((epoch(&cluster), cluster.leader("t", 0).unwrap().0), (-1, 1));
 }
 
 #[test]
 fn a_stale_response_removes_neither_partitions_nor_brokers() {
     let mut current = with_id(1, 0, 1);
-    current.topics[0]
-        .partitions
-        .push(MetadataResponsePartition {
-            partition_index: 1,
-            leader_id: 2,
-            ..Default::default()
-        });
-    current.brokers.push(MetadataResponseBroker {
-        node_id: 2,
+    current.topics[0].partitions.push(MetadataResponsePartition {
+        partition_index: 1,
+        leader_id: 2,
         ..Default::default()
     });
+    current.brokers.push(MetadataResponseBroker { node_id: 2, ..Default::default() });
     let cluster = merged(&merged(&Cluster::default(), current), with_id(1, 0, 1));
     assert_eq!(cluster.leader("t", 1).unwrap().0, 2);
 }
 
 #[test]
 fn an_older_epoch_is_accepted_when_no_broker_has_reported_the_newer_one_for_long() {
-    let cluster = merged(
-        &merged(&Cluster::default(), with_id(1, 5, 1)),
-        with_id(1, 2, 1),
-    );
-    assert_eq!(
-        epoch(&cluster.with(with_id(1, 2, 1), false, STALE_LIMIT / 2).0),
-        5
-    );
-    assert_eq!(
-        epoch(&cluster.with(with_id(1, 2, 1), false, STALE_LIMIT).0),
-        2
-    );
+    let cluster = merged(&merged(&Cluster::default(), with_id(1, 5, 1)), with_id(1, 2, 1));
+    assert_eq!(epoch(&cluster.with(with_id(1, 2, 1), false, STALE_LIMIT / 2).0), 5);
+    assert_eq!(epoch(&cluster.with(with_id(1, 2, 1), false, STALE_LIMIT).0), 2);
 }

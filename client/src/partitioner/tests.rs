@@ -41,41 +41,24 @@ fn topic(leaders: &[Option<i32>]) -> Topic {
         isr: vec![1],
         offline_replicas: vec![],
     });
-    Topic {
-        name: "t".into(),
-        id: Uuid::ONE,
-        internal: false,
-        partitions: partitions.collect(),
-    }
+    Topic { name: "t".into(), id: Uuid::ONE, internal: false, partitions: partitions.collect() }
 }
 
 #[test]
 fn records_without_a_key_stay_together_for_a_batch() {
     let (rng, topic) = (Rng::from_seed(3), topic(&[Some(1), Some(1), None, Some(1)]));
     let mut sticky = Sticky::new();
-    let chosen: Vec<_> = (0..100)
-        .map(|_| sticky.choose(&topic, 10, 100, &rng).unwrap())
-        .collect();
+    let chosen: Vec<_> = (0..100).map(|_| sticky.choose(&topic, 10, 100, &rng).unwrap()).collect();
     for run in chosen.chunks(10) {
         assert!(run.iter().all(|one| one == &run[0]), "{chosen:?}");
     }
-    assert!(
-        chosen.chunks(10).is_sorted_by(|a, b| a[0] != b[0]),
-        "each batch moves on"
-    );
-    assert!(
-        !chosen.contains(&2),
-        "a partition without a leader is avoided"
-    );
+    assert!(chosen.chunks(10).is_sorted_by(|a, b| a[0] != b[0]), "each batch moves on");
+    assert!(!chosen.contains(&2), "a partition without a leader is avoided");
 }
 
 #[test]
 fn without_any_leader_records_are_spread_all_the_same() {
     let rng = Rng::from_seed(3);
-    assert!(
-        Sticky::new()
-            .choose(&topic(&[None, None]), 1, 1, &rng)
-            .is_some()
-    );
+    assert!(Sticky::new().choose(&topic(&[None, None]), 1, 1, &rng).is_some());
     assert!(Sticky::new().choose(&topic(&[]), 1, 1, &rng).is_none());
 }

@@ -150,11 +150,8 @@ impl Accumulator {
         }
         let usual = queue.usual_bytes.max(FIRST_BYTES).min(limit);
         let open = queue.batches.back_mut().filter(|last| !last.is_sealed());
-        let lack = open
-            .as_ref()
-            .map_or(usual.max(HEADER_BYTES + bytes), |last| {
-                last.lack(bytes, limit)
-            });
+        let lack =
+            open.as_ref().map_or(usual.max(HEADER_BYTES + bytes), |last| last.lack(bytes, limit));
         if lack > 0 {
             let Some(Room { permit, now }) = room.take() else {
                 return Ok(Appended::NeedsRoom(lack));
@@ -172,10 +169,7 @@ impl Accumulator {
                 news = true;
             }
         }
-        let last = queue
-            .batches
-            .back_mut()
-            .expect("a batch was just made sure of");
+        let last = queue.batches.back_mut().expect("a batch was just made sure of");
         let delivery = last.push(record)?;
         if last.size_bytes() >= limit {
             last.seal();
@@ -221,10 +215,7 @@ impl Accumulator {
             let Some(first) = queue.batches.front() else {
                 continue;
             };
-            wake_at(
-                &mut drained.wake,
-                first.created.saturating_add(rules.delivery_timeout),
-            );
+            wake_at(&mut drained.wake, first.created.saturating_add(rules.delivery_timeout));
             let due = queue.due(rules, hurry);
             if due > now {
                 wake_at(&mut drained.wake, due);
@@ -358,9 +349,7 @@ impl Accumulator {
         if let Some((place, stamp)) = self.places.get(&batch.partition).zip(batch.stamp)
             && let queue = &mut self.queues[*place]
             && queue.known == Some(stamp.identity.producer_id)
-            && queue
-                .gap
-                .is_none_or(|(identity, _)| identity != stamp.identity)
+            && queue.gap.is_none_or(|(identity, _)| identity != stamp.identity)
         {
             queue.gap = Some((stamp.identity, batch.order));
         }
@@ -368,14 +357,10 @@ impl Accumulator {
 
     /// Whether a batch cannot be stored under its stamp, whatever the outcomes of its attempts.
     pub(super) fn follows_gap(&self, batch: &Batch) -> bool {
-        let gap = self
-            .places
-            .get(&batch.partition)
-            .and_then(|place| self.queues[*place].gap);
-        gap.zip(batch.stamp)
-            .is_some_and(|((identity, order), stamp)| {
-                identity == stamp.identity && order < batch.order
-            })
+        let gap = self.places.get(&batch.partition).and_then(|place| self.queues[*place].gap);
+        gap.zip(batch.stamp).is_some_and(|((identity, order), stamp)| {
+            identity == stamp.identity && order < batch.order
+        })
     }
 
     /// Sequence numbers begin anew, under a new identity.

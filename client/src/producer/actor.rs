@@ -61,9 +61,7 @@ pub struct Produce(
 impl ProducerActor {
     /// Wraps a producer in an actor, which is not started yet.
     pub fn new(producer: Producer) -> Self {
-        Self {
-            producer: Arc::new(producer),
-        }
+        Self { producer: Arc::new(producer) }
     }
 }
 

@@ -138,18 +138,10 @@ impl Batch {
     }
 
     pub(super) fn push(&mut self, record: RecordRef<'_>) -> Result<Delivery, RecordsError> {
-        self.builder.push(
-            record.timestamp_ms,
-            record.key,
-            record.value,
-            record.headers,
-        )?;
+        self.builder.push(record.timestamp_ms, record.key, record.value, record.headers)?;
         let index = self.records;
         self.records += 1;
-        Ok(Delivery {
-            batch: self.fate(),
-            index,
-        })
+        Ok(Delivery { batch: self.fate(), index })
     }
 
     /// The records in it.
@@ -168,9 +160,7 @@ impl Batch {
 
     /// The size on the wire; before the batch is built, that without compression.
     pub(super) fn size_bytes(&self) -> usize {
-        self.built
-            .as_ref()
-            .map_or(self.builder.size_bytes(), Bytes::len)
+        self.built.as_ref().map_or(self.builder.size_bytes(), Bytes::len)
     }
 
     /// The bytes to send, built at the first call. A new stamp is patched into built bytes.
@@ -222,8 +212,7 @@ impl Batch {
                 }
             };
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            part.builder
-                .push(record.timestamp, key, value, &record.headers)?;
+            part.builder.push(record.timestamp, key, value, &record.headers)?;
             part.records += 1;
             parts.push(part);
         }
@@ -242,10 +231,9 @@ impl Batch {
         let mut part = Self::new(partition, order, created, Vec::new(), Vec::new());
         part.sealed = true;
         part.may_be_stored = self.may_be_stored;
-        part.stamp = self.stamp.map(|stamp| Stamp {
-            sequence: next_sequence(stamp.sequence, index),
-            ..stamp
-        });
+        part.stamp = self
+            .stamp
+            .map(|stamp| Stamp { sequence: next_sequence(stamp.sequence, index), ..stamp });
         part
     }
 
@@ -273,11 +261,7 @@ impl Drop for Batch {
 /// The same records under another identity.
 fn restamp(batch: &Bytes, stamp: Option<Stamp>) -> Result<Bytes, RecordsError> {
     let mut header = BatchHeader::parse(batch)?;
-    (
-        header.producer_id,
-        header.producer_epoch,
-        header.base_sequence,
-    ) = match stamp {
+    (header.producer_id, header.producer_epoch, header.base_sequence) = match stamp {
         Some(Stamp { identity, sequence }) => (identity.producer_id, identity.epoch, sequence),
         None => (-1, -1, -1),
     };

@@ -27,9 +27,9 @@ impl Deliveries {
             match batch.settled().await {
                 Outcome::Over(Ok(_)) => {}
                 Outcome::Over(Err(error)) => return Err(error.clone()),
-                Outcome::Parts(parts) => self
-                    .batches
-                    .extend(parts.iter().map(|(_, part)| Arc::clone(part))),
+                Outcome::Parts(parts) => {
+                    self.batches.extend(parts.iter().map(|(_, part)| Arc::clone(part)))
+                }
             }
         }
         match &mut self.last {
@@ -39,11 +39,7 @@ impl Deliveries {
     }
 
     fn add(&mut self, delivery: Delivery) {
-        if self
-            .batches
-            .last()
-            .is_none_or(|last| !Arc::ptr_eq(last, &delivery.batch))
-        {
+        if self.batches.last().is_none_or(|last| !Arc::ptr_eq(last, &delivery.batch)) {
             self.batches.push(Arc::clone(&delivery.batch));
         }
         self.last = Some(delivery);
@@ -64,8 +60,7 @@ impl Producer {
         records: impl IntoIterator<Item = RecordRef<'a>>,
     ) -> Result<Deliveries, ClientError> {
         self.check_exists(partition).await?;
-        self.append_all(partition, &mut records.into_iter().peekable())
-            .await
+        self.append_all(partition, &mut records.into_iter().peekable()).await
     }
 
     pub(super) async fn check_exists(&self, partition: &TopicPartition) -> Result<(), ClientError> {
@@ -92,10 +87,7 @@ impl Producer {
                 return Ok(deliveries);
             };
             let permit = self.memory(bytes as u64).await?;
-            room = Some(Room {
-                permit,
-                now: self.client.clock().monotonic(),
-            });
+            room = Some(Room { permit, now: self.client.clock().monotonic() });
         }
     }
 

@@ -124,12 +124,7 @@ impl<'a> RecordRef<'a> {
     /// Creates a record without headers. The timestamp is in milliseconds since the Unix epoch.
     #[inline]
     pub fn new(key: Option<&'a [u8]>, value: Option<&'a [u8]>, timestamp_ms: i64) -> Self {
-        Self {
-            key,
-            value,
-            headers: &[],
-            timestamp_ms,
-        }
+        Self { key, value, headers: &[], timestamp_ms }
     }
 
     /// Sets the headers.
@@ -143,9 +138,8 @@ impl<'a> RecordRef<'a> {
     pub(super) fn size_bytes(&self) -> usize {
         let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len) + 5;
         let headers = self.headers.iter();
-        let headers: usize = headers
-            .map(|header| length(Some(&header.key)) + length(header.value.as_deref()))
-            .sum();
+        let headers: usize =
+            headers.map(|header| length(Some(&header.key)) + length(header.value.as_deref())).sum();
         // Length, attributes, timestamp, offset, header count: at most 5 + 1 + 10 + 5 + 5.
         length(self.key) + length(self.value) + headers + 26
     }
@@ -175,10 +169,7 @@ pub(super) struct BatchWritten {
 impl BatchWritten {
     /// Takes the values of a produce response, in which -1 means that a value is absent.
     pub(super) fn at(base_offset: Offset, append_time_ms: i64) -> Self {
-        Self {
-            base_offset,
-            append_time_ms: Some(append_time_ms).filter(|time| *time >= 0),
-        }
+        Self { base_offset, append_time_ms: Some(append_time_ms).filter(|time| *time >= 0) }
     }
 }
 
@@ -200,11 +191,7 @@ pub(super) struct Fate {
 
 impl Fate {
     pub(super) fn new(partition: TopicPartition) -> Self {
-        Self {
-            partition,
-            outcome: OnceLock::new(),
-            known: Notify::new(),
-        }
+        Self { partition, outcome: OnceLock::new(), known: Notify::new() }
     }
 
     /// Sets the outcome and wakes the waiters. Later calls have no effect.
@@ -237,11 +224,7 @@ impl Fate {
         Ok(RecordMetadata {
             topic: Arc::clone(&self.partition.topic),
             partition: self.partition.partition,
-            offset: if known {
-                batch.base_offset + i64::from(index)
-            } else {
-                -1
-            },
+            offset: if known { batch.base_offset + i64::from(index) } else { -1 },
             append_time_ms: batch.append_time_ms,
         })
     }

@@ -61,13 +61,7 @@ impl ractor::Message for Produce {
     }
 
     fn deserialize(message: SerializedMessage) -> Result<Self, BoxedDowncastErr> {
-        let SerializedMessage::Call {
-            variant,
-            args,
-            reply,
-            ..
-        } = message
-        else {
+        let SerializedMessage::Call { variant, args, reply, .. } = message else {
             return Err(BoxedDowncastErr);
         };
         let record = match &*variant {
@@ -151,11 +145,7 @@ fn write_outcome(encoder: &mut Encoder, outcome: Outcome) -> Result<(), EncodeEr
             encoder.i64(written.append_time_ms.unwrap_or(-1));
             Ok(())
         }
-        Err(ClientError::Refused {
-            what,
-            code,
-            message,
-        }) => {
+        Err(ClientError::Refused { what, code, message }) => {
             encoder.i8(REFUSED);
             encoder.i16(code.code());
             encoder.string(&what)?;
@@ -190,12 +180,8 @@ fn read_outcome(answer: Vec<u8>) -> Outcome {
         })
     };
     let mut decoder = decoder(answer);
-    read(&mut decoder).unwrap_or_else(|error| {
-        Err(ClientError::malformed(
-            &"the producer's node".into(),
-            &error,
-        ))
-    })
+    read(&mut decoder)
+        .unwrap_or_else(|error| Err(ClientError::malformed(&"the producer's node".into(), &error)))
 }
 
 #[cfg(test)]
@@ -207,19 +193,10 @@ mod tests {
     async fn a_record_and_its_outcome_are_the_same_at_the_other_node() {
         let records = [
             Record::to("t"),
-            Record::to("t")
-                .partition(3)
-                .key("k")
-                .value("")
-                .header("a", "b")
-                .timestamp_ms(-1),
+            Record::to("t").partition(3).key("k").value("").header("a", "b").timestamp_ms(-1),
         ];
-        let written = RecordMetadata {
-            topic: "t".into(),
-            partition: 3,
-            offset: 7,
-            append_time_ms: Some(5),
-        };
+        let written =
+            RecordMetadata { topic: "t".into(), partition: 3, offset: 7, append_time_ms: Some(5) };
         for record in records {
             let (port, outcome) = oneshot::channel();
             let message = ractor::Message::serialize(Produce(record.clone(), port.into()));

@@ -87,9 +87,7 @@ impl Verdicts {
                 let index = answer.index;
                 let verdict = Verdict::read(answer);
                 if topic.topic_id.is_zero() {
-                    verdicts
-                        .by_name
-                        .insert((topic.name.clone(), index), verdict);
+                    verdicts.by_name.insert((topic.name.clone(), index), verdict);
                 } else {
                     verdicts.by_id.insert((topic.topic_id, index), verdict);
                 }

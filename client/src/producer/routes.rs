@@ -70,10 +70,8 @@ impl Routes {
     fn turn_to(&mut self, topic: &Arc<Topic>) -> &mut Route {
         self.forget();
         let sticky = self.others.remove(&topic.name);
-        self.recent.insert(Route {
-            topic: Arc::clone(topic),
-            sticky: sticky.unwrap_or_else(Sticky::new),
-        })
+        self.recent
+            .insert(Route { topic: Arc::clone(topic), sticky: sticky.unwrap_or_else(Sticky::new) })
     }
 }
 

@@ -129,10 +129,7 @@ impl Sender {
         if self.config.acks != Acks::None {
             return;
         }
-        let open = self
-            .nodes
-            .values()
-            .filter_map(|node| node.connection.as_ref());
+        let open = self.nodes.values().filter_map(|node| node.connection.as_ref());
         join_all(open.map(Connection::drain)).await;
     }
 
@@ -256,10 +253,8 @@ impl Sender {
             let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
             let learned = client.refresh_elsewhere(&names).await;
             let errors = topics.iter().filter_map(|name| {
-                let topic = learned
-                    .as_ref()
-                    .map_err(Clone::clone)
-                    .and_then(|learned| found(learned, name));
+                let topic =
+                    learned.as_ref().map_err(Clone::clone).and_then(|learned| found(learned, name));
                 Some((Arc::clone(name), topic.err()?))
             });
             let _ = events.send(Event::Refreshed(errors.collect()));
@@ -289,16 +284,12 @@ impl Sender {
         };
         let connection = node.connection.clone().expect("a target is connected");
         let acks = self.config.acks.code();
-        let timeout = self
-            .config
-            .request_timeout
-            .min(self.config.delivery_timeout);
+        let timeout = self.config.request_timeout.min(self.config.delivery_timeout);
         let transactional_id = self.shared.transactional_id.as_deref();
         let (request, newest) = build(&batches, &cluster, acks, timeout, transactional_id);
         let topics = request.topic_data.iter();
-        let topic_ids = topics
-            .map(|topic| (Arc::from(topic.name.as_str()), topic.topic_id))
-            .collect();
+        let topic_ids =
+            topics.map(|topic| (Arc::from(topic.name.as_str()), topic.topic_id)).collect();
         let version = connection.version_up_to::<ProduceRequest>(newest);
         node.in_flight += 1;
         let events = self.events_in.clone();
@@ -320,12 +311,7 @@ impl Sender {
                 Ok(pending) => pending.wait(timeout).await,
                 Err(error) => Err(error),
             };
-            let _ = events.send(Event::Answered {
-                node: id,
-                batches,
-                topic_ids,
-                answer,
-            });
+            let _ = events.send(Event::Answered { node: id, batches, topic_ids, answer });
         });
     }
 
@@ -373,12 +359,7 @@ impl Sender {
                     }
                 }
             }
-            Some(Event::Answered {
-                node,
-                batches,
-                topic_ids,
-                answer,
-            }) => {
+            Some(Event::Answered { node, batches, topic_ids, answer }) => {
                 self.landed(node);
                 match answer {
                     Ok(response) => self.judge(batches, Verdicts::read(response), &topic_ids),

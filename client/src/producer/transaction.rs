@@ -300,8 +300,7 @@ struct Doubt<'a>(&'a TransactionalProducer);
 
 impl Drop for Doubt<'_> {
     fn drop(&mut self) {
-        self.0
-            .fail(&ClientError::TransactionAborted { cause: None });
+        self.0.fail(&ClientError::TransactionAborted { cause: None });
     }
 }
 
@@ -378,15 +377,12 @@ impl Transaction<'_> {
         offsets: impl IntoIterator<Item = (TopicPartition, Offset)>,
     ) -> Result<(), ClientError> {
         let offsets = offsets.into_iter();
-        let offsets: Offsets = offsets
-            .map(|(partition, offset)| (partition, CommittedOffset::at(offset)))
-            .collect();
+        let offsets: Offsets =
+            offsets.map(|(partition, offset)| (partition, CommittedOffset::at(offset))).collect();
         if offsets.is_empty() {
             return Ok(());
         }
-        self.owner
-            .surely(self.owner.send_offsets(group, offsets))
-            .await
+        self.owner.surely(self.owner.send_offsets(group, offsets)).await
     }
 
     /// Waits until all records are acknowledged, then commits. If a record failed, the transaction is aborted.

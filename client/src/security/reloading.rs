@@ -55,18 +55,13 @@ impl ReloadingStores {
     /// Returns the last stores that have loaded, if any have.
     pub(crate) async fn current(&self) -> Option<Arc<rustls::ClientConfig>> {
         let state = Arc::clone(&self.0);
-        Blocking::Pool
-            .run(move || locks::lock(&state).reload())
-            .await
+        Blocking::Pool.run(move || locks::lock(&state).reload()).await
     }
 }
 
 impl State {
     fn reload(&mut self) -> Option<Arc<rustls::ClientConfig>> {
-        let files = self
-            .settings
-            .read_files()
-            .map_err(|error| error.to_string());
+        let files = self.settings.read_files().map_err(|error| error.to_string());
         if self.files.as_ref() != Some(&files) {
             self.files = Some(files.clone());
             let load = |files| TlsContext::load(&self.settings, &files)?.client_config();

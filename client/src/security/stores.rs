@@ -58,9 +58,7 @@ impl TlsConfig {
     ) -> Result<Self, ClientError> {
         let store = TrustStore::read(store, password)
             .map_err(|error| invalid(format!("trust store: {error}")))?;
-        self.authorities
-            .get_or_insert_default()
-            .extend(store.pem().bytes());
+        self.authorities.get_or_insert_default().extend(store.pem().bytes());
         Ok(self)
     }
 
@@ -76,9 +74,8 @@ impl TlsConfig {
         key_password: Option<&str>,
     ) -> Result<Self, ClientError> {
         let store = KeyStore::read(store, password, key_password);
-        self.certificate = Some(certificate(
-            &store.map_err(|error| invalid(format!("key store: {error}")))?,
-        ));
+        self.certificate =
+            Some(certificate(&store.map_err(|error| invalid(format!("key store: {error}")))?));
         Ok(self)
     }
 
@@ -92,9 +89,7 @@ impl TlsConfig {
 
     fn add_option(&mut self, key: &str, value: &str) {
         let section = pem::encode(OPTION, format!("{key}={value}").as_bytes());
-        self.authorities
-            .get_or_insert_default()
-            .extend(section.bytes());
+        self.authorities.get_or_insert_default().extend(section.bytes());
     }
 
     pub(crate) fn rustls_config(&self) -> Result<odeon_tls::rustls::ClientConfig, ClientError> {
@@ -107,9 +102,8 @@ impl TlsConfig {
             let (options, others): (Vec<_>, Vec<_>) =
                 sections.iter().partition(|(label, _)| label == OPTION);
             for (_, option) in &options {
-                if let Some((key, value)) = text(option)
-                    .split_once('=')
-                    .filter(|(key, _)| OPTIONS.contains(key))
+                if let Some((key, value)) =
+                    text(option).split_once('=').filter(|(key, _)| OPTIONS.contains(key))
                 {
                     properties.insert(key.to_owned(), value.to_owned());
                 }
@@ -124,10 +118,7 @@ impl TlsConfig {
             let store = KeyStore::from_pem(&own.key, &own.chain, None);
             let store = store.map_err(|error| invalid(format!("client certificate: {error}")))?;
             properties.insert("ssl.keystore.key".to_owned(), store.key_pem());
-            properties.insert(
-                "ssl.keystore.certificate.chain".to_owned(),
-                store.chain_pem(),
-            );
+            properties.insert("ssl.keystore.certificate.chain".to_owned(), store.chain_pem());
         }
         load(&properties)?.client_config().map_err(invalid)
     }
@@ -139,8 +130,5 @@ fn load(properties: &BTreeMap<String, String>) -> Result<TlsContext, ClientError
 }
 
 fn certificate(store: &KeyStore) -> ClientCertificate {
-    ClientCertificate {
-        chain: store.chain_pem().into(),
-        key: store.key_pem().into(),
-    }
+    ClientCertificate { chain: store.chain_pem().into(), key: store.key_pem().into() }
 }

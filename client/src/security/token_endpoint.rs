@@ -19,11 +19,8 @@ use crate::{ClientError, TlsConfig, https};
 
 pub(crate) const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// Each setting under Java's key, librdkafka's key, and its JAAS option.
-const CLIENT_ID: [&str; 3] = [
-    "sasl.oauthbearer.client.credentials.client.id",
-    "sasl.oauthbearer.client.id",
-    "clientId",
-];
+const CLIENT_ID: [&str; 3] =
+    ["sasl.oauthbearer.client.credentials.client.id", "sasl.oauthbearer.client.id", "clientId"];
 const CLIENT_SECRET: [&str; 3] = [
     "sasl.oauthbearer.client.credentials.client.secret",
     "sasl.oauthbearer.client.secret",
@@ -91,10 +88,9 @@ impl TokenEndpoint {
             .build();
         let agent = match (uri.scheme_str(), uri.host()) {
             // As in Java, the `ssl.*` options of the login module configure this connection.
-            (Some("https"), Some(_)) => https::agent(
-                config,
-                TlsConfig::from_properties(&options)?.rustls_config()?,
-            ),
+            (Some("https"), Some(_)) => {
+                https::agent(config, TlsConfig::from_properties(&options)?.rustls_config()?)
+            }
             (Some("http"), Some(host)) => {
                 if !https::is_loopback(host) {
                     tracing::warn!(
@@ -106,20 +102,15 @@ impl TokenEndpoint {
             }
             _ => return Err(invalid(URL, "must be an https:, http: or file: URL")),
         };
-        let find = |keys: &[&str]| {
-            keys.iter()
-                .find_map(|key| get(properties, key).or(get(&options, key)))
-        };
+        let find =
+            |keys: &[&str]| keys.iter().find_map(|key| get(properties, key).or(get(&options, key)));
         let encode = |text: &str| utf8_percent_encode(text, FORM_ESCAPED).to_string();
         let encodes =
             get(properties, URL_ENCODE).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let required = |keys: [&str; 3]| match find(&keys) {
             Some(value) if encodes => Ok(encode(value)),
             Some(value) => Ok(value.to_owned()),
-            None => Err(invalid(
-                keys[0],
-                &format!("must be set, or the JAAS option {}", keys[2]),
-            )),
+            None => Err(invalid(keys[0], &format!("must be set, or the JAAS option {}", keys[2]))),
         };
         let pair = format!("{}:{}", required(CLIENT_ID)?, required(CLIENT_SECRET)?);
         let scope = find(&SCOPE).map(|scope| format!("&scope={}", encode(scope)));
@@ -171,9 +162,7 @@ impl Provider {
             .header("accept", "application/json")
             .header("authorization", &self.authorization)
             .content_type("application/x-www-form-urlencoded");
-        let mut response = request
-            .send(&self.form)
-            .map_err(|error| error.to_string())?;
+        let mut response = request.send(&self.form).map_err(|error| error.to_string())?;
         let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES);
         let body = body.read_to_vec().map_err(|error| error.to_string())?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -207,9 +196,7 @@ impl Provider {
 #[expect(clippy::disallowed_methods, reason = "the file is the user's")]
 fn read_token(path: &str) -> io::Result<String> {
     let mut text = String::new();
-    std::fs::File::open(path)?
-        .take(MAX_TOKEN_BYTES + 1)
-        .read_to_string(&mut text)?;
+    std::fs::File::open(path)?.take(MAX_TOKEN_BYTES + 1).read_to_string(&mut text)?;
     match text.len() as u64 <= MAX_TOKEN_BYTES {
         true => Ok(text.trim_start_matches('\u{feff}').trim().to_owned()),
         false => Err(io::Error::other("the token is longer than 64 KiB")),

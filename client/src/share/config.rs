@@ -77,8 +77,6 @@ impl QueueConfig {
         } else {
             return Ok(());
         };
-        Err(ClientError::InvalidConfig(format!(
-            "a queue requires {problem}"
-        )))
+        Err(ClientError::InvalidConfig(format!("a queue requires {problem}")))
     }
 }

@@ -28,10 +28,7 @@ pub(super) fn decode(
 ) -> Decoded {
     acquired.retain(|range| 0 <= range.first_offset && range.first_offset <= range.last_offset);
     acquired.sort_by_key(|range| std::cmp::Reverse(range.first_offset));
-    let mut cursor = Cursor {
-        acquired,
-        decoded: Decoded::default(),
-    };
+    let mut cursor = Cursor { acquired, decoded: Decoded::default() };
     for batch in split_batches(bytes) {
         let Some(offset) = cursor.acquired.last().map(|range| range.first_offset) else {
             break;
@@ -94,11 +91,7 @@ impl Cursor {
 
     /// Acknowledges the remaining offsets before `end` as `kind`.
     fn skip_to(&mut self, end: Offset, kind: i8) {
-        while let Some(range) = self
-            .acquired
-            .last()
-            .filter(|range| range.first_offset < end)
-        {
+        while let Some(range) = self.acquired.last().filter(|range| range.first_offset < end) {
             let (first, last) = (range.first_offset, range.last_offset.min(end - 1));
             self.decoded.skipped.push(AckRange { first, last, kind });
             self.advance_past(last);

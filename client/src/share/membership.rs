@@ -47,22 +47,15 @@ pub(super) async fn send_heartbeats(shared: &Shared, mut coordinator: Coordinato
                 if let Some(assignment) = response.assignment {
                     let mut keys = Vec::new();
                     for topic in assignment.topic_partitions {
-                        keys.extend(
-                            topic
-                                .partitions
-                                .iter()
-                                .map(|index| (topic.topic_id, *index)),
-                        );
+                        keys.extend(topic.partitions.iter().map(|index| (topic.topic_id, *index)));
                     }
                     assign(shared, keys);
                 }
                 // Kafka assigns a new group's partitions only after it has initialized them, so ask again soon.
                 if !shared.state().assignment.is_empty() {
                     let interval_ms = u64::try_from(response.heartbeat_interval_ms).unwrap_or(0);
-                    (wait, backoff) = (
-                        Duration::from_millis(interval_ms).max(TICK),
-                        client.backoff(),
-                    );
+                    (wait, backoff) =
+                        (Duration::from_millis(interval_ms).max(TICK), client.backoff());
                 }
             }
             Err(error) => match error.code() {
@@ -109,12 +102,7 @@ async fn heartbeat(
     let call = coordinator
         .call::<ShareGroupHeartbeatRequest>(i16::MAX, timeout, request, |body| body.error_code);
     let response = Box::pin(call).await?;
-    let what = || {
-        format!(
-            "send a heartbeat to share group '{}'",
-            shared.config.group_id
-        )
-    };
+    let what = || format!("send a heartbeat to share group '{}'", shared.config.group_id);
     check(what, response.error_code, response.error_message.as_ref())?;
     Ok(response)
 }
@@ -124,11 +112,7 @@ pub(super) async fn leave(shared: &Shared, coordinator: &mut Coordinator) {
     let leaving = heartbeat(shared, coordinator, LEAVE_EPOCH);
     let result = clock::timeout(&**shared.client.clock(), LEAVE_TIMEOUT, leaving).await;
     if !matches!(result, Ok(Ok(_))) {
-        tracing::debug!(
-            ?result,
-            group = shared.config.group_id,
-            "failed to leave the share group"
-        );
+        tracing::debug!(?result, group = shared.config.group_id, "failed to leave the share group");
     }
 }
 
@@ -145,10 +129,7 @@ pub(super) async fn find_leaders(shared: &Shared) {
             continue;
         };
         tracing::debug!(%error, group, "a share fetch or a leader lookup failed");
-        if outage
-            .get_or_insert(Outage::new(shared.now()))
-            .note_failure(shared.now())
-        {
+        if outage.get_or_insert(Outage::new(shared.now())).note_failure(shared.now()) {
             tracing::warn!(%error, group, "the share consumer cannot fetch some partitions; it keeps retrying");
         }
         client.clock().sleep(backoff.next_delay()).await;
@@ -159,11 +140,7 @@ pub(super) async fn find_leaders(shared: &Shared) {
 /// Assigns the partitions to their leaders' sessions. Fails if one has no leader, or failed since the last call.
 fn route(shared: &Shared) -> Result<(), ClientError> {
     let cluster = shared.client.cluster();
-    let topics = shared
-        .config
-        .topics
-        .iter()
-        .filter_map(|name| cluster.last_known_topic(name));
+    let topics = shared.config.topics.iter().filter_map(|name| cluster.last_known_topic(name));
     let topics: BTreeMap<_, _> = topics.map(|topic| (topic.id, topic)).collect();
     let mut leaders: BTreeMap<NodeId, Partitions> = BTreeMap::new();
     let mut state = shared.state();
@@ -180,16 +157,8 @@ fn route(shared: &Shared) -> Result<(), ClientError> {
         };
         let partition = TopicPartition::new(topic.name.clone(), index);
         state.named_assignment.push(partition.clone());
-        match topic
-            .partition(index)
-            .and_then(|partition| partition.leader)
-        {
-            Some(leader) => drop(
-                leaders
-                    .entry(leader)
-                    .or_default()
-                    .insert((id, index), partition),
-            ),
+        match topic.partition(index).and_then(|partition| partition.leader) {
+            Some(leader) => drop(leaders.entry(leader).or_default().insert((id, index), partition)),
             None => failure = Some(ClientError::NoLeader(partition)),
         }
     }

@@ -45,9 +45,7 @@ pub(super) async fn run(shared: &Shared) {
                     address: connection.address().clone(),
                     reason: "its share session has ended".into(),
                 };
-                shared
-                    .state()
-                    .complete(*node, &Request::default(), Err(error), shared.now());
+                shared.state().complete(*node, &Request::default(), Err(error), shared.now());
                 shared.reroute.notify_one();
             }
             !has_ended
@@ -89,13 +87,7 @@ async fn send(
 ) -> Result<(Connection, Response), ClientError> {
     let connection = match connection {
         Some(connection) => connection,
-        None => {
-            shared
-                .client
-                .new_pool()
-                .get(shared.client.cluster().reach(node)?)
-                .await?
-        }
+        None => shared.client.new_pool().get(shared.client.cluster().reach(node)?).await?,
     };
     if connection.version_up_to::<ShareFetchRequest>(VERSION)? < VERSION {
         return Err(ClientError::Unsupported {
@@ -115,10 +107,7 @@ async fn send(
 }
 
 fn fetch_request(shared: &Shared, request: &Request) -> ShareFetchRequest {
-    let added = request
-        .added
-        .iter()
-        .filter(|key| !request.acks.contains_key(*key));
+    let added = request.added.iter().filter(|key| !request.acks.contains_key(*key));
     let topics = by_topic(added.chain(request.acks.keys()), |key| {
         let ranges = request.acks.get(&key).into_iter().flatten();
         let batches = ranges.map(|range| fetch::AcknowledgementBatch {
@@ -140,11 +129,7 @@ fn fetch_request(shared: &Shared, request: &Request) -> ShareFetchRequest {
     });
     let forgotten =
         by_topic(request.forgotten.iter(), |key| key.1).map(|(topic_id, partitions)| {
-            fetch::ForgottenTopic {
-                topic_id,
-                partitions,
-                ..Default::default()
-            }
+            fetch::ForgottenTopic { topic_id, partitions, ..Default::default() }
         });
     let max_records = i32::try_from(request.max_records).unwrap_or(i32::MAX);
     ShareFetchRequest {
@@ -168,14 +153,8 @@ async fn send_fetch(
     connection: &Connection,
     request: &Request,
 ) -> Result<Response, ClientError> {
-    let timeout = shared
-        .client
-        .config()
-        .request_timeout
-        .saturating_add(request.max_wait);
-    let body = connection
-        .call_at(&fetch_request(shared, request), VERSION, timeout)
-        .await?;
+    let timeout = shared.client.config().request_timeout.saturating_add(request.max_wait);
+    let body = connection.call_at(&fetch_request(shared, request), VERSION, timeout).await?;
     let what = || format!("fetch for share group '{}'", shared.config.group_id);
     check(what, body.error_code, body.error_message.as_ref())?;
     let mut response = empty_response(body.acquisition_lock_timeout_ms);
@@ -186,11 +165,8 @@ async fn send_fetch(
                 continue;
             };
             let what = || format!("acknowledge records of {partition}");
-            let result = check(
-                what,
-                data.acknowledge_error_code,
-                data.acknowledge_error_message.as_ref(),
-            );
+            let result =
+                check(what, data.acknowledge_error_code, data.acknowledge_error_message.as_ref());
             response.acknowledged.insert(key, result);
             let result = check(
                 || format!("fetch {partition}"),
@@ -198,15 +174,10 @@ async fn send_fetch(
                 data.error_message.as_ref(),
             );
             let decoded = match result {
-                Ok(()) => decode(
-                    partition,
-                    data.records.unwrap_or_default(),
-                    data.acquired_records,
-                ),
-                Err(error) => Decoded {
-                    error: Some(error),
-                    ..Default::default()
-                },
+                Ok(()) => {
+                    decode(partition, data.records.unwrap_or_default(), data.acquired_records)
+                }
+                Err(error) => Decoded { error: Some(error), ..Default::default() },
             };
             response.fetched.push((key, decoded));
         }
@@ -220,14 +191,12 @@ async fn send_acknowledge(
     request: &Request,
 ) -> Result<Response, ClientError> {
     let topics = by_topic(request.acks.keys(), |key| {
-        let batches = request.acks[&key]
-            .iter()
-            .map(|range| ack::AcknowledgementBatch {
-                first_offset: range.first,
-                last_offset: range.last,
-                acknowledge_types: acknowledge_types(range),
-                unknown_tagged_fields: tagged_fields(range),
-            });
+        let batches = request.acks[&key].iter().map(|range| ack::AcknowledgementBatch {
+            first_offset: range.first,
+            last_offset: range.last,
+            acknowledge_types: acknowledge_types(range),
+            unknown_tagged_fields: tagged_fields(range),
+        });
         ack::AcknowledgePartition {
             partition_index: key.1,
             acknowledgement_batches: batches.collect(),
@@ -248,23 +217,14 @@ async fn send_acknowledge(
             .collect(),
         ..Default::default()
     };
-    let body = connection
-        .call_at(&body, VERSION, shared.client.config().request_timeout)
-        .await?;
-    let what = || {
-        format!(
-            "acknowledge records of share group '{}'",
-            shared.config.group_id
-        )
-    };
+    let body = connection.call_at(&body, VERSION, shared.client.config().request_timeout).await?;
+    let what = || format!("acknowledge records of share group '{}'", shared.config.group_id);
     check(what, body.error_code, body.error_message.as_ref())?;
     let mut response = empty_response(body.acquisition_lock_timeout_ms);
     for topic in body.responses {
         for data in topic.partitions {
             let result = check(what, data.error_code, data.error_message.as_ref());
-            response
-                .acknowledged
-                .insert((topic.topic_id, data.partition_index), result);
+            response.acknowledged.insert((topic.topic_id, data.partition_index), result);
         }
     }
     Ok(response)
@@ -278,10 +238,10 @@ fn acknowledge_types(range: &AckRange) -> Vec<i8> {
 }
 
 fn tagged_fields(range: &AckRange) -> Vec<RawTaggedField> {
-    Vec::from_iter((range.kind == GIVE_BACK).then(|| RawTaggedField {
-        tag: UNCOUNTED_TAG,
-        value: bytes::Bytes::new(),
-    }))
+    Vec::from_iter(
+        (range.kind == GIVE_BACK)
+            .then(|| RawTaggedField { tag: UNCOUNTED_TAG, value: bytes::Bytes::new() }),
+    )
 }
 
 fn empty_response(lock_duration_ms: i32) -> Response {

@@ -49,10 +49,7 @@ pub(super) struct Request {
 
 impl Request {
     pub(super) fn renews(&self) -> bool {
-        self.acks
-            .values()
-            .flatten()
-            .any(|range| range.kind == RENEW)
+        self.acks.values().flatten().any(|range| range.kind == RENEW)
     }
 }
 
@@ -99,10 +96,7 @@ pub(super) struct InFlight {
 impl Session {
     /// The session that replaces this one after it was closed.
     pub(super) fn successor(self) -> Self {
-        Self {
-            assigned: self.assigned,
-            ..Self::default()
-        }
+        Self { assigned: self.assigned, ..Self::default() }
     }
 
     /// Forgets the locks for which `is_lost` holds. Returns the offset of one that had an unsent outcome.
@@ -134,21 +128,13 @@ impl Session {
         let renews = self.locks.values().any(|lock| is_due(lock, now));
         // Locks that are due soon share the request.
         let soon = now + self.lock_duration / 4;
-        let mut acks = if renews {
-            Acks::new()
-        } else {
-            std::mem::take(&mut self.skipped)
-        };
+        let mut acks = if renews { Acks::new() } else { std::mem::take(&mut self.skipped) };
         let mut awaited = BTreeSet::new();
         self.locks.retain(|&(partition, offset), lock| {
             let kind = match lock.outcome {
                 Some(outcome) if !renews => {
                     awaited.insert(partition);
-                    if lock.is_given_back {
-                        GIVE_BACK
-                    } else {
-                        outcome as i8
-                    }
+                    if lock.is_given_back { GIVE_BACK } else { outcome as i8 }
                 }
                 None if renews && is_due(lock, soon) => {
                     // A failed renewal is not repeated: it would fail other renewals again.
@@ -162,32 +148,19 @@ impl Session {
                 Some(range) if range.kind == kind && range.last == offset - 1 => {
                     range.last = offset
                 }
-                _ => ranges.push(AckRange {
-                    first: offset,
-                    last: offset,
-                    kind,
-                }),
+                _ => ranges.push(AckRange { first: offset, last: offset, kind }),
             }
             kind == RENEW
         });
         for ranges in acks.values_mut() {
             ranges.sort_by_key(|range| range.first);
         }
-        Request {
-            sent_at: now,
-            epoch: self.epoch,
-            acks,
-            awaited,
-            ..Default::default()
-        }
+        Request { sent_at: now, epoch: self.epoch, acks, awaited, ..Default::default() }
     }
 
     /// Makes `request` a fetch, if it can be one. A fetch cannot renew, and it reads each partition that it names.
     pub(super) fn add_fetch(&mut self, request: &mut Request, max_records: usize) {
-        let is_assigned = request
-            .acks
-            .keys()
-            .all(|key| self.assigned.contains_key(key));
+        let is_assigned = request.acks.keys().all(|key| self.assigned.contains_key(key));
         if max_records == 0 || self.assigned.is_empty() || !is_assigned || request.renews() {
             return;
         }
@@ -202,11 +175,7 @@ impl Session {
 
     /// Gives back the records without an outcome.
     pub(super) fn give_back_all(&mut self) {
-        for lock in self
-            .locks
-            .values_mut()
-            .filter(|lock| lock.outcome.is_none())
-        {
+        for lock in self.locks.values_mut().filter(|lock| lock.outcome.is_none()) {
             lock.outcome = Some(Outcome::Release);
             lock.is_given_back = true;
         }
@@ -216,11 +185,7 @@ impl Session {
     pub(super) fn release_forgotten(&mut self) {
         for (&(partition, offset), lock) in &self.locks {
             if lock.outcome.is_none() && !self.registered.contains(&partition) {
-                let range = AckRange {
-                    first: offset,
-                    last: offset,
-                    kind: Outcome::Release as i8,
-                };
+                let range = AckRange { first: offset, last: offset, kind: Outcome::Release as i8 };
                 self.skipped.entry(partition).or_default().push(range);
             }
         }
@@ -230,9 +195,8 @@ impl Session {
     pub(super) fn renewed(&mut self, partition: PartitionKey, request: &Request, now: Duration) {
         let ranges = request.acks.get(&partition).into_iter().flatten();
         for range in ranges.filter(|range| range.kind == RENEW) {
-            for (_, lock) in self
-                .locks
-                .range_mut((partition, range.first)..=(partition, range.last))
+            for (_, lock) in
+                self.locks.range_mut((partition, range.first)..=(partition, range.last))
             {
                 lock.renew_at = request.sent_at + self.lock_duration / 2;
                 lock.expires_at = now + self.lock_duration;

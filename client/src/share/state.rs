@@ -108,10 +108,7 @@ impl State {
 
     /// Whether records are ready, or may arrive without further demand.
     pub(crate) fn expects_records(&self) -> bool {
-        let mut in_flight = self
-            .sessions
-            .values()
-            .filter_map(|session| session.in_flight);
+        let mut in_flight = self.sessions.values().filter_map(|session| session.in_flight);
         self.has_records() || in_flight.any(|request| request.max_records > 0)
     }
 
@@ -147,18 +144,13 @@ impl State {
         match self.lock(id) {
             Some(lock) if lock.outcome.is_none() => lock.outcome = Some(outcome),
             _ => {
-                self.unconfirmed
-                    .get_or_insert_with(|| not_locked(id.offset));
+                self.unconfirmed.get_or_insert_with(|| not_locked(id.offset));
             }
         }
     }
 
     fn lock(&mut self, id: LockId) -> Option<&mut Lock> {
-        let lock = self
-            .sessions
-            .get_mut(&id.node)?
-            .locks
-            .get_mut(&(id.partition, id.offset));
+        let lock = self.sessions.get_mut(&id.node)?.locks.get_mut(&(id.partition, id.offset));
         lock.filter(|lock| lock.request == id.request)
     }
 
@@ -198,11 +190,8 @@ impl State {
         let mut unreserved = missing.saturating_sub(reserved.map(|sent| sent.max_records).sum());
         let is_only_broker = self.sessions.len() == 1;
 
-        let mut idle: Vec<_> = self
-            .sessions
-            .iter_mut()
-            .filter(|(_, session)| session.in_flight.is_none())
-            .collect();
+        let mut idle: Vec<_> =
+            self.sessions.iter_mut().filter(|(_, session)| session.in_flight.is_none()).collect();
         idle.sort_by_key(|(_, session)| session.last_fetch);
         let mut requests = Vec::new();
         for (node, session) in idle {
@@ -225,15 +214,9 @@ impl State {
                 request.epoch = FINAL_EPOCH;
             } else {
                 let reserves = session.has_backlog || is_only_broker;
-                let count = if reserves {
-                    portion.min(unreserved)
-                } else {
-                    missing.min(1)
-                };
-                let is_starting = self
-                    .unstarted
-                    .iter()
-                    .any(|key| session.assigned.contains_key(key));
+                let count = if reserves { portion.min(unreserved) } else { missing.min(1) };
+                let is_starting =
+                    self.unstarted.iter().any(|key| session.assigned.contains_key(key));
                 let count = count.clamp(is_starting.into(), self.config.max_records);
                 session.add_fetch(&mut request, count);
                 if request.max_records == 0 && request.acks.is_empty() {
@@ -286,11 +269,7 @@ impl State {
             session.lock_duration = response.lock_duration;
         }
         for partition in request.acks.keys() {
-            match response
-                .acknowledged
-                .remove(partition)
-                .unwrap_or_else(|| Err(omitted(node)))
-            {
+            match response.acknowledged.remove(partition).unwrap_or_else(|| Err(omitted(node))) {
                 Ok(()) => session.renewed(*partition, request, now),
                 Err(error) if request.awaited.contains(partition) => {
                     session.drop_locks(|key, _| key == *partition && has_lost_locks(&error));
@@ -343,22 +322,13 @@ impl State {
             {
                 self.unconfirmed.get_or_insert_with(|| not_locked(offset));
             }
-            let lock = LockId {
-                node,
-                partition,
-                offset,
-                request: request.number,
-            };
+            let lock = LockId { node, partition, offset, request: request.number };
             if delivery_count >= SUSPECT_DELIVERY
                 && self.released_at.is_none_or(|at| now > at + RELEASE_MEMORY)
             {
                 self.suspect = Some((lock, now + ISOLATION));
             }
-            self.ready.push_back(AcquiredRecord {
-                record,
-                delivery_count,
-                lock,
-            });
+            self.ready.push_back(AcquiredRecord { record, delivery_count, lock });
         }
         if let Some(error) = decoded.error {
             self.partition_failed(session, partition, error);
@@ -381,10 +351,8 @@ impl State {
     fn fetch_failed(&mut self, error: ClientError) {
         use ErrorCode::{FencedStateEpoch, GroupIdNotFound, UnknownMemberId};
         // These follow a reset or a deletion of the group, from which the heartbeats recover.
-        let is_reset = matches!(
-            error.code(),
-            Some(FencedStateEpoch | GroupIdNotFound | UnknownMemberId)
-        );
+        let is_reset =
+            matches!(error.code(), Some(FencedStateEpoch | GroupIdNotFound | UnknownMemberId));
         if !error.is_transient() && !is_reset {
             self.error = Some(error.clone());
         }
@@ -404,11 +372,7 @@ fn has_lost_locks(error: &ClientError) -> bool {
 fn not_locked(offset: Offset) -> ClientError {
     let message = "the record's lock expired or was lost, or the record was already acknowledged";
     let code = ErrorCode::InvalidRecordState.code();
-    ClientError::refused(
-        format!("acknowledge offset {offset}"),
-        code,
-        Some(message.to_owned()),
-    )
+    ClientError::refused(format!("acknowledge offset {offset}"), code, Some(message.to_owned()))
 }
 
 fn omitted(node: NodeId) -> ClientError {

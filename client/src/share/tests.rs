@@ -26,54 +26,31 @@ fn batch(offsets: Range<i64>) -> Vec<u8> {
 }
 
 fn decoded(bytes: Vec<u8>, ranges: &[(i64, i64)]) -> Decoded {
-    let ranges = ranges
-        .iter()
-        .map(|&(first_offset, last_offset)| AcquiredRecords {
-            first_offset,
-            last_offset,
-            delivery_count: 1,
-            ..Default::default()
-        });
-    decode(
-        &TopicPartition::new("t", 0),
-        Bytes::from(bytes),
-        ranges.collect(),
-    )
+    let ranges = ranges.iter().map(|&(first_offset, last_offset)| AcquiredRecords {
+        first_offset,
+        last_offset,
+        delivery_count: 1,
+        ..Default::default()
+    });
+    decode(&TopicPartition::new("t", 0), Bytes::from(bytes), ranges.collect())
 }
 
 fn tuples(ranges: &[AckRange]) -> Vec<(i64, i64, i8)> {
-    ranges
-        .iter()
-        .map(|range| (range.first, range.last, range.kind))
-        .collect()
+    ranges.iter().map(|range| (range.first, range.last, range.kind)).collect()
 }
 
 #[test]
 fn markers_and_compacted_offsets_are_gaps_and_offsets_past_the_batches_are_released() {
-    let mut marker = control_batch(
-        ControlRecord::Commit {
-            coordinator_epoch: 0,
-        },
-        1,
-        0,
-        1,
-    )
-    .unwrap();
+    let mut marker =
+        control_batch(ControlRecord::Commit { coordinator_epoch: 0 }, 1, 0, 1).unwrap();
     marker.set_base_offset(4);
     let found = decoded(
         [batch(0..4), marker.to_bytes().to_vec(), batch(9..10)].concat(),
         &[(3, 11), (1, 1)],
     );
-    let offsets: Vec<_> = found
-        .records
-        .iter()
-        .map(|(record, _)| record.offset)
-        .collect();
+    let offsets: Vec<_> = found.records.iter().map(|(record, _)| record.offset).collect();
     assert_eq!(offsets, [1, 3, 9]);
-    assert_eq!(
-        tuples(&found.skipped),
-        [(4, 4, GAP), (5, 8, GAP), (10, 11, RELEASE)]
-    );
+    assert_eq!(tuples(&found.skipped), [(4, 4, GAP), (5, 8, GAP), (10, 11, RELEASE)]);
 }
 
 #[test]
@@ -88,14 +65,8 @@ fn corrupt_and_truncated_records_are_released_and_never_reported_as_gaps() {
             _ => second.truncate(at),
         }
         let found = decoded([batch(0..3), second].concat(), &[(0, 5)]);
-        assert_eq!(
-            (found.records.len(), tuples(&found.skipped)),
-            (3, vec![(3, 5, RELEASE)])
-        );
-        assert!(matches!(
-            found.error,
-            Some(ClientError::Damaged { offset: 3, .. })
-        ));
+        assert_eq!((found.records.len(), tuples(&found.skipped)), (3, vec![(3, 5, RELEASE)]));
+        assert!(matches!(found.error, Some(ClientError::Damaged { offset: 3, .. })));
     }
 }
 
@@ -106,17 +77,12 @@ fn key(node: NodeId) -> PartitionKey {
 
 fn route(state: &mut State, nodes: Range<NodeId>) {
     state.route(
-        nodes
-            .map(|node| (node, [(key(node), TopicPartition::new("t", node))].into()))
-            .collect(),
+        nodes.map(|node| (node, [(key(node), TopicPartition::new("t", node))].into())).collect(),
     );
 }
 
 fn respond(state: &mut State, node: NodeId, request: &Request, offsets: Range<i64>) {
-    let mut response = Response {
-        lock_duration: Duration::from_secs(30),
-        ..Default::default()
-    };
+    let mut response = Response { lock_duration: Duration::from_secs(30), ..Default::default() };
     response.acknowledged.insert(key(node), Ok(()));
     if !offsets.is_empty() {
         response.fetched.push((
@@ -143,11 +109,7 @@ fn holding() -> (State, Vec<LockId>) {
     state.demand(3, START);
     let request = only_request(&mut state, 0);
     respond(&mut state, 0, &request, 0..3);
-    let locks = state
-        .take(3, START)
-        .iter()
-        .map(|record| record.lock)
-        .collect();
+    let locks = state.take(3, START).iter().map(|record| record.lock).collect();
     (state, locks)
 }
 
@@ -158,10 +120,7 @@ fn locks_are_renewed_until_the_processing_time_and_an_expired_one_fails_the_comm
     state.acknowledge(locks[0], Outcome::Accept);
     state.demand(1, Duration::from_secs(15));
     let request = only_request(&mut state, 15);
-    assert_eq!(
-        (request.max_records, tuples(&request.acks[&key(0)])),
-        (0, vec![(1, 2, RENEW)])
-    );
+    assert_eq!((request.max_records, tuples(&request.acks[&key(0)])), (0, vec![(1, 2, RENEW)]));
     respond(&mut state, 0, &request, 0..0);
     let request = only_request(&mut state, 15);
     assert_eq!(tuples(&request.acks[&key(0)]), [(0, 0, ACCEPT)]);
@@ -170,10 +129,7 @@ fn locks_are_renewed_until_the_processing_time_and_an_expired_one_fails_the_comm
     state.acknowledge(locks[1], Outcome::Accept);
     assert!(state.unconfirmed.is_none());
     assert!(state.next_requests(Duration::from_secs(45)).is_empty());
-    assert_eq!(
-        state.unconfirmed.unwrap().code(),
-        Some(ErrorCode::InvalidRecordState)
-    );
+    assert_eq!(state.unconfirmed.unwrap().code(), Some(ErrorCode::InvalidRecordState));
 }
 
 /// KAFKA-18016.
@@ -203,16 +159,10 @@ fn a_lost_session_fails_its_acknowledgements_and_the_next_one_starts_without_the
     assert!(state.is_committed() && state.unconfirmed.take().is_some() && state.error.is_none());
     route(&mut state, 0..1);
     let request = only_request(&mut state, 0);
-    assert_eq!(
-        (request.epoch, request.acks.len(), &request.added),
-        (0, 0, &vec![key(0)])
-    );
+    assert_eq!((request.epoch, request.acks.len(), &request.added), (0, 0, &vec![key(0)]));
     respond(&mut state, 0, &request, 1..2);
     state.acknowledge(locks[1], Outcome::Reject);
-    assert!(
-        state.unconfirmed.is_some(),
-        "an earlier delivery must not decide the new one"
-    );
+    assert!(state.unconfirmed.is_some(), "an earlier delivery must not decide the new one");
 }
 
 /// KAFKA-20736.
@@ -238,14 +188,9 @@ fn waiting_fetches_of_idle_brokers_leave_the_demand_to_the_busy_one() {
     state.demand(100, START);
     let requests = state.next_requests(START);
     assert!(
-        requests
-            .iter()
-            .all(|(_, request)| request.max_records == 1 && !request.max_wait.is_zero())
+        requests.iter().all(|(_, request)| request.max_records == 1 && !request.max_wait.is_zero())
     );
     respond(&mut state, 1, &requests[1].1, 0..1);
     let request = only_request(&mut state, 0);
-    assert_eq!(
-        (request.max_records, request.max_wait),
-        (99, Duration::ZERO)
-    );
+    assert_eq!((request.max_records, request.max_wait), (99, Duration::ZERO));
 }

@@ -28,11 +28,7 @@ impl SubscriptionScope {
     pub fn enter(drain_timeout: Duration) -> Self {
         let (open, is_open) = watch::channel(());
         let (_running, running) = mpsc::channel(1);
-        CURRENT.set(Some(Registration {
-            is_open,
-            drain_timeout,
-            _running,
-        }));
+        CURRENT.set(Some(Registration { is_open, drain_timeout, _running }));
         Self { open, running }
     }
 

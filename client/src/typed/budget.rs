@@ -27,16 +27,10 @@ impl Budget {
         partitions: usize,
         queues: impl Iterator<Item = usize>,
     ) -> Self {
-        let mut budget = Self {
-            limit,
-            share: limit / 2 / partitions.max(1),
-            spare: limit / 2,
-            free: limit,
-        };
+        let mut budget =
+            Self { limit, share: limit / 2 / partitions.max(1), spare: limit / 2, free: limit };
         for bytes in queues {
-            budget.spare = budget
-                .spare
-                .saturating_sub(bytes.saturating_sub(budget.share));
+            budget.spare = budget.spare.saturating_sub(bytes.saturating_sub(budget.share));
             budget.free = budget.free.saturating_sub(bytes);
         }
         budget

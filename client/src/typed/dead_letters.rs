@@ -48,22 +48,11 @@ impl DeadLetters {
         record: &ConsumedRecord,
         error: &str,
     ) -> Result<(), ClientError> {
-        let ConsumedRecord {
-            partition,
-            offset,
-            timestamp_ms,
-            key,
-            value,
-            mut headers,
-        } = record.clone();
+        let ConsumedRecord { partition, offset, timestamp_ms, key, value, mut headers } =
+            record.clone();
         // A dead letter that is replayed and fails again must not grow.
         headers.retain(|header| !header.key.starts_with(HEADER_PREFIX.as_bytes()));
-        let mut letter = Record {
-            key,
-            value,
-            headers,
-            ..Record::to(Arc::clone(&self.topic))
-        };
+        let mut letter = Record { key, value, headers, ..Record::to(Arc::clone(&self.topic)) };
         for (name, value) in [
             ("message", error.to_owned()),
             ("group", self.group.clone()),

@@ -25,11 +25,7 @@ impl Reject {
     /// Like [`because`](Self::because), as the source of a handler's
     /// [own error type](super::TypedConsumer::start_with_error).
     pub fn new(reason: impl Into<HandlerError>) -> Self {
-        Self(Marker {
-            reason: reason.into(),
-            hint: RetryHint::Never,
-            is_undecodable: false,
-        })
+        Self(Marker { reason: reason.into(), hint: RetryHint::Never, is_undecodable: false })
     }
 
     pub(super) fn undecodable(reason: String) -> Self {

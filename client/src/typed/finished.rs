@@ -44,9 +44,7 @@ impl Finished {
     }
 
     pub(super) fn contains(&self, offset: Offset) -> bool {
-        self.starting_at(offset)
-            .next()
-            .is_some_and(|range| range.start == offset)
+        self.starting_at(offset).next().is_some_and(|range| range.start == offset)
     }
 
     /// The offset after the last finished one, or 0.
@@ -90,13 +88,10 @@ impl Finished {
     /// Reads the metadata of a commit at `offset`. Returns `None` for any other text, and for that of another offset,
     /// which a tool has moved or translated.
     pub(super) fn decode(metadata: &str, offset: Offset) -> Option<Self> {
-        let (epoch, runs) = metadata
-            .strip_prefix(&format!("{PREFIX}:{offset}:"))?
-            .split_once(':')?;
+        let (epoch, runs) =
+            metadata.strip_prefix(&format!("{PREFIX}:{offset}:"))?.split_once(':')?;
         let bytes = URL_SAFE_NO_PAD.decode(runs).ok()?;
-        let mut bits = bytes
-            .iter()
-            .flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1));
+        let mut bits = bytes.iter().flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1));
         let (mut finished, mut start, mut end) = (Self::default(), None, offset - 1);
         finished.epoch = epoch.parse().ok()?;
         while let Some(zeros) = bits.position(|bit| bit == 1) {
@@ -122,22 +117,12 @@ mod tests {
 
     #[test]
     fn the_stored_form_is_read_only_at_its_own_offset() {
-        let (text, finished) = (
-            "odeon.finished.1:100:3:TJA",
-            Finished {
-                ranges: vec![101..104, 108..109],
-                epoch: 3,
-            },
-        );
+        let (text, finished) =
+            ("odeon.finished.1:100:3:TJA", Finished { ranges: vec![101..104, 108..109], epoch: 3 });
         assert_eq!(finished.encode(100, MAX_METADATA_BYTES), text);
         assert_eq!(Finished::decode(text, 100), Some(finished));
         assert_eq!(Finished::decode(text, 10), None);
-        for other in [
-            "",
-            "AgAAAZc",
-            "odeon.finished.2:100:TJA",
-            "odeon.finished.1:100:3:QA",
-        ] {
+        for other in ["", "AgAAAZc", "odeon.finished.2:100:TJA", "odeon.finished.1:100:3:QA"] {
             assert_eq!(Finished::decode(other, 100), None, "{other}");
         }
     }

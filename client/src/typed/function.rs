@@ -54,11 +54,7 @@ impl Failure {
             Some(RetryHint::After(delay)) => Some(delay),
             _ => None,
         };
-        Self {
-            cause,
-            reason,
-            delay,
-        }
+        Self { cause, reason, delay }
     }
 
     pub(crate) fn timeout(limit: Duration) -> Self {

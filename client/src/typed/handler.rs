@@ -26,19 +26,10 @@ impl Handler {
         let (partition, offset, group) = (&record.partition, record.offset, &config.group.group_id);
         let clock = &**config.client.clock();
         // A topic pattern may match the dead letter topic, whose records must not circulate.
-        let dead_letters = self
-            .dead_letters
-            .as_ref()
-            .filter(|to| to.topic != partition.topic);
+        let dead_letters = self.dead_letters.as_ref().filter(|to| to.topic != partition.topic);
         let mut listing = None;
-        while let Err(Failure {
-            cause,
-            mut reason,
-            delay,
-        }) = self
-            .function
-            .call(record, group, clock, config.timeout)
-            .await
+        while let Err(Failure { cause, mut reason, delay }) =
+            self.function.call(record, group, clock, config.timeout).await
         {
             failures = failures.saturating_add(u32::from(cause != Cause::Outage));
             let mut backoff = delay.unwrap_or_else(|| config.backoff.delay(failures.max(1)));
@@ -54,9 +45,7 @@ impl Handler {
                     }
                 }
                 tracing::error!(%partition, offset, group, reason, "a failing record blocks its partition; retrying");
-                listing
-                    .get_or_insert_with(|| Listing::new(&self.blocked, record))
-                    .update(&reason);
+                listing.get_or_insert_with(|| Listing::new(&self.blocked, record)).update(&reason);
                 backoff = backoff.max(BLOCKED_BACKOFF);
             }
             on_backoff();

@@ -51,12 +51,7 @@ pub(super) fn start(
         let mut member = Member {
             client: client.clone(),
             consumer: client.consumer(config.consumer.clone()),
-            handler: Arc::new(Handler {
-                config,
-                function,
-                dead_letters,
-                blocked: Arc::default(),
-            }),
+            handler: Arc::new(Handler { config, function, dead_letters, blocked: Arc::default() }),
             supervisor,
             partitions: BTreeMap::new(),
             actors_started: 0,
@@ -65,9 +60,7 @@ pub(super) fn start(
         };
         member.consumer.subscribe_managed(&group);
         let blocked = Arc::clone(&member.handler.blocked);
-        Ok(Subscription::spawn(&client, &group, blocked, |stop| {
-            Box::pin(member.run(stop))
-        }))
+        Ok(Subscription::spawn(&client, &group, blocked, |stop| Box::pin(member.run(stop))))
     })
 }
 
@@ -119,10 +112,7 @@ impl Member {
 
     /// Runs until an error is fatal. Cancel safe.
     async fn work(&mut self) -> Result<(), ClientError> {
-        let (clock, group) = (
-            Arc::clone(self.client.clock()),
-            self.handler.config.group.clone(),
-        );
+        let (clock, group) = (Arc::clone(self.client.clock()), self.handler.config.group.clone());
         let interval = group.auto_commit_interval.unwrap_or_default();
         let mut next_commit = Deadline::after(&clock, interval);
         loop {
@@ -177,9 +167,7 @@ impl Member {
             return BTreeSet::new();
         }
         let assignment = self.consumer.assignment().into_iter();
-        assignment
-            .filter(|name| self.consumer.is_revoked(name))
-            .collect()
+        assignment.filter(|name| self.consumer.is_revoked(name)).collect()
     }
 
     fn budget(&self) -> Budget {
@@ -229,9 +217,7 @@ impl Member {
             self.consumer.unread(&name, record.offset);
         }
         records.truncate(admitted);
-        partition
-            .queue()
-            .enter_epoch(self.consumer.polled_epoch(&name));
+        partition.queue().enter_epoch(self.consumer.polled_epoch(&name));
         partition.push(records);
         Ok(())
     }
@@ -336,16 +322,8 @@ impl Member {
             return Some((position?, self.inherited(name)));
         };
         let queue = partition.queue();
-        let offset = position
-            .into_iter()
-            .chain(queue.unfinished_offset())
-            .min()?;
-        Some((
-            offset,
-            position
-                .map(|next| queue.finished(next))
-                .unwrap_or_default(),
-        ))
+        let offset = position.into_iter().chain(queue.unfinished_offset()).min()?;
+        Some((offset, position.map(|next| queue.finished(next)).unwrap_or_default()))
     }
 
     fn offsets(&self) -> Offsets {

@@ -124,12 +124,7 @@ impl Partition {
         progress: Arc<Notify>,
     ) -> Result<Self, ClientError> {
         let queue = Arc::new(Mutex::new(queue));
-        let actor = PartitionActor {
-            handler,
-            queue,
-            address: Arc::default(),
-            progress,
-        };
+        let actor = PartitionActor { handler, queue, address: Arc::default(), progress };
         let template = actor.clone();
         let spec = ChildSpec::new(&*name, Restart::Permanent, move |parent| {
             let started = spawn_counted(template.clone(), (), parent);
@@ -139,12 +134,7 @@ impl Partition {
         supervisor
             .add_child_later(spec.backoff(backoff))
             .map_err(|error| ClientError::SubscriptionFailed(error.to_string().into()))?;
-        Ok(Self {
-            name,
-            actor,
-            topic_id,
-            drain: None,
-        })
+        Ok(Self { name, actor, topic_id, drain: None })
     }
 
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {

@@ -58,12 +58,7 @@ pub(super) struct Queue {
 impl Queue {
     /// `inherited` is the metadata of the commit at `offset`.
     pub(super) fn new(concurrency: usize, offset: Offset, inherited: Finished) -> Self {
-        Self {
-            concurrency,
-            next_offset: offset,
-            inherited,
-            ..Self::default()
-        }
+        Self { concurrency, next_offset: offset, inherited, ..Self::default() }
     }
 
     /// Notes the leader epoch of the next records. A later leader may have given finished offsets to other records.
@@ -97,11 +92,7 @@ impl Queue {
             Some(previous) => previous.successor = Some(number),
             None => _ = self.ready.insert(number),
         }
-        let entry = Entry {
-            record,
-            bits: self.total_bits,
-            successor: None,
-        };
+        let entry = Entry { record, bits: self.total_bits, successor: None };
         self.unfinished.insert(number, entry);
     }
 
@@ -193,10 +184,7 @@ impl Queue {
 
     /// The lowest offset that is not finished.
     pub(super) fn unfinished_offset(&self) -> Option<Offset> {
-        self.unfinished
-            .values()
-            .map(|entry| entry.record.offset)
-            .min()
+        self.unfinished.values().map(|entry| entry.record.offset).min()
     }
 
     /// What is finished after the oldest unfinished record, if the consumer is at `position`. Nothing is after a
@@ -209,9 +197,7 @@ impl Queue {
             return finished;
         }
         let offsets = self.unfinished.values().map(|entry| entry.record.offset);
-        let mut offsets = offsets
-            .take_while(|offset| *offset < self.finished_end)
-            .peekable();
+        let mut offsets = offsets.take_while(|offset| *offset < self.finished_end).peekable();
         while let Some(offset) = offsets.next() {
             finished.add(offset + 1..offsets.peek().copied().unwrap_or(self.finished_end));
         }

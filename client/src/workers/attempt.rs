@@ -108,16 +108,10 @@ impl Pool {
     /// Acknowledges a failed job, or returns it for a retry. Only the log has the reason: an acknowledgement carries
     /// no text.
     async fn fail(&self, mut job: HeldJob, failure: Failure) -> Option<Waiting> {
-        let Failure {
-            cause,
-            mut reason,
-            delay,
-        } = failure;
+        let Failure { cause, mut reason, delay } = failure;
         let HeldJob { acquired, history } = &mut job;
         history.attempts = history.attempts.saturating_add(1);
-        history.failures = history
-            .failures
-            .saturating_add(u32::from(cause != Cause::Outage));
+        history.failures = history.failures.saturating_add(u32::from(cause != Cause::Outage));
         let attempt = history.attempts.max(acquired.delivery_count.into());
         let settings = self.settings.current().await;
         let next = self.policy.decide(&settings, cause, history.failures);
@@ -154,11 +148,7 @@ impl Pool {
             }
         };
         acquired.record.detach();
-        Some(Waiting {
-            job,
-            retry,
-            backoff,
-        })
+        Some(Waiting { job, retry, backoff })
     }
 }
 
@@ -171,9 +161,7 @@ async fn process(
     let (record, group) = (&delivery.record, &config.group_id);
     let worker = match &busy.worker {
         Processor::Function(function) => {
-            return function
-                .call(record, group, clock, config.max_processing_time)
-                .await;
+            return function.call(record, group, clock, config.max_processing_time).await;
         }
         Processor::Worker(worker) => worker,
     };

@@ -101,10 +101,7 @@ impl Dispatcher {
         };
         shared.demand(0);
         let group = &shared.config.group_id;
-        if clock::timeout(&**shared.client.clock(), drain_timeout, self.drain())
-            .await
-            .is_err()
-        {
+        if clock::timeout(&**shared.client.clock(), drain_timeout, self.drain()).await.is_err() {
             let jobs = self.running.len();
             tracing::warn!(
                 group,
@@ -153,18 +150,13 @@ impl Dispatcher {
     fn prefetch(&mut self, idle: usize) -> usize {
         let shared = &self.consumer.shared;
         let now = shared.now();
-        let expired = self
-            .short_jobs
-            .partition_point(|end| *end + SHORT_JOB < now);
+        let expired = self.short_jobs.partition_point(|end| *end + SHORT_JOB < now);
         self.short_jobs.drain(..expired);
         if !shared.config.prefetch {
             return 0;
         }
         let limit = (idle + self.running.len()) * PREFETCH_PER_WORKER;
-        self.short_jobs
-            .len()
-            .min(limit)
-            .min(shared.config.max_records)
+        self.short_jobs.len().min(limit).min(shared.config.max_records)
     }
 
     /// Finishes the running jobs, and the records that are already acquired: Kafka would count their deliveries.
@@ -235,11 +227,7 @@ impl Dispatcher {
     /// Waits until attempts end, a response arrives or a backoff ends, for at most a tick. Cancel safe.
     async fn progress(&mut self) {
         let shared = &self.consumer.shared;
-        let limit = self
-            .retries
-            .next_due(shared.now())
-            .unwrap_or(TICK)
-            .min(TICK);
+        let limit = self.retries.next_due(shared.now()).unwrap_or(TICK).min(TICK);
         let mut ended = tokio::select! {
             biased;
             Some(end) = self.running.next() => Some(end),
@@ -265,12 +253,7 @@ impl Dispatcher {
         if !ended.has_failed {
             self.consecutive_failures = 0;
         }
-        if let Some(Waiting {
-            job,
-            retry,
-            backoff,
-        }) = ended.waiting
-        {
+        if let Some(Waiting { job, retry, backoff }) = ended.waiting {
             self.retries.push(job, retry, now.saturating_add(backoff));
         }
         if let Some(task) = ended.overdue {

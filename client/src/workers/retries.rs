@@ -128,10 +128,7 @@ impl Retries {
         }
         self.ticked_at = now;
         self.idle_since = has_idle_worker.then(|| self.idle_since.unwrap_or(now));
-        if self
-            .idle_since
-            .is_some_and(|since| now >= since + IDLE_TIME)
-        {
+        if self.idle_since.is_some_and(|since| now >= since + IDLE_TIME) {
             self.debt = Duration::ZERO;
         }
         while let Some(&(left_at, key)) = self.listed.first()
@@ -160,10 +157,7 @@ impl Retries {
 
     /// Joins a fetched record with its history.
     pub(super) fn recall(&mut self, acquired: AcquiredRecord) -> HeldJob {
-        HeldJob {
-            history: self.forget(acquired.lock.key()).unwrap_or_default(),
-            acquired,
-        }
+        HeldJob { history: self.forget(acquired.lock.key()).unwrap_or_default(), acquired }
     }
 
     fn forget(&mut self, key: JobKey) -> Option<History> {

@@ -91,23 +91,14 @@ impl SettingsCache {
             tracing::warn!(error, group = self.group, "{warning}");
         }
         *locks::lock(&self.last) = settings;
-        *refresh = Refresh {
-            due_at: self.client.clock().monotonic() + MAX_AGE,
-            warning,
-        };
+        *refresh = Refresh { due_at: self.client.clock().monotonic() + MAX_AGE, warning };
         settings
     }
 
     async fn describe(&self) -> Result<Vec<ConfigDetails>, ClientError> {
-        let (admin, group) = (
-            self.client.admin(),
-            ConfigResource::Group(self.group.clone()),
-        );
-        let described = clock::timeout(
-            &**self.client.clock(),
-            TIMEOUT,
-            admin.describe_configs(&group),
-        );
+        let (admin, group) = (self.client.admin(), ConfigResource::Group(self.group.clone()));
+        let described =
+            clock::timeout(&**self.client.clock(), TIMEOUT, admin.describe_configs(&group));
         let timeout = |_| ClientError::timeout("the group's settings", TIMEOUT);
         described.await.map_err(timeout)?
     }

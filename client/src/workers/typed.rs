@@ -116,8 +116,7 @@ impl WorkerPool {
     where
         F: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        self.start_with_decoder(|record| std::future::ready(Ok(record)), handler)
-            .await
+        self.start_with_decoder(|record| std::future::ready(Ok(record)), handler).await
     }
 
     /// Like [`start`](Self::start), with a decoder that may depend on a service such as a schema registry. Unless its
@@ -180,9 +179,7 @@ impl WorkerPool {
         } else {
             return self.config.check();
         };
-        Err(ClientError::InvalidConfig(format!(
-            "a worker pool requires {problem}"
-        )))
+        Err(ClientError::InvalidConfig(format!("a worker pool requires {problem}")))
     }
 
     /// The partitions for which the group may have no start offset yet.
@@ -191,9 +188,7 @@ impl WorkerPool {
         let status = Box::pin(admin.group_status(&self.config.group_id));
         let status = clock::timeout(&**client.clock(), OFFSETS_TIMEOUT, status).await;
         let status = status.ok().and_then(Result::ok);
-        let offsets = status
-            .filter(|one| one.share_lags.is_some())
-            .map(|one| one.offsets);
+        let offsets = status.filter(|one| one.share_lags.is_some()).map(|one| one.offsets);
         let mut unstarted = BTreeSet::new();
         for name in &self.config.topics {
             // The group would skip the first jobs of a topic that is created later. The cache may lack partitions.
@@ -201,11 +196,7 @@ impl WorkerPool {
             let topic = client.topic(name, true).await?;
             for partition in &topic.partitions {
                 let name = TopicPartition::new(Arc::clone(&topic.name), partition.index);
-                if offsets
-                    .as_ref()
-                    .and_then(|known| *known.get(&name)?)
-                    .is_none()
-                {
+                if offsets.as_ref().and_then(|known| *known.get(&name)?).is_none() {
                     unstarted.insert((topic.id, partition.index));
                 }
             }
@@ -239,10 +230,7 @@ fn start(
         let shared = Arc::clone(&consumer.shared);
         let pool = Pool {
             shared: Arc::clone(&shared),
-            policy: Policy {
-                retries: builder.retries,
-                has_dead_letters: dead_letters.is_some(),
-            },
+            policy: Policy { retries: builder.retries, has_dead_letters: dead_letters.is_some() },
             settings,
             dead_letters,
             blocked: Arc::default(),

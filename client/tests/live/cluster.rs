@@ -39,10 +39,7 @@ async fn settled(client: &Client, name: &str) {
     let topic = client.topic(name, false).await.unwrap();
     let wanted = topic.partitions.iter().map(|one| spec(one.index)).collect();
     let admin = client.admin();
-    admin
-        .list_offsets(&wanted, Isolation::default())
-        .await
-        .unwrap();
+    admin.list_offsets(&wanted, Isolation::default()).await.unwrap();
     admin.topic_configs(name).await.unwrap();
 }
 
@@ -50,11 +47,7 @@ async fn read(consumer: &mut Consumer, count: usize) -> Vec<ConsumedRecord> {
     let mut records = Vec::new();
     while records.len() < count {
         let more = consumer.poll(SOON).await.unwrap();
-        assert!(
-            !more.is_empty(),
-            "{} of {count} records came",
-            records.len()
-        );
+        assert!(!more.is_empty(), "{} of {count} records came", records.len());
         records.extend(more);
     }
     records
@@ -62,9 +55,7 @@ async fn read(consumer: &mut Consumer, count: usize) -> Vec<ConsumedRecord> {
 
 fn from_the_start(topic: &str, partitions: i32) -> Vec<(TopicPartition, Start)> {
     let earliest = Start::Find(OffsetSpec::Earliest);
-    (0..partitions)
-        .map(|index| (TopicPartition::new(topic, index), earliest))
-        .collect()
+    (0..partitions).map(|index| (TopicPartition::new(topic, index), earliest)).collect()
 }
 
 #[tokio::test]
@@ -74,11 +65,8 @@ async fn what_is_written_is_read_in_order_whatever_the_codec_and_the_acks() {
     for compression in Compression::ALL {
         for acks in [Acks::None, Acks::Leader, Acks::All] {
             let name = topic(&client, 3).await;
-            let config = ProducerConfig {
-                acks,
-                compression: compression.into(),
-                ..Default::default()
-            };
+            let config =
+                ProducerConfig { acks, compression: compression.into(), ..Default::default() };
             let producer = client.producer(config).unwrap();
             let mut deliveries = Vec::new();
             for number in 0..5_000 {
@@ -97,16 +85,11 @@ async fn what_is_written_is_read_in_order_whatever_the_codec_and_the_acks() {
             consumer.assign(from_the_start(&name, 3));
             let mut last: BTreeMap<_, i32> = BTreeMap::new();
             for record in read(&mut consumer, 5_000).await {
-                let value: i32 = std::str::from_utf8(record.value.as_ref().unwrap())
-                    .unwrap()
-                    .parse()
-                    .unwrap();
+                let value: i32 =
+                    std::str::from_utf8(record.value.as_ref().unwrap()).unwrap().parse().unwrap();
                 assert_eq!(record.headers.len(), 1);
                 let before = last.insert(record.key.clone().unwrap(), value);
-                assert!(
-                    before.is_none_or(|before| before == value - 50),
-                    "order of a key"
-                );
+                assert!(before.is_none_or(|before| before == value - 50), "order of a key");
             }
             assert_eq!(last.len(), 50);
             producer.close().await;
@@ -122,9 +105,7 @@ async fn positions_are_found_by_place_and_time() {
     let name = topic(&client, 1).await;
     let producer = client.producer(ProducerConfig::default()).unwrap();
     for number in 0..10 {
-        let record = Record::to(name.as_str())
-            .value("x")
-            .timestamp_ms(1_000_000 + number);
+        let record = Record::to(name.as_str()).value("x").timestamp_ms(1_000_000 + number);
         assert_eq!(producer.send(record).await.unwrap().offset, number);
     }
     for (start, first) in [
@@ -139,17 +120,8 @@ async fn positions_are_found_by_place_and_time() {
     for start in [OffsetSpec::Latest, OffsetSpec::Timestamp(2_000_000)] {
         let mut consumer = client.consumer(ConsumerConfig::default());
         consumer.assign([(TopicPartition::new(name.as_str(), 0), Start::Find(start))]);
-        assert!(
-            consumer
-                .poll(Duration::from_millis(100))
-                .await
-                .unwrap()
-                .is_empty()
-        );
-        assert_eq!(
-            consumer.position(&TopicPartition::new(name.as_str(), 0)),
-            Some(10)
-        );
+        assert!(consumer.poll(Duration::from_millis(100)).await.unwrap().is_empty());
+        assert_eq!(consumer.position(&TopicPartition::new(name.as_str(), 0)), Some(10));
     }
     let mut consumer = client.consumer(ConsumerConfig {
         reset: OffsetReset::Earliest,
@@ -157,11 +129,7 @@ async fn positions_are_found_by_place_and_time() {
         ..Default::default()
     });
     consumer.assign([(TopicPartition::new(name.as_str(), 0), Start::At(1_000))]);
-    assert_eq!(
-        read(&mut consumer, 10).await[0].offset,
-        0,
-        "a position outside starts anew"
-    );
+    assert_eq!(read(&mut consumer, 10).await[0].offset, 0, "a position outside starts anew");
     client.admin().delete_topics(&[&name]).await.unwrap();
 }
 
@@ -185,10 +153,7 @@ async fn a_group_shares_its_topic_and_goes_on_where_it_was() {
         let record = Record::to(name.as_str()).partition(index).value("first");
         producer.send(record).await.unwrap();
     }
-    let config = ConsumerConfig {
-        reset: OffsetReset::Earliest,
-        ..Default::default()
-    };
+    let config = ConsumerConfig { reset: OffsetReset::Earliest, ..Default::default() };
     let member = || {
         let mut consumer = client.consumer(config.clone());
         let mut membership = GroupConfig::new(&group, vec![name.clone()]);
@@ -214,30 +179,13 @@ async fn a_group_shares_its_topic_and_goes_on_where_it_was() {
     );
     one.close().await.unwrap();
     other.close().await.unwrap();
-    assert!(
-        admin
-            .list_groups()
-            .await
-            .unwrap()
-            .iter()
-            .any(|one| one.group_id == group)
-    );
+    assert!(admin.list_groups().await.unwrap().iter().any(|one| one.group_id == group));
     let offsets = admin.group_offsets(&group).await.unwrap();
-    assert!(
-        offsets.len() == 4 && offsets.values().all(|one| one.offset == 1),
-        "{offsets:?}"
-    );
-    let back = offsets
-        .keys()
-        .map(|partition| (partition.clone(), 0))
-        .collect();
+    assert!(offsets.len() == 4 && offsets.values().all(|one| one.offset == 1), "{offsets:?}");
+    let back = offsets.keys().map(|partition| (partition.clone(), 0)).collect();
     admin.alter_group_offsets(&group, &back).await.unwrap();
     let mut third = member();
-    assert_eq!(
-        read(&mut third, 4).await.len(),
-        4,
-        "reset offsets are read from"
-    );
+    assert_eq!(read(&mut third, 4).await.len(), 4, "reset offsets are read from");
     third.close().await.unwrap();
     admin.delete_group(&group).await.unwrap();
     let gone = admin.describe_group(&group).await.unwrap_err();
@@ -284,10 +232,7 @@ async fn topics_are_created_described_changed_and_deleted() {
     };
     tokio::time::timeout(SOON, seen).await.unwrap();
     assert!(admin.cluster().await.unwrap().topic(&name).is_some());
-    admin.delete_topics(&[&name]).await.unwrap()[0]
-        .1
-        .as_ref()
-        .unwrap();
+    admin.delete_topics(&[&name]).await.unwrap()[0].1.as_ref().unwrap();
     let results = admin.delete_topics(&[&name]).await.unwrap();
     let error = results[0].1.as_ref().unwrap_err();
     assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));

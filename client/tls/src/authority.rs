@@ -80,10 +80,7 @@ impl Authority {
 
     /// Uses the key and certificate of `store` as an authority.
     pub fn of(store: &KeyStore) -> Self {
-        Self(Issued {
-            certificate: store.chain_pem(),
-            key: store.key_pem(),
-        })
+        Self(Issued { certificate: store.chain_pem(), key: store.key_pem() })
     }
 
     /// Returns the authority's certificate as PEM, for trust stores.

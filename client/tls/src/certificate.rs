@@ -48,8 +48,7 @@ impl CertificateInfo {
                 GeneralName::DNSName(name) => info.dns_names.push(name.to_ascii_lowercase()),
                 GeneralName::IPAddress(bytes) => {
                     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
-                    info.addresses
-                        .extend(v4.or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)));
+                    info.addresses.extend(v4.or(<[u8; 16]>::try_from(bytes).map(IpAddr::from)));
                 }
                 _ => {}
             }

@@ -49,10 +49,7 @@ impl TlsContext {
     pub fn load(settings: &TlsSettings, files: &StoreFiles) -> Result<Self, TlsError> {
         settings.check_values()?;
         let mut warnings = Vec::new();
-        let mapper = settings
-            .get(MAPPING_RULES)
-            .map(PrincipalMapper::parse)
-            .transpose();
+        let mapper = settings.get(MAPPING_RULES).map(PrincipalMapper::parse).transpose();
         Ok(Self {
             provider: Arc::new(suites::provider(settings, &mut warnings)?),
             mapper: mapper
@@ -116,10 +113,8 @@ impl TlsContext {
                  will reject it; its alternative names are {names:?}"
             ));
         }
-        let (start, end) = (
-            format_time(certificate.not_before),
-            format_time(certificate.not_after),
-        );
+        let (start, end) =
+            (format_time(certificate.not_before), format_time(certificate.not_after));
         if certificate.not_after < now {
             warnings.push(format!("the certificate expired at {end}"));
         } else if certificate.not_after - now < EXPIRY_WARNING_SECONDS {
@@ -164,22 +159,13 @@ impl TlsContext {
     /// # Errors
     /// There is no key store, or no enabled cipher suite fits its key.
     pub fn server_config(&self, client_auth: ClientAuth) -> Result<ServerConfig, TlsError> {
-        let missing = || {
-            self.settings
-                .key_store_error("not set, but a TLS listener needs a key store")
-        };
-        let key = self
-            .key_store
-            .as_ref()
-            .ok_or_else(missing)?
-            .certified
-            .clone();
+        let missing =
+            || self.settings.key_store_error("not set, but a TLS listener needs a key store");
+        let key = self.key_store.as_ref().ok_or_else(missing)?.certified.clone();
         let mut enabled = self.provider.cipher_suites.iter();
         if !enabled.any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm())) {
-            let problem = format!(
-                "none of these suites works with an {:?} key",
-                key.key.algorithm()
-            );
+            let problem =
+                format!("none of these suites works with an {:?} key", key.key.algorithm());
             return Err(self.settings.error(suites::SUITES, problem));
         }
         let builder = ServerConfig::builder_with_provider(self.provider.clone())
@@ -219,10 +205,9 @@ impl TlsContext {
     fn verifier(&self, client_auth: ClientAuth) -> Result<Arc<Verifier>, TlsError> {
         let trusted = self.trust_store.clone().unwrap_or_else(TrustStore::system);
         if trusted.certificates().is_empty() {
-            return Err(self.settings.error(
-                TRUST_STORE,
-                "not set, and the operating system has no trust store",
-            ));
+            return Err(self
+                .settings
+                .error(TRUST_STORE, "not set, and the operating system has no trust store"));
         }
         let mut verifier = Verifier::new(trusted, &self.provider);
         verifier.requires_client_certificate = client_auth == ClientAuth::Required;

@@ -29,11 +29,9 @@ pub enum StoreError {
 impl fmt::Display for StoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLarge => write!(
-                f,
-                "the store is larger than {} MiB",
-                crate::MAX_STORE_BYTES >> 20
-            ),
+            Self::TooLarge => {
+                write!(f, "the store is larger than {} MiB", crate::MAX_STORE_BYTES >> 20)
+            }
             Self::UnknownFormat => f.write_str("the store is not in PEM, PKCS#12 or JKS format"),
             Self::Corrupt(format) => write!(f, "the {format} data is truncated or corrupt"),
             Self::Unsupported(text) => f.write_str(text),

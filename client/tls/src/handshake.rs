@@ -25,9 +25,7 @@ pub fn offers_protocol(mut record: &[u8], protocol: &[u8]) -> bool {
         return false;
     };
     let hello = accepted.client_hello();
-    hello
-        .alpn()
-        .is_some_and(|mut offered| offered.any(|one| one == protocol))
+    hello.alpn().is_some_and(|mut offered| offered.any(|one| one == protocol))
 }
 
 /// Explains why a handshake failed, for a log. Returns `None` if the connection merely closed or broke.

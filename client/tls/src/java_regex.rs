@@ -50,10 +50,7 @@ impl Substitution {
         let pattern = compile(pattern)?;
         let replacement =
             pieces(replacement, &pattern).ok_or("has a `$` that is not followed by a group")?;
-        Ok(Self {
-            pattern,
-            replacement,
-        })
+        Ok(Self { pattern, replacement })
     }
 
     /// Replaces the first `limit` matches. Unlike Rust's `replace_all`, this also replaces an empty match directly
@@ -89,9 +86,7 @@ impl Substitution {
 
 fn compile(pattern: &str) -> Result<Regex, String> {
     if let Some(construct) = misread_construct(pattern) {
-        return Err(format!(
-            "has an unsupported pattern: {construct} is not supported"
-        ));
+        return Err(format!("has an unsupported pattern: {construct} is not supported"));
     }
     Regex::new(&from_java(pattern)).map_err(|error| format!("has an unsupported pattern: {error}"))
 }
@@ -137,22 +132,12 @@ fn pieces(replacement: &str, pattern: &Regex) -> Option<Vec<Piece>> {
 /// Parses what follows a `$`. Digits belong to the number for as long as such a group exists.
 fn reference(characters: &mut Peekable<Chars<'_>>, pattern: &Regex) -> Option<Piece> {
     if characters.next_if_eq(&'{').is_some() {
-        let name: String = characters
-            .take_while(|character| *character != '}')
-            .collect();
-        return pattern
-            .capture_names()
-            .position(|one| one == Some(&name))
-            .map(Piece::Group);
+        let name: String = characters.take_while(|character| *character != '}').collect();
+        return pattern.capture_names().position(|one| one == Some(&name)).map(Piece::Group);
     }
-    characters
-        .peek()
-        .filter(|character| character.is_ascii_digit())?;
+    characters.peek().filter(|character| character.is_ascii_digit())?;
     let mut group = None;
-    while let Some(digit) = characters
-        .peek()
-        .and_then(|character| character.to_digit(10))
-    {
+    while let Some(digit) = characters.peek().and_then(|character| character.to_digit(10)) {
         let longer = group.unwrap_or(0) * 10 + digit as usize;
         if longer >= pattern.captures_len() {
             break;
@@ -174,12 +159,9 @@ mod tests {
             let error = WholeMatch::new(pattern).unwrap_err();
             assert!(error.ends_with("is not supported"), "{pattern}: {error}");
         }
-        for (pattern, text) in [
-            (r"\++", "++"),
-            (r"[\]*+]+", "]*"),
-            (r"\x{41}+", "AA"),
-            ("(?i:U)+?", "u"),
-        ] {
+        for (pattern, text) in
+            [(r"\++", "++"), (r"[\]*+]+", "]*"), (r"\x{41}+", "AA"), ("(?i:U)+?", "u")]
+        {
             assert!(WholeMatch::new(pattern).unwrap().matches(text), "{pattern}");
         }
     }

@@ -72,9 +72,7 @@ fn next_rule(rest: &mut &str) -> Result<Rule, String> {
     let Some(body) = rest.strip_prefix("RULE:") else {
         let (word, after) = rest.split_once(',').unwrap_or((rest, ""));
         *rest = after;
-        return (word.trim() == "DEFAULT")
-            .then_some(Rule::Default)
-            .ok_or(FORM.to_owned());
+        return (word.trim() == "DEFAULT").then_some(Rule::Default).ok_or(FORM.to_owned());
     };
     let (pattern, body) = until_slash(body).ok_or(FORM)?;
     let (replacement, body) = until_slash(body).ok_or(FORM)?;

@@ -32,9 +32,7 @@ pub(crate) fn non_critical(der: &CertificateDer<'_>) -> CertificateDer<'static> 
 /// Returns the algorithms for the signatures of certificates.
 pub(crate) fn algorithms() -> &'static [Algorithm] {
     static RESTORING: LazyLock<Vec<Restoring>> = LazyLock::new(|| {
-        let all = aws_lc_rs::default_provider()
-            .signature_verification_algorithms
-            .all;
+        let all = aws_lc_rs::default_provider().signature_verification_algorithms.all;
         all.iter().copied().map(Restoring).collect()
     });
     static ALL: LazyLock<Vec<Algorithm>> =
@@ -69,11 +67,7 @@ fn replace_flags(
             0x80..0x100 => 3,
             _ => 4,
         };
-        let value_start = extension
-            .value
-            .as_ptr()
-            .addr()
-            .checked_sub(der.as_ptr().addr())?;
+        let value_start = extension.value.as_ptr().addr().checked_sub(der.as_ptr().addr())?;
         let start = value_start.checked_sub(header_bytes + from.len())?;
         let flag = start..start + from.len();
         if der.get(flag.clone())? == from {
@@ -94,14 +88,11 @@ impl SignatureVerificationAlgorithm for Restoring {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
-        self.0
-            .verify_signature(key, message, signature)
-            .or_else(|invalid| {
-                let (_, parsed) = TbsCertificate::from_der(message).map_err(|_| invalid)?;
-                let signed =
-                    replace_flags(message, parsed.extensions(), FALSE, TRUE).ok_or(invalid)?;
-                self.0.verify_signature(key, &signed, signature)
-            })
+        self.0.verify_signature(key, message, signature).or_else(|invalid| {
+            let (_, parsed) = TbsCertificate::from_der(message).map_err(|_| invalid)?;
+            let signed = replace_flags(message, parsed.extensions(), FALSE, TRUE).ok_or(invalid)?;
+            self.0.verify_signature(key, &signed, signature)
+        })
     }
 
     fn public_key_alg_id(&self) -> AlgorithmIdentifier {

@@ -18,14 +18,8 @@ const KEY_STORE_PASSWORD: &str = "ssl.keystore.password";
 const TRUST_STORE_PASSWORD: &str = "ssl.truststore.password";
 
 /// Properties whose values never appear in a message.
-const SECRET: [&str; 6] = [
-    KEY,
-    CHAIN,
-    CERTIFICATES,
-    KEY_PASSWORD,
-    KEY_STORE_PASSWORD,
-    TRUST_STORE_PASSWORD,
-];
+const SECRET: [&str; 6] =
+    [KEY, CHAIN, CERTIFICATES, KEY_PASSWORD, KEY_STORE_PASSWORD, TRUST_STORE_PASSWORD];
 
 /// The other properties, with the values that can be honoured. An empty list allows any value.
 const PUBLIC: [(&str, &[&str]); 17] = [
@@ -35,14 +29,8 @@ const PUBLIC: [(&str, &[&str]); 17] = [
     (CLIENT_AUTH, &["required", "requested", "none"]),
     ("ssl.enabled.protocols", &[]),
     (IDENTIFICATION, &["https"]),
-    (
-        "ssl.engine.factory.class",
-        &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"],
-    ),
-    (
-        "ssl.keymanager.algorithm",
-        &["SunX509", "NewSunX509", "PKIX"],
-    ),
+    ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
+    ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"]),
     (KEY_STORE, &[]),
     ("ssl.keystore.type", &["JKS", "PKCS12", "PEM"]),
     ("ssl.principal.mapping.rules", &[]),
@@ -50,13 +38,7 @@ const PUBLIC: [(&str, &[&str]); 17] = [
     ("ssl.provider", &["SunJSSE"]),
     (
         "ssl.secure.random.implementation",
-        &[
-            "NativePRNG",
-            "NativePRNGNonBlocking",
-            "NativePRNGBlocking",
-            "DRBG",
-            "SHA1PRNG",
-        ],
+        &["NativePRNG", "NativePRNGNonBlocking", "NativePRNGBlocking", "DRBG", "SHA1PRNG"],
     ),
     ("ssl.trustmanager.algorithm", &["PKIX", "SunX509"]),
     (TRUST_STORE, &[]),
@@ -95,12 +77,9 @@ impl TlsSettings {
     ) -> Self {
         let prefix = format!("listener.name.{}.", listener.to_lowercase());
         let select = |key: &'static str| {
-            let general = properties
-                .get_key_value(key)
-                .filter(|_| !(uses_sasl && key == CLIENT_AUTH));
-            let (name, value) = properties
-                .get_key_value(&format!("{prefix}{key}"))
-                .or(general)?;
+            let general =
+                properties.get_key_value(key).filter(|_| !(uses_sasl && key == CLIENT_AUTH));
+            let (name, value) = properties.get_key_value(&format!("{prefix}{key}")).or(general)?;
             let (name, value) = (name.clone(), value.trim().to_owned());
             Some((key, Setting { name, value }))
         };
@@ -123,16 +102,9 @@ impl TlsSettings {
     /// An `ssl.*` key is unknown.
     pub fn of_client(properties: &BTreeMap<String, String>) -> Result<Self, TlsError> {
         let mut settings = BTreeMap::new();
-        for (name, value) in properties
-            .iter()
-            .filter(|(name, _)| name.starts_with("ssl."))
-        {
-            let unknown = || {
-                TlsError::new(
-                    name.escape_debug(),
-                    "not a TLS property of Kafka's Java client",
-                )
-            };
+        for (name, value) in properties.iter().filter(|(name, _)| name.starts_with("ssl.")) {
+            let unknown =
+                || TlsError::new(name.escape_debug(), "not a TLS property of Kafka's Java client");
             let key = keys().find(|key| key == name).ok_or_else(unknown)?;
             let (name, value) = (name.clone(), value.trim().to_owned());
             settings.insert(key, Setting { name, value });
@@ -151,8 +123,7 @@ impl TlsSettings {
     }
 
     pub(crate) fn is(&self, key: &str, value: &str) -> bool {
-        self.get(key)
-            .is_some_and(|set| set.eq_ignore_ascii_case(value))
+        self.get(key).is_some_and(|set| set.eq_ignore_ascii_case(value))
     }
 
     pub(crate) fn name<'a>(&'a self, key: &'a str) -> &'a str {
@@ -162,11 +133,7 @@ impl TlsSettings {
     pub(crate) fn error(&self, key: &str, problem: impl fmt::Display) -> TlsError {
         match self.get(key).filter(|_| !SECRET.contains(&key)) {
             Some(value) => {
-                let value: String = value
-                    .chars()
-                    .filter(|c| !c.is_control())
-                    .take(300)
-                    .collect();
+                let value: String = value.chars().filter(|c| !c.is_control()).take(300).collect();
                 TlsError::new(format_args!("{}={value}", self.name(key)), problem)
             }
             None => TlsError::new(self.name(key), problem),
@@ -263,9 +230,7 @@ fn read_file(path: &str) -> io::Result<Vec<u8>> {
         return Err(io::Error::other("it is not a regular file"));
     }
     let mut bytes = Vec::new();
-    std::fs::File::open(path)?
-        .take(MAX_STORE_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)?;
+    std::fs::File::open(path)?.take(MAX_STORE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > MAX_STORE_BYTES {
         return Err(io::Error::other(StoreError::TooLarge));
     }
@@ -274,9 +239,7 @@ fn read_file(path: &str) -> io::Result<Vec<u8>> {
 
 impl fmt::Debug for TlsSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list()
-            .entries(self.0.values().map(|setting| &setting.name))
-            .finish()
+        f.debug_list().entries(self.0.values().map(|setting| &setting.name)).finish()
     }
 }
 

@@ -150,12 +150,9 @@ fn chain_of(
         return Err(StoreError::NoCertificate);
     }
     let parsed = certificates.iter().map(|der| Some((der, parse(der)?)));
-    let mut rest: Vec<_> = parsed
-        .collect::<Option<_>>()
-        .ok_or(StoreError::Corrupt("certificate"))?;
-    let leaf = rest
-        .iter()
-        .position(|(_, one)| one.public_key().raw == public_key);
+    let mut rest: Vec<_> =
+        parsed.collect::<Option<_>>().ok_or(StoreError::Corrupt("certificate"))?;
+    let leaf = rest.iter().position(|(_, one)| one.public_key().raw == public_key);
     let mut chain = vec![rest.remove(leaf.ok_or(StoreError::KeyMismatch)?)];
     // Several certificates can have an issuer's name, for example after the issuer was cross-signed.
     while chain.len() < MAX_CHAIN {

@@ -31,10 +31,7 @@ pub(crate) fn rfc2253(name: &X509Name<'_>) -> Option<String> {
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let oid = attribute.attr_type().to_id_string();
-    let keyword = KEYWORDS
-        .iter()
-        .find(|(known, _)| *known == oid)
-        .map(|(_, keyword)| *keyword);
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|(_, keyword)| *keyword);
     if let (Some(keyword), Some(text)) = (keyword, text(attribute.attr_value())) {
         return Some(format!("{keyword}={}", escape(&text)));
     }

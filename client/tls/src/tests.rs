@@ -24,10 +24,7 @@ fn fixture(name: &str) -> Vec<u8> {
 /// A value that starts with `@` is the path of a fixture.
 fn properties(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     let value = |text: &str| text.strip_prefix('@').map_or(text.to_owned(), path);
-    pairs
-        .iter()
-        .map(|(key, text)| ((*key).to_owned(), value(text)))
-        .collect()
+    pairs.iter().map(|(key, text)| ((*key).to_owned(), value(text))).collect()
 }
 
 /// Loads the settings of the SSL listener `X`.

@@ -111,16 +111,12 @@ impl Verifier {
             }
         }
         check_dates(&certificate, now)?;
-        let usage = certificate
-            .extended_key_usage()
-            .map_err(|_| CertificateError::BadEncoding)?;
+        let usage = certificate.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
         let is_allowed = usage.is_none_or(|usage| match role {
             Role::Client => usage.value.any || usage.value.client_auth,
             Role::Server => usage.value.any || usage.value.server_auth,
         });
-        is_allowed
-            .then_some(true)
-            .ok_or(CertificateError::InvalidPurpose.into())
+        is_allowed.then_some(true).ok_or(CertificateError::InvalidPurpose.into())
     }
 
     fn has_direct_issuer(&self, certificate: &X509Certificate<'_>) -> bool {
@@ -129,9 +125,7 @@ impl Verifier {
         let signed_it = |issuer: X509Certificate<'_>| {
             is_authority(&issuer)
                 && !has_name_constraints(&issuer)
-                && certificate
-                    .verify_signature(Some(issuer.public_key()))
-                    .is_ok()
+                && certificate.verify_signature(Some(issuer.public_key())).is_ok()
         };
         !uses_sha1
             && certificate.extensions().is_empty()
@@ -143,11 +137,7 @@ impl Verifier {
         &self,
         certificate: &X509Certificate<'_>,
     ) -> impl Iterator<Item = X509Certificate<'_>> {
-        let trusted = self
-            .trusted
-            .certificates()
-            .iter()
-            .filter_map(|der| parse(der));
+        let trusted = self.trusted.certificates().iter().filter_map(|der| parse(der));
         trusted.filter(|issuer| issuer.subject().as_raw() == certificate.issuer().as_raw())
     }
 
@@ -167,9 +157,7 @@ impl Verifier {
         let is_constrained = |der: &CertificateDer<'_>| {
             parse(der).is_none_or(|one| {
                 has_name_constraints(&one)
-                    || self
-                        .issuers_of(&one)
-                        .any(|issuer| has_name_constraints(&issuer))
+                    || self.issuers_of(&one).any(|issuer| has_name_constraints(&issuer))
             })
         };
         if info.covers(&host.to_str())
@@ -181,11 +169,7 @@ impl Verifier {
         let mut presented = info.alternative_names();
         presented.extend(info.common_name.filter(|_| info.dns_names.is_empty()));
         let expected = host.to_owned();
-        Err(CertificateError::NotValidForNameContext {
-            expected,
-            presented,
-        }
-        .into())
+        Err(CertificateError::NotValidForNameContext { expected, presented }.into())
     }
 
     fn verify_tls12(
@@ -202,19 +186,13 @@ impl Verifier {
         let key = certificate.public_key();
         let key_algorithm = Any::from_der(key.raw).and_then(|(_, info)| Any::from_der(info.data));
         let (_, key_algorithm) = key_algorithm.map_err(|_| CertificateError::BadEncoding)?;
-        let schemes = self
-            .algorithms
-            .mapping
-            .iter()
-            .filter(|(scheme, _)| *scheme == signed.scheme);
-        let is_valid = schemes
-            .flat_map(|(_, algorithms)| *algorithms)
-            .any(|algorithm| {
-                *algorithm.public_key_alg_id() == *key_algorithm.data
-                    && algorithm
-                        .verify_signature(&key.subject_public_key.data, message, signed.signature())
-                        .is_ok()
-            });
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let is_valid = schemes.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| {
+            *algorithm.public_key_alg_id() == *key_algorithm.data
+                && algorithm
+                    .verify_signature(&key.subject_public_key.data, message, signed.signature())
+                    .is_ok()
+        });
         is_valid
             .then(HandshakeSignatureValid::assertion)
             .ok_or(CertificateError::BadSignature.into())
@@ -250,10 +228,8 @@ fn check_dates(certificate: &X509Certificate<'_>, time: UnixTime) -> Result<(), 
         UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
     };
     let validity = certificate.validity();
-    let (not_before, not_after) = (
-        unix(validity.not_before.timestamp()),
-        unix(validity.not_after.timestamp()),
-    );
+    let (not_before, not_after) =
+        (unix(validity.not_before.timestamp()), unix(validity.not_after.timestamp()));
     if time < not_before {
         return Err(CertificateError::NotValidYetContext { time, not_before });
     }
@@ -281,10 +257,7 @@ impl ClientCertVerifier for Verifier {
         if self.verify_directly(end_entity, Role::Client, now)? {
             return Ok(ClientCertVerified::assertion());
         }
-        let standard = self
-            .clients
-            .as_ref()
-            .ok_or(CertificateError::UnknownIssuer)?;
+        let standard = self.clients.as_ref().ok_or(CertificateError::UnknownIssuer)?;
         let intermediates: Vec<_> = intermediates.iter().map(non_critical).collect();
         standard.verify_client_cert(&non_critical(end_entity), &intermediates, now)
     }

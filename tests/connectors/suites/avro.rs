@@ -15,10 +15,7 @@ const REGISTRY_PASSWORD: &str = "registry-hunter2";
 /// A node, and the port of its registry.
 pub(crate) async fn start_node() -> (Odeon, u16) {
     let port = free_port();
-    (
-        Odeon::start_with(1, &[&format!("odeon.registry.listener=127.0.0.1:{port}")]).await,
-        port,
-    )
+    (Odeon::start_with(1, &[&format!("odeon.registry.listener=127.0.0.1:{port}")]).await, port)
 }
 
 /// `AvroConverter` for keys and values, both with `settings`.
@@ -35,9 +32,7 @@ pub(crate) fn converters(settings: &[(&str, &str)]) -> Value {
 
 fn python() -> Command {
     let mut command = Command::new(installed("python-avro/bin/python"));
-    command
-        .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/read_avro.py"))
-        .env_clear();
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/read_avro.py")).env_clear();
     command
 }
 
@@ -45,9 +40,7 @@ fn python() -> Command {
 async fn read_objects(minio: &Minio, bucket: &str) -> Vec<Value> {
     let (directory, objects) = (Scratch::new(), minio.objects(bucket).await);
     assert!(objects.keys().all(|key| key.ends_with(".avro")));
-    let files = objects
-        .iter()
-        .map(|(key, bytes)| directory.write(&key.replace('/', "-"), bytes));
+    let files = objects.iter().map(|(key, bytes)| directory.write(&key.replace('/', "-"), bytes));
     serde_json::from_str(&run(python().arg("files").args(files))).unwrap()
 }
 
@@ -73,24 +66,15 @@ impl Pipeline {
             "aws.secret.access.key": Minio::SECRET_KEY,
         });
         for (block, added) in
-            MANUAL
-                .split("```properties\n")
-                .skip(1)
-                .zip([of_source, of_sinks.clone(), of_sinks])
+            MANUAL.split("```properties\n").skip(1).zip([of_source, of_sinks.clone(), of_sinks])
         {
             let lines = block.lines().map_while(|line| line.split_once('='));
             let keys =
                 lines.map(|(key, value)| (key, servers.get(key).cloned().unwrap_or(json!(value))));
             let config = merged(keys.collect(), added);
-            odeon
-                .create(config["name"].as_str().unwrap(), config.clone())
-                .await;
+            odeon.create(config["name"].as_str().unwrap(), config.clone()).await;
         }
-        let pipeline = Self {
-            database,
-            minio,
-            odeon,
-        };
+        let pipeline = Self { database, minio, odeon };
         pipeline.wait_for_copy().await;
         pipeline
     }
@@ -98,11 +82,7 @@ impl Pipeline {
     async fn wait_for_copy(&self) {
         let expected = self.database.sql("select * from orders order by id").await;
         wait_for("the copy to equal the table", async || {
-            match self
-                .database
-                .try_sql("select * from shop_public_orders order by id")
-                .await
-            {
+            match self.database.try_sql("select * from shop_public_orders order by id").await {
                 Ok(rows) if rows == expected => Ok(()),
                 other => Err((
                     other,
@@ -127,11 +107,7 @@ impl Pipeline {
             run(python().args(["topic", &self.odeon.bootstrap, TOPIC, &registry.to_string()]));
         let events: Vec<Value> = serde_json::from_str(&output).unwrap();
         let summary = |event: &Value| {
-            json!([
-                event["key"]["id"],
-                event["value"]["op"],
-                event["value"]["after"]
-            ])
+            json!([event["key"]["id"], event["value"]["op"], event["value"]["after"]])
         };
         let expected = json!([
             [1, "r", {"id": 1, "net_price": "-12.34", "state": null}],
@@ -142,14 +118,9 @@ impl Pipeline {
         ]);
         assert_eq!(Value::from_iter(events.iter().map(summary)), expected);
         self.odeon.wait_caught_up("archive").await;
-        let values = events
-            .iter()
-            .map(|event| event["value"].clone())
-            .filter(|value| !value.is_null());
-        assert_eq!(
-            read_objects(&self.minio, BUCKET).await,
-            values.collect::<Vec<_>>()
-        );
+        let values =
+            events.iter().map(|event| event["value"].clone()).filter(|value| !value.is_null());
+        assert_eq!(read_objects(&self.minio, BUCKET).await, values.collect::<Vec<_>>());
     }
 }
 
@@ -159,9 +130,7 @@ async fn the_manuals_pipeline_carries_an_added_column_through_the_nodes_registry
     let (odeon, port) = start_node().await;
     let pipeline = Pipeline::start(odeon, json!({}), json!({})).await;
     pipeline.add_column().await;
-    pipeline
-        .check(json!({"url": format!("http://127.0.0.1:{port}")}))
-        .await;
+    pipeline.check(json!({"url": format!("http://127.0.0.1:{port}")})).await;
 
     let incompatible = "delete from orders; alter table orders add column size int not null;
         insert into orders (id, size) values (4, 1)";
@@ -171,13 +140,8 @@ async fn the_manuals_pipeline_carries_an_added_column_through_the_nodes_registry
         format!("http://127.0.0.1:{port}/config/{TOPIC}-value"),
         json!({"compatibility": "FORWARD"}),
     );
-    request_json(&http_client(None), "PUT", &url, Some(&level))
-        .await
-        .unwrap();
-    pipeline
-        .odeon
-        .expect("POST", "/connectors/capture/tasks/0/restart", None)
-        .await;
+    request_json(&http_client(None), "PUT", &url, Some(&level)).await.unwrap();
+    pipeline.odeon.expect("POST", "/connectors/capture/tasks/0/restart", None).await;
     assert_eq!(pipeline.odeon.consume(TOPIC, 10).await.len(), 10);
 }
 
@@ -189,23 +153,13 @@ async fn the_pipeline_also_runs_in_protobuf_and_json_schema() {
         ("JsonSchema", "json.fail.invalid.schema"),
     ] {
         let settings = converters(&[(unused, "true"), ("object.additional.properties", "false")]);
-        let config = merged(
-            settings,
-            json!({"key.converter": class, "value.converter": class}),
-        );
+        let config = merged(settings, json!({"key.converter": class, "value.converter": class}));
         let pipeline = Pipeline::start(start_node().await.0, config.clone(), config).await;
         pipeline.add_column().await;
         pipeline.wait_for_copy().await;
         pipeline.odeon.wait_caught_up("archive").await;
-        assert_eq!(
-            read_objects(&pipeline.minio, BUCKET).await[3]["after"]["note"],
-            "added"
-        );
-        assert!(
-            pipeline.odeon.describe("copy").await["warnings"]
-                .to_string()
-                .contains(unused)
-        );
+        assert_eq!(read_objects(&pipeline.minio, BUCKET).await[3]["after"]["note"], "added");
+        assert!(pipeline.odeon.describe("copy").await["warnings"].to_string().contains(unused));
     }
 }
 
@@ -239,19 +193,11 @@ async fn every_postgres_type_and_default_reaches_a_sink_as_it_does_in_json() {
         });
         odeon.create_topic(&name, 1).await;
         odeon
-            .create(
-                &name,
-                crate::postgres::config(database.port, merged(source, format.clone())),
-            )
+            .create(&name, crate::postgres::config(database.port, merged(source, format.clone())))
             .await;
-        odeon
-            .create(&format!("{name}-sink"), merged(sink, format))
-            .await;
+        odeon.create(&format!("{name}-sink"), merged(sink, format)).await;
         wait_for(class, async || {
-            std::fs::read_to_string(&file)
-                .ok()
-                .filter(|rows| rows.contains("last row"))
-                .ok_or(())
+            std::fs::read_to_string(&file).ok().filter(|rows| rows.contains("last row")).ok_or(())
         })
         .await
     };
@@ -323,17 +269,8 @@ async fn an_outage_or_a_denial_of_an_outside_registry_skips_no_record() {
     let pipeline = Pipeline::start(odeon, config(port, &login), config(proxy.port, &login)).await;
     let odeon = &pipeline.odeon;
     let wait_for_error = async |name: &str, text: &str| {
-        wait_until(text, async || {
-            odeon.wait_state(name, "FAILED").await.contains(text)
-        })
-        .await;
-        assert!(
-            !odeon
-                .describe(name)
-                .await
-                .to_string()
-                .contains(REGISTRY_PASSWORD)
-        );
+        wait_until(text, async || odeon.wait_state(name, "FAILED").await.contains(text)).await;
+        assert!(!odeon.describe(name).await.to_string().contains(REGISTRY_PASSWORD));
     };
 
     registry.kill();
@@ -346,13 +283,7 @@ async fn an_outage_or_a_denial_of_an_outside_registry_skips_no_record() {
         wait_for_error(sink, "schema registry").await;
     }
     let change = async |login| {
-        odeon
-            .expect(
-                "PATCH",
-                "/connectors/copy/config",
-                Some(config(port, login)),
-            )
-            .await
+        odeon.expect("PATCH", "/connectors/copy/config", Some(config(port, login))).await
     };
     change("test:wrong").await;
     wait_for_error("copy", "status 401").await;
@@ -362,10 +293,7 @@ async fn an_outage_or_a_denial_of_an_outside_registry_skips_no_record() {
     assert!(odeon.consume_all("dead").await.is_empty());
     assert!(!(odeon.log() + &registry.log()).contains(REGISTRY_PASSWORD));
 
-    let unknown_id = Record {
-        value: Some(vec![0, 0, 0, 0, 99, 0].into()),
-        ..Record::to(TOPIC)
-    };
+    let unknown_id = Record { value: Some(vec![0, 0, 0, 0, 99, 0].into()), ..Record::to(TOPIC) };
     odeon.produce_records([unknown_id]).await;
     assert_eq!(odeon.consume("dead", 2).await.len(), 2);
 }
@@ -377,30 +305,17 @@ async fn files_of_several_blocks_are_readable_with_every_codec() {
     minio.create_bucket(crate::s3::BUCKET).await;
     let values = ["a", "b", "c"].map(|letter| json!(letter.repeat(40_000)));
     odeon.create_topic("t", 1).await;
-    let record = |value| {
-        (
-            Value::Null,
-            json!({"schema": {"type": "string"}, "payload": value}),
-        )
-    };
+    let record = |value| (Value::Null, json!({"schema": {"type": "string"}, "payload": value}));
     odeon.produce("t", values.iter().map(record)).await;
     for codec in ["null", "deflate", "snappy", "zstandard"] {
         let changes = json!({
             "format.class": "AvroFormat", "avro.codec": codec, "topics.dir": codec,
             "value.converter.schemas.enable": true,
         });
-        odeon
-            .create(codec, crate::s3::config(&minio.url, changes))
-            .await;
+        odeon.create(codec, crate::s3::config(&minio.url, changes)).await;
     }
-    wait_until("four objects", async || {
-        minio.objects(crate::s3::BUCKET).await.len() == 4
-    })
-    .await;
+    wait_until("four objects", async || minio.objects(crate::s3::BUCKET).await.len() == 4).await;
     assert!(
-        read_objects(&minio, crate::s3::BUCKET)
-            .await
-            .iter()
-            .eq(values.iter().cycle().take(12))
+        read_objects(&minio, crate::s3::BUCKET).await.iter().eq(values.iter().cycle().take(12))
     );
 }

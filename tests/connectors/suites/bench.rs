@@ -33,20 +33,14 @@ struct Bench {
 #[ignore = "needs servers"]
 async fn odeon_alone() {
     for database in [Database::postgres().await, Database::mysql().await] {
-        Bench::start(database)
-            .await
-            .run(Worker::Odeon, rows())
-            .await;
+        Bench::start(database).await.run(Worker::Odeon, rows()).await;
     }
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn postgres_beside_debezium() {
-    Bench::start(Database::postgres().await)
-        .await
-        .compare()
-        .await;
+    Bench::start(Database::postgres().await).await.compare().await;
 }
 
 #[tokio::test]
@@ -73,11 +67,7 @@ impl Bench {
         println!(
             "\n| Worker | Phase | Rows | Seconds | CPU seconds | Rows per CPU-second | Peak memory so far, MB |"
         );
-        Self {
-            database,
-            broker,
-            registry_port,
-        }
+        Self { database, broker, registry_port }
     }
 
     async fn compare(&self) {
@@ -115,27 +105,18 @@ impl Bench {
             let (start, cpu) = (Instant::now(), worker.cpu_seconds());
             if let Some(writes) = writes {
                 database.sql(&writes).await;
-                database
-                    .sql(&format!("insert into {name}.marker values (default)"))
-                    .await;
+                database.sql(&format!("insert into {name}.marker values (default)")).await;
             } else {
                 let path = format!("{url}/connectors/{name}/config");
-                let (status, body) = request_json(&http, "PUT", &path, Some(&config))
-                    .await
-                    .unwrap();
+                let (status, body) =
+                    request_json(&http, "PUT", &path, Some(&config)).await.unwrap();
                 assert_eq!(status, 201, "{body}");
             }
             (markers, total) = (markers + 1, total + rows);
-            self.wait_for_records(&format!("{prefix}.{table}"), total)
-                .await;
-            self.broker
-                .consume(&format!("{prefix}.{name}.marker"), markers)
-                .await;
+            self.wait_for_records(&format!("{prefix}.{table}"), total).await;
+            self.broker.consume(&format!("{prefix}.{name}.marker"), markers).await;
             let (seconds, cpu) = (start.elapsed().as_secs_f64(), worker.cpu_seconds() - cpu);
-            let (rate, memory) = (
-                rows as f64 / cpu,
-                worker.peak_memory_kib() * 1024 / 1_000_000,
-            );
+            let (rate, memory) = (rows as f64 / cpu, worker.peak_memory_kib() * 1024 / 1_000_000);
             println!(
                 "| {kind:?} | {phase} | {rows} | {seconds:.1} | {cpu:.2} | {rate:.0} | {memory} |"
             );

@@ -55,10 +55,7 @@ const VICTIMS: [Victim; 6] = [
 ];
 
 async fn run(mut workload: Workload) {
-    let (kills, random) = (
-        env_number("ODEON_KILLS", 30),
-        Random::new(env_number("ODEON_SEED", 1)),
-    );
+    let (kills, random) = (env_number("ODEON_KILLS", 30), Random::new(env_number("ODEON_SEED", 1)));
     let proxy = Proxy::to(workload.database.port()).await;
     let part_bytes = workload.snapshot_bytes / SNAPSHOT_PARTS;
     proxy.block_responses_after(part_bytes);
@@ -70,10 +67,7 @@ async fn run(mut workload: Workload) {
         limit.map_or_else(|| proxy.heal(), |limit| proxy.block_responses_after(limit));
         let mut stalled_at = None;
         wait_for("the source to make progress", async || {
-            assert!(
-                workload.writer.is_running(),
-                "the load generator has exited"
-            );
+            assert!(workload.writer.is_running(), "the load generator has exited");
             if limit.is_some_and(|limit| proxy.response_bytes() >= limit) {
                 stalled_at.get_or_insert_with(Instant::now);
             }
@@ -109,25 +103,15 @@ async fn run(mut workload: Workload) {
     workload.writer.kill();
 
     let events = pipeline.verify(&workload).await;
-    let reads = events
-        .iter()
-        .filter(|event| event.value["payload"]["op"] == "r");
-    let (read_count, snapshot_end) = (
-        reads.clone().count(),
-        reads.map(|event| event.raw.timestamp_ms).max(),
-    );
-    let in_snapshot = kill_times
-        .iter()
-        .filter(|time| Some(**time) < snapshot_end)
-        .count() as u64;
+    let reads = events.iter().filter(|event| event.value["payload"]["op"] == "r");
+    let (read_count, snapshot_end) =
+        (reads.clone().count(), reads.map(|event| event.raw.timestamp_ms).max());
+    let in_snapshot = kill_times.iter().filter(|time| Some(**time) < snapshot_end).count() as u64;
     println!(
         "{kills} kills, {in_snapshot} of them during the snapshot; {read_count} snapshot and {} other records",
         events.len() - read_count
     );
-    assert!(
-        in_snapshot >= kills.min(SNAPSHOT_KILLS),
-        "the snapshot ended too early"
-    );
+    assert!(in_snapshot >= kills.min(SNAPSHOT_KILLS), "the snapshot ended too early");
     assert!(events.len() > read_count, "no change was streamed");
 }
 
@@ -139,8 +123,7 @@ async fn node_of(odeon: &Odeon, connector: &str) -> usize {
         let mut live = workers.as_array().into_iter().flatten();
         let worker = live.find(|worker| worker["tasks"].as_array().unwrap().contains(&task));
         let node = worker.and_then(|worker| worker["node_id"].as_u64());
-        node.map(|node| node as usize - 1)
-            .ok_or_else(|| workers.to_string())
+        node.map(|node| node as usize - 1).ok_or_else(|| workers.to_string())
     })
     .await
 }

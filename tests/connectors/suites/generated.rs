@@ -157,9 +157,7 @@ pub(crate) async fn check(
     for group in seeds.chunk_by(|a, b| a / GROUP_SIZE == b / GROUP_SIZE) {
         if dialect == Dialect::MySql {
             let metadata = ["MINIMAL", "FULL"][(group[0] / GROUP_SIZE % 2) as usize];
-            databases[0]
-                .sql(&format!("SET GLOBAL binlog_row_metadata = {metadata}"))
-                .await;
+            databases[0].sql(&format!("SET GLOBAL binlog_row_metadata = {metadata}")).await;
         }
         failed.extend(run_group(dialect, databases, group, &target, &mut coverage).await);
         println!(
@@ -205,9 +203,7 @@ async fn run_group(
         }
         if matches!(phase, Phase::BackedUp | Phase::Restored) {
             for trial in &mut trials {
-                trial
-                    .reconnect(&databases[0], &databases[target(trial.seed).unwrap()])
-                    .await;
+                trial.reconnect(&databases[0], &databases[target(trial.seed).unwrap()]).await;
             }
         }
         let runs = trials
@@ -222,16 +218,12 @@ async fn run_group(
                 trials.push(trial);
                 continue;
             };
-            let cause = panic
-                .downcast_ref::<String>()
-                .map_or("a panic", String::as_str);
+            let cause = panic.downcast_ref::<String>().map_or("a panic", String::as_str);
             report(dialect, &trial, &odeon, &format!("{phase:?}: {cause}"));
             failed.push(trial.seed);
             coverage.stops += usize::from(cause.starts_with(STOPPED));
             for name in [trial.sink_name(), trial.name] {
-                odeon
-                    .rest("DELETE", &format!("/connectors/{name}"), None)
-                    .await;
+                odeon.rest("DELETE", &format!("/connectors/{name}"), None).await;
             }
         }
     }
@@ -245,10 +237,7 @@ async fn run_group(
 async fn start_node() -> Odeon {
     let address = format!("127.0.0.1:{}", free_port());
     let odeon = Odeon::start_with(1, &[&format!("odeon.registry.listener={address}")]).await;
-    let (url, body) = (
-        format!("http://{address}/config"),
-        json!({"compatibility": "NONE"}),
-    );
+    let (url, body) = (format!("http://{address}/config"), json!({"compatibility": "NONE"}));
     wait_for("the registry", async || {
         match request_json(&odeon.http, "PUT", &url, Some(&body)).await {
             Ok((200, _)) => Ok(()),
@@ -263,19 +252,12 @@ fn report(dialect: Dialect, trial: &Trial, odeon: &Odeon, cause: &str) {
     let (seed, database) = (trial.seed, dialect.name());
     println!("=== {database} seed {seed}\n{}", trial.log.join("\n"));
     for line in odeon.log().lines() {
-        if line
-            .split(|c: char| !c.is_alphanumeric())
-            .any(|word| word == trial.name)
-        {
+        if line.split(|c: char| !c.is_alphanumeric()).any(|word| word == trial.name) {
             println!("-- {line}");
         }
     }
     println!("FAILED {database} seed {seed} in {cause}");
-    let test = if trial.is_copied() {
-        "copies"
-    } else {
-        "events"
-    };
+    let test = if trial.is_copied() { "copies" } else { "events" };
     println!(
         "Repeat it with: cargo xtask connectors generated {database}_{test} --seed {seed} --seeds 1"
     );
@@ -289,13 +271,8 @@ async fn clean_up(dialect: Dialect, database: &SourceDatabase, seeds: &[u64]) {
             Dialect::Postgres => format!("DROP DATABASE s{seed} (FORCE)"),
             Dialect::MySql => format!("DROP DATABASE s{seed}; DROP DATABASE s{seed}_late"),
         };
-        wait_for(&sql, async || {
-            session
-                .try_sql(&sql)
-                .await
-                .map_err(|failure| failure.message)
-        })
-        .await;
+        wait_for(&sql, async || session.try_sql(&sql).await.map_err(|failure| failure.message))
+            .await;
     }
     if dialect == Dialect::MySql {
         session.sql("RESET BINARY LOGS AND GTIDS").await;

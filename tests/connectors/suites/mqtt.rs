@@ -36,15 +36,7 @@ pub(crate) fn config(port: u16, changes: Value) -> Value {
 fn publish_with(broker: &Mosquitto, topic: &str, lines: &str, args: &[&str]) {
     let input = std::fs::File::open(broker.directory.write("messages", lines)).unwrap();
     let mut command = Command::new(installed("mosquitto/bin/mosquitto_pub"));
-    command.args([
-        "-h",
-        "127.0.0.1",
-        "-p",
-        &broker.port.to_string(),
-        "-t",
-        topic,
-        "-l",
-    ]);
+    command.args(["-h", "127.0.0.1", "-p", &broker.port.to_string(), "-t", topic, "-l"]);
     run(command.args(args).stdin(input));
 }
 
@@ -55,46 +47,32 @@ pub(crate) fn publish(broker: &Mosquitto, qos: &str, numbers: Range<u64>) {
 
 /// How often the broker has logged `event` for the connector `source`.
 fn logged(broker: &Mosquitto, event: &str) -> usize {
-    broker
-        .process
-        .log()
-        .matches(&format!("{event} odeon-source ("))
-        .count()
+    broker.process.log().matches(&format!("{event} odeon-source (")).count()
 }
 
 async fn wait_logged(broker: &Mosquitto, event: &str, count: usize) {
-    wait_until(&format!("{count} times {event}"), async || {
-        logged(broker, event) >= count
-    })
-    .await;
+    wait_until(&format!("{count} times {event}"), async || logged(broker, event) >= count).await;
 }
 
 /// Creates or changes the connector `source`, and waits until it has committed its subscription.
 pub(crate) async fn subscribe(odeon: &Odeon, config: Value) {
     let filters = Value::from_iter(config["mqtt.topics"].as_str().unwrap().split(','));
     odeon.create("source", config).await;
-    wait_for("the subscription", async || {
-        match &*odeon.offsets("source").await {
-            [position] if position["offset"]["subscriptions"] == filters => Ok(()),
-            _ => Err(odeon.status("source").await),
-        }
+    wait_for("the subscription", async || match &*odeon.offsets("source").await {
+        [position] if position["offset"]["subscriptions"] == filters => Ok(()),
+        _ => Err(odeon.status("source").await),
     })
     .await;
 }
 
 fn numbers(events: &[Event]) -> Vec<u64> {
-    events
-        .iter()
-        .map(|event| event.value.as_u64().unwrap())
-        .collect()
+    events.iter().map(|event| event.value.as_u64().unwrap()).collect()
 }
 
 /// Waits until each number below `end` is in the topic, once or more.
 pub(crate) async fn wait_all_below(odeon: &Odeon, end: u64) -> Vec<Event> {
     odeon
-        .consume_until("t", |events| {
-            BTreeSet::from_iter(numbers(events)) == (0..end).collect()
-        })
+        .consume_until("t", |events| BTreeSet::from_iter(numbers(events)) == (0..end).collect())
         .await
 }
 
@@ -114,12 +92,7 @@ async fn messages_of_every_qos_arrive_in_order_with_their_topic_and_flags() {
     assert_eq!(numbers(&events), Vec::from_iter(0..300));
     let summary = |index: usize| {
         let Event { key, headers, .. } = &events[index];
-        json!([
-            key,
-            headers["mqtt.qos"],
-            headers["mqtt.retained"],
-            headers["mqtt.duplicate"]
-        ])
+        json!([key, headers["mqtt.qos"], headers["mqtt.retained"], headers["mqtt.duplicate"]])
     };
     assert_eq!(summary(0), json!(["sensors/retained", 1, true, false]));
     assert_eq!(summary(1), json!(["sensors/a", 0, false, false]));
@@ -130,39 +103,24 @@ async fn messages_of_every_qos_arrive_in_order_with_their_topic_and_flags() {
 #[ignore = "needs servers"]
 async fn a_message_is_acknowledged_only_after_its_commit_and_survives_a_kill() {
     let (broker, mut odeon) = start(&[]).await;
-    let source = config(
-        broker.port,
-        json!({"mqtt.qos": "2", "mqtt.keepalive.interval.seconds": "5"}),
-    );
+    let source =
+        config(broker.port, json!({"mqtt.qos": "2", "mqtt.keepalive.interval.seconds": "5"}));
     subscribe(&odeon, source.clone()).await;
     let slow_commits = json!({
         "transaction.boundary": "interval",
         "transaction.boundary.interval.ms": "600000",
         "producer.override.transaction.timeout.ms": "900000",
     });
-    odeon
-        .create("source", merged(source.clone(), slow_commits))
-        .await;
+    odeon.create("source", merged(source.clone(), slow_commits)).await;
     wait_until("the second subscription", async || {
-        broker
-            .process
-            .log()
-            .matches("Sending SUBACK to odeon-source\n")
-            .count()
-            >= 2
+        broker.process.log().matches("Sending SUBACK to odeon-source\n").count() >= 2
     })
     .await;
     publish(&broker, "1", 0..5);
     publish(&broker, "2", 5..10);
     wait_logged(&broker, "Sending PUBLISH to", 10).await;
     // Two pings later, the task has read the messages and sent whatever it would send for them.
-    let pings = || {
-        broker
-            .process
-            .log()
-            .matches("Received PINGREQ from odeon-source")
-            .count()
-    };
+    let pings = || broker.process.log().matches("Received PINGREQ from odeon-source").count();
     let before = pings();
     wait_until("two pings", async || pings() >= before + 2).await;
     assert_eq!(
@@ -207,11 +165,7 @@ async fn a_connection_that_is_lost_before_the_acknowledgement_repeats_messages_a
 async fn an_unresponsive_broker_fails_the_task_until_it_responds() {
     let (broker, odeon) = start(&[]).await;
     let proxy = Proxy::to(broker.port).await;
-    subscribe(
-        &odeon,
-        config(proxy.port, json!({"mqtt.keepalive.interval.seconds": "5"})),
-    )
-    .await;
+    subscribe(&odeon, config(proxy.port, json!({"mqtt.keepalive.interval.seconds": "5"}))).await;
     proxy.block();
     let trace = odeon.wait_state("source", "FAILED").await;
     assert!(trace.contains("no response"), "{trace}");
@@ -235,19 +189,14 @@ async fn a_session_survives_an_orderly_broker_restart_and_its_loss_fails_the_tas
     std::fs::remove_file(broker.directory.file("mosquitto.db")).unwrap();
     broker.restart().await;
     let trace = odeon.wait_fatal("source").await;
-    assert!(
-        trace.contains("has lost the session \"odeon-source\""),
-        "{trace}"
-    );
+    assert!(trace.contains("has lost the session \"odeon-source\""), "{trace}");
     publish(&broker, "1", 3..6);
     odeon.stop_connector("source").await;
     odeon.restart(0).await;
     odeon.resume_connector("source").await;
     assert_eq!(odeon.wait_fatal("source").await, trace);
     let (key, value) = trace.rsplit(' ').next().unwrap().split_once('=').unwrap();
-    odeon
-        .create("source", config(broker.port, json!({key: value})))
-        .await;
+    odeon.create("source", config(broker.port, json!({key: value}))).await;
     wait_all_below(&odeon, 6).await;
 }
 
@@ -255,16 +204,8 @@ async fn a_session_survives_an_orderly_broker_restart_and_its_loss_fails_the_tas
 #[ignore = "needs servers"]
 async fn a_filter_that_is_removed_is_unsubscribed() {
     let (broker, odeon) = start(&[]).await;
-    subscribe(
-        &odeon,
-        config(broker.port, json!({"mqtt.topics": "old,sensors/+"})),
-    )
-    .await;
-    subscribe(
-        &odeon,
-        config(broker.port, json!({"mqtt.topics": "sensors/+"})),
-    )
-    .await;
+    subscribe(&odeon, config(broker.port, json!({"mqtt.topics": "old,sensors/+"}))).await;
+    subscribe(&odeon, config(broker.port, json!({"mqtt.topics": "sensors/+"}))).await;
     publish_with(&broker, "old", "99\n", &["-q", "1"]);
     publish(&broker, "1", 0..1);
     assert_eq!(numbers(&odeon.consume("t", 1).await), [0]);
@@ -279,10 +220,7 @@ async fn an_oversized_message_fails_the_task_or_becomes_a_dead_letter() {
     let lines = format!("{}\n{}\n", "x".repeat(3_000_000), "y".repeat(1_000_000));
     publish_with(&broker, "sensors/large", &lines, &["-q", "1"]);
     let trace = odeon.wait_fatal("source").await;
-    assert!(
-        trace.contains("3000000 bytes, more than mqtt.max.message.bytes"),
-        "{trace}"
-    );
+    assert!(trace.contains("3000000 bytes, more than mqtt.max.message.bytes"), "{trace}");
 
     let tolerant = json!({
         "errors.tolerance": "all",
@@ -290,15 +228,7 @@ async fn an_oversized_message_fails_the_task_or_becomes_a_dead_letter() {
         "errors.deadletterqueue.topic.replication.factor": "1",
     });
     odeon.create("source", merged(strict, tolerant)).await;
-    assert_eq!(
-        odeon.consume("t", 1).await[0]
-            .raw
-            .value
-            .as_ref()
-            .unwrap()
-            .len(),
-        1_000_000
-    );
+    assert_eq!(odeon.consume("t", 1).await[0].raw.value.as_ref().unwrap().len(), 1_000_000);
     assert_eq!(odeon.consume("dead", 1).await[0].key, "sensors/large");
     wait_logged(&broker, "Received PUBACK from", 2).await;
 }
@@ -307,20 +237,10 @@ async fn an_oversized_message_fails_the_task_or_becomes_a_dead_letter() {
 #[ignore = "needs servers"]
 async fn a_lost_session_does_not_stop_a_task_that_only_warns_or_has_a_clean_session() {
     let (mut broker, odeon) = start(&[]).await;
-    subscribe(
-        &odeon,
-        config(
-            broker.port,
-            json!({"mqtt.behavior.on.lost.session": "warn"}),
-        ),
-    )
-    .await;
+    subscribe(&odeon, config(broker.port, json!({"mqtt.behavior.on.lost.session": "warn"}))).await;
     let clean = json!({"mqtt.clean.session.enabled": "true", "kafka.topic": "clean"});
     odeon.create("clean", config(broker.port, clean)).await;
-    wait_until("the clean subscription", async || {
-        !odeon.offsets("clean").await.is_empty()
-    })
-    .await;
+    wait_until("the clean subscription", async || !odeon.offsets("clean").await.is_empty()).await;
     broker.restart().await;
     // A retained message reaches the tasks whenever they subscribe again.
     publish_with(&broker, "sensors/a", "0\n", &["-q", "1", "-r"]);

@@ -33,12 +33,8 @@ impl Pipeline {
 
     async fn on(db: MySql) -> Self {
         db.sql("ALTER DATABASE test CHARSET utf8mb4").await;
-        db.sql("CREATE TABLE zz_marks (id int AUTO_INCREMENT PRIMARY KEY)")
-            .await;
-        Self {
-            db,
-            odeon: Odeon::start().await,
-        }
+        db.sql("CREATE TABLE zz_marks (id int AUTO_INCREMENT PRIMARY KEY)").await;
+        Self { db, odeon: Odeon::start().await }
     }
 
     fn config(&self, changes: Value) -> Value {
@@ -65,10 +61,7 @@ impl Pipeline {
     /// The status of the task, which must not have failed permanently.
     async fn running_status(&self) -> String {
         let task = self.odeon.describe(NAME).await["tasks"][0].take();
-        assert!(
-            task["state"] != "FAILED" || task["retrying"] != false,
-            "{task}"
-        );
+        assert!(task["state"] != "FAILED" || task["retrying"] != false, "{task}");
         task.to_string()
     }
 
@@ -81,10 +74,7 @@ impl Pipeline {
 
     /// Waits until all changes so far are in the topics.
     async fn catch_up(&self) {
-        let mark = self
-            .db
-            .value("INSERT INTO zz_marks VALUES (); SELECT LAST_INSERT_ID()")
-            .await;
+        let mark = self.db.value("INSERT INTO zz_marks VALUES (); SELECT LAST_INSERT_ID()").await;
         let (client, topic) = (self.odeon.client().await, format!("{NAME}.test.zz_marks"));
         wait_for("the connector to catch up", async || {
             let events = match client.topic(&topic, false).await {
@@ -113,9 +103,7 @@ impl Pipeline {
     }
 
     async fn events(&self, table: &str) -> Vec<Event> {
-        self.odeon
-            .consume_all(&format!("{NAME}.test.{table}"))
-            .await
+        self.odeon.consume_all(&format!("{NAME}.test.{table}")).await
     }
 
     /// The value of `after` in each event of a table.
@@ -130,24 +118,16 @@ impl Pipeline {
     /// Asserts that the last event of each key gives the table, which has the integer columns `id` and `n`.
     async fn assert_converged(&self, table: &str) -> Vec<Event> {
         let events = self.events(table).await;
-        let last: BTreeMap<_, _> = events
-            .iter()
-            .map(|event| (event.key.to_string(), &event.value["after"]))
-            .collect();
+        let last: BTreeMap<_, _> =
+            events.iter().map(|event| (event.key.to_string(), &event.value["after"])).collect();
         let rows = last.values().filter(|row| !row.is_null());
-        let mut copy: Vec<_> = rows
-            .map(|row| vec![row["id"].to_string(), row["n"].to_string()])
-            .collect();
+        let mut copy: Vec<_> =
+            rows.map(|row| vec![row["id"].to_string(), row["n"].to_string()]).collect();
         let mut source = self.db.sql(&format!("SELECT id, n FROM {table}")).await;
         copy.sort();
         source.sort();
         let difference = copy.iter().zip(&source).find(|(a, b)| a != b);
-        assert_eq!(
-            (copy.len(), difference),
-            (source.len(), None),
-            "{:?}",
-            self.db.flavor
-        );
+        assert_eq!((copy.len(), difference), (source.len(), None), "{:?}", self.db.flavor);
         events
     }
 
@@ -185,9 +165,8 @@ fn payload(value: &Value) -> &Value {
 /// A derived table whose column `i` has the numbers from 0 to below `count`, which is at most 100,000.
 fn numbers(count: u32) -> String {
     let digits: Vec<_> = (0..10).map(|digit| format!("SELECT {digit} d")).collect();
-    let tables: Vec<_> = (0..5)
-        .map(|place| format!("({}) t{place}", digits.join(" UNION ")))
-        .collect();
+    let tables: Vec<_> =
+        (0..5).map(|place| format!("({}) t{place}", digits.join(" UNION "))).collect();
     format!(
         "(SELECT t0.d + 10 * t1.d + 100 * t2.d + 1000 * t3.d + 10000 * t4.d i FROM {} HAVING i < {count}) numbers",
         tables.join(", ")

@@ -50,20 +50,15 @@ async fn start(setup: &str) -> (Postgres, Odeon) {
 /// Waits until `count` connectors stream.
 async fn wait_streaming(database: &Postgres, count: usize) {
     let query = "select count(*) from pg_stat_replication where state in ('catchup', 'streaming')";
-    wait_until("streaming to start", async || {
-        database.value(query).await == count.to_string()
-    })
-    .await;
+    wait_until("streaming to start", async || database.value(query).await == count.to_string())
+        .await;
 }
 
 /// Stops the connector `pg`, and waits until the server has released its slot.
 async fn stop(database: &Postgres, odeon: &Odeon) {
     odeon.stop_connector("pg").await;
     let query = "select count(*) from pg_replication_slots where active";
-    wait_until("the slot to be released", async || {
-        database.value(query).await == "0"
-    })
-    .await;
+    wait_until("the slot to be released", async || database.value(query).await == "0").await;
 }
 
 /// The stored offset of the connector `pg`, or null.
@@ -88,17 +83,12 @@ fn summary(events: &[Event]) -> Vec<String> {
         Some("d") => format!("d {}", event.key),
         Some(op) => format!("{op} {}", event.value["after"]),
     };
-    events
-        .iter()
-        .map(|event| line(event).replace('"', ""))
-        .collect()
+    events.iter().map(|event| line(event).replace('"', "")).collect()
 }
 
 /// The rows that a consumer has after these events, by key.
 fn replay(events: &[Event]) -> BTreeMap<String, Value> {
-    let latest = events
-        .iter()
-        .map(|event| (event.key.to_string(), event.value["after"].clone()));
+    let latest = events.iter().map(|event| (event.key.to_string(), event.value["after"].clone()));
     let mut rows: BTreeMap<_, _> = latest.collect();
     rows.retain(|_, row| !row.is_null());
     rows
@@ -106,15 +96,10 @@ fn replay(events: &[Event]) -> BTreeMap<String, Value> {
 
 /// The rows of a table whose columns are integers and text, in the form of [`replay`].
 async fn table(database: &Postgres, name: &str, key: &[&str]) -> BTreeMap<String, Value> {
-    let rows = database
-        .sql(&format!("select to_json(t) from {name} t"))
-        .await;
+    let rows = database.sql(&format!("select to_json(t) from {name} t")).await;
     let entry = |row: &Vec<String>| {
         let row: Value = serde_json::from_str(&row[0]).unwrap();
-        let key: Value = key
-            .iter()
-            .map(|column| (*column, row[column].clone()))
-            .collect();
+        let key: Value = key.iter().map(|column| (*column, row[column].clone())).collect();
         (key.to_string(), row)
     };
     rows.iter().map(entry).collect()
@@ -123,11 +108,7 @@ async fn table(database: &Postgres, name: &str, key: &[&str]) -> BTreeMap<String
 /// Waits until the topic of a table with the key `id` replays to its rows.
 async fn converges(database: &Postgres, odeon: &Odeon, name: &str) -> Vec<Event> {
     let expected = table(database, name, &["id"]).await;
-    odeon
-        .consume_until(&format!("pg.public.{name}"), |events| {
-            replay(events) == expected
-        })
-        .await
+    odeon.consume_until(&format!("pg.public.{name}"), |events| replay(events) == expected).await
 }
 
 /// Runs each statement as a transaction while the connector `pg` is stopped.
@@ -141,18 +122,12 @@ async fn while_stopped(database: &Postgres, odeon: &Odeon, statements: &[&str]) 
 
 /// `changes`, with a publication that has every table from its creation on.
 fn all_tables(changes: Value) -> Value {
-    merged(
-        changes,
-        json!({"publication.autocreate.mode": "all_tables"}),
-    )
+    merged(changes, json!({"publication.autocreate.mode": "all_tables"}))
 }
 
 /// `changes`, for a task that one table's problem stops.
 fn strict(changes: Value) -> Value {
-    merged(
-        changes,
-        json!({"event.processing.failure.handling.mode": "fail"}),
-    )
+    merged(changes, json!({"event.processing.failure.handling.mode": "fail"}))
 }
 
 /// Runs the statements that a message advises.

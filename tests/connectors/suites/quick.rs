@@ -13,10 +13,7 @@ use crate::{generated, mqtt, s3};
 /// Replays the events of the first two seeds, and copies the others within the same server.
 async fn check(database: SourceDatabase, seeds: Range<u64>) {
     let first_copied = seeds.start + 2;
-    generated::check(&mut [database], seeds, |seed| {
-        (seed >= first_copied).then_some(0)
-    })
-    .await;
+    generated::check(&mut [database], seeds, |seed| (seed >= first_copied).then_some(0)).await;
 }
 
 #[tokio::test]
@@ -35,11 +32,8 @@ async fn fixed_seeds_pass_on_mysql() {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn mqtt_messages_reach_s3_through_a_kill_of_the_node() {
-    let (broker, minio, mut odeon) = tokio::join!(
-        Mosquitto::start_with(&[], None),
-        Minio::start(),
-        Odeon::start()
-    );
+    let (broker, minio, mut odeon) =
+        tokio::join!(Mosquitto::start_with(&[], None), Minio::start(), Odeon::start());
     minio.create_bucket(s3::BUCKET).await;
     odeon.create_topic("t", 1).await;
     mqtt::subscribe(&odeon, mqtt::config(broker.port, json!({}))).await;
@@ -97,9 +91,7 @@ async fn sample_orders_reach_an_http_server_in_order_despite_an_error() {
             assert_eq!(respond(&server, "200 OK").await["orderid"], id);
         }
     };
-    tokio::time::timeout(Duration::from_secs(180), serve)
-        .await
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(180), serve).await.unwrap();
     odeon.wait_caught_up("sink").await;
 }
 
@@ -107,12 +99,7 @@ async fn sample_orders_reach_an_http_server_in_order_despite_an_error() {
 async fn respond(server: &TcpListener, status: &str) -> Value {
     let (mut client, mut body) = (BufReader::new(server.accept().await.unwrap().0), Vec::new());
     let mut lines = (&mut client).lines();
-    while let Some(line) = lines
-        .next_line()
-        .await
-        .unwrap()
-        .filter(|line| !line.is_empty())
-    {
+    while let Some(line) = lines.next_line().await.unwrap().filter(|line| !line.is_empty()) {
         if let Some(length) = line.to_lowercase().strip_prefix("content-length: ") {
             body.resize(length.parse().unwrap(), 0);
         }

@@ -47,8 +47,7 @@ pub(crate) fn config(url: &str, changes: Value) -> Value {
 
 /// Records whose key and field `id` are the same number, in three groups.
 pub(crate) fn numbered(ids: impl IntoIterator<Item = u64>) -> impl Iterator<Item = (Value, Value)> {
-    ids.into_iter()
-        .map(|id| (json!(id), json!({"id": id, "group": id % 3})))
+    ids.into_iter().map(|id| (json!(id), json!({"id": id, "group": id % 3})))
 }
 
 /// The text of each object by its key, after decompression.
@@ -67,20 +66,13 @@ async fn texts(minio: &Minio) -> BTreeMap<String, String> {
 }
 
 fn ids_in(text: &str) -> Vec<u64> {
-    let id = |line| {
-        serde_json::from_str::<Value>(line).unwrap()["id"]
-            .as_u64()
-            .unwrap()
-    };
+    let id = |line| serde_json::from_str::<Value>(line).unwrap()["id"].as_u64().unwrap();
     text.lines().map(id).collect()
 }
 
 /// The field `id` of all stored values, sorted.
 pub(crate) async fn stored_ids(minio: &Minio) -> Vec<u64> {
-    let values = texts(minio)
-        .await
-        .into_iter()
-        .filter(|(key, _)| !key.contains(".keys."));
+    let values = texts(minio).await.into_iter().filter(|(key, _)| !key.contains(".keys."));
     let mut ids: Vec<_> = values.flat_map(|(_, text)| ids_in(&text)).collect();
     ids.sort_unstable();
     ids
@@ -88,32 +80,20 @@ pub(crate) async fn stored_ids(minio: &Minio) -> Vec<u64> {
 
 /// Waits until the offsets that a sink has committed add up to `total` or more.
 async fn wait_committed(odeon: &Odeon, name: &str, total: i64) {
-    wait_within(
-        Duration::from_secs(400),
-        &format!("{name} to commit {total}"),
-        async || {
-            let offsets = odeon.offsets(name).await;
-            let committed: i64 = offsets
-                .iter()
-                .filter_map(|it| it["offset"]["kafka_offset"].as_i64())
-                .sum();
-            match committed >= total {
-                true => Ok(()),
-                false => Err(format!(
-                    "{committed}, {}",
-                    odeon.describe(name).await["tasks"]
-                )),
-            }
-        },
-    )
+    wait_within(Duration::from_secs(400), &format!("{name} to commit {total}"), async || {
+        let offsets = odeon.offsets(name).await;
+        let committed: i64 =
+            offsets.iter().filter_map(|it| it["offset"]["kafka_offset"].as_i64()).sum();
+        match committed >= total {
+            true => Ok(()),
+            false => Err(format!("{committed}, {}", odeon.describe(name).await["tasks"])),
+        }
+    })
     .await;
 }
 
 fn assert_objects(objects: &BTreeMap<String, String>, expected: &[(&str, &str)]) {
-    let objects: BTreeMap<_, _> = objects
-        .iter()
-        .map(|(key, text)| (&**key, &**text))
-        .collect();
+    let objects: BTreeMap<_, _> = objects.iter().map(|(key, text)| (&**key, &**text)).collect();
     assert_eq!(objects, expected.iter().copied().collect());
 }
 
@@ -136,10 +116,7 @@ async fn formats_and_partitioners_give_the_usual_objects() {
     odeon.create_topic("t", 1).await;
     odeon.produce_records((0..).zip(values).map(record)).await;
     let sinks = [
-        (
-            "plain",
-            json!({"s3.object.tagging": "true", "s3.acl.canned": "private"}),
-        ),
+        ("plain", json!({"s3.object.tagging": "true", "s3.acl.canned": "private"})),
         (
             "field",
             json!({
@@ -167,9 +144,7 @@ async fn formats_and_partitioners_give_the_usual_objects() {
         ),
     ];
     for (name, changes) in &sinks {
-        odeon
-            .create(name, config(&minio.url, changes.clone()))
-            .await;
+        odeon.create(name, config(&minio.url, changes.clone())).await;
     }
     for (name, _) in sinks {
         wait_committed(&odeon, name, 3).await;
@@ -183,40 +158,17 @@ async fn formats_and_partitioners_give_the_usual_objects() {
     assert_objects(
         &texts(&minio).await,
         &[
-            (
-                "topics/t/partition=0/t+0+0000000000.json",
-                &format!("{first}\n{oslo}\n{oslo}\n"),
-            ),
-            (
-                "by/field/t/city=..%2Fa b+é/t+0+0000000000.json.gz",
-                &format!("{first}\n"),
-            ),
-            (
-                "by/field/t/city=Oslo/t+0+0000000001.json.gz",
-                &format!("{oslo}\n{oslo}\n"),
-            ),
-            (
-                "t/day=2026-01-31/hour=09/t+0+0000000000.bin",
-                &format!("{first}\t{oslo}\t"),
-            ),
-            (
-                "t/day=2026-01-31/hour=10/t+0+0000000002.bin",
-                &format!("{oslo}\t"),
-            ),
+            ("topics/t/partition=0/t+0+0000000000.json", &format!("{first}\n{oslo}\n{oslo}\n")),
+            ("by/field/t/city=..%2Fa b+é/t+0+0000000000.json.gz", &format!("{first}\n")),
+            ("by/field/t/city=Oslo/t+0+0000000001.json.gz", &format!("{oslo}\n{oslo}\n")),
+            ("t/day=2026-01-31/hour=09/t+0+0000000000.bin", &format!("{first}\t{oslo}\t")),
+            ("t/day=2026-01-31/hour=10/t+0+0000000002.bin", &format!("{oslo}\t")),
         ],
     );
     let tags = minio
-        .request(
-            "s3",
-            "GET",
-            "/lake/topics/t/partition%3D0/t%2B0%2B0000000000.json?tagging=",
-            "",
-        )
+        .request("s3", "GET", "/lake/topics/t/partition%3D0/t%2B0%2B0000000000.json?tagging=", "")
         .await;
-    assert!(
-        tags.contains("<Key>endOffset</Key><Value>2</Value>"),
-        "{tags}"
-    );
+    assert!(tags.contains("<Key>endOffset</Key><Value>2</Value>"), "{tags}");
 }
 
 #[tokio::test]
@@ -245,15 +197,9 @@ async fn a_null_with_a_default_stays_null_and_a_new_schema_starts_an_object() {
         &texts(&minio).await,
         &[
             ("kept/t/partition=0/t+0+0000000000.json", "{\"a\":null}\n"),
-            (
-                "kept/t/partition=0/t+0+0000000001.json",
-                &"{\"b\":null}\n".repeat(3),
-            ),
+            ("kept/t/partition=0/t+0+0000000001.json", &"{\"b\":null}\n".repeat(3)),
             ("replaced/t/partition=0/t+0+0000000000.json", "{\"a\":7}\n"),
-            (
-                "replaced/t/partition=0/t+0+0000000001.json",
-                &"{\"b\":7}\n".repeat(3),
-            ),
+            ("replaced/t/partition=0/t+0+0000000001.json", &"{\"b\":7}\n".repeat(3)),
         ],
     );
 }
@@ -264,14 +210,7 @@ async fn tombstones_fail_are_ignored_or_are_written() {
     let (minio, odeon) = start().await;
     odeon.create_topic("t", 1).await;
     odeon
-        .produce(
-            "t",
-            [
-                (json!(1), json!(10)),
-                (json!(1), Value::Null),
-                (json!(2), json!(20)),
-            ],
-        )
+        .produce("t", [(json!(1), json!(10)), (json!(1), Value::Null), (json!(2), json!(20))])
         .await;
     let ignore =
         json!({"topics.dir": "ignore", "behavior.on.null.values": "ignore", "flush.size": "2"});
@@ -296,10 +235,7 @@ async fn tombstones_fail_are_ignored_or_are_written() {
         &[
             ("ignore/t/partition=0/t+0+0000000000.json", "10\n20\n"),
             ("write/t/partition=0/t+0+0000000000.json", "10\n20\n"),
-            (
-                "write/t/partition=0/t+0+0000000000.keys.json",
-                "\"1\"\n\"2\"\n",
-            ),
+            ("write/t/partition=0/t+0+0000000000.keys.json", "\"1\"\n\"2\"\n"),
             ("write/t/tombstone/t+0+0000000001.keys.json", "\"1\"\n"),
         ],
     );
@@ -311,9 +247,7 @@ async fn a_record_without_a_path_fails_the_task_or_becomes_a_dead_letter() {
     let (minio, odeon) = start().await;
     odeon.create_topic("t", 1).await;
     let bad = (Value::Null, json!({"id": 99, "group": "x".repeat(2_000)}));
-    odeon
-        .produce("t", numbered(0..1).chain([bad]).chain(numbered(1..3)))
-        .await;
+    odeon.produce("t", numbered(0..1).chain([bad]).chain(numbered(1..3))).await;
     let strict = config(
         &minio.url,
         json!({"partitioner.class": "FieldPartitioner", "partition.field.name": "group"}),
@@ -349,11 +283,7 @@ async fn a_task_that_cannot_write_is_failed_and_resumes_by_itself() {
     assert!(trace.contains("cannot reach S3"), "{trace}");
     let task = wait_for("two restarts", async || {
         let task = odeon.describe("sink").await["tasks"][0].take();
-        if task["restarts"].as_u64() >= Some(2) {
-            Ok(task)
-        } else {
-            Err(task)
-        }
+        if task["restarts"].as_u64() >= Some(2) { Ok(task) } else { Err(task) }
     });
     assert_eq!(task.await["state"], "FAILED");
 

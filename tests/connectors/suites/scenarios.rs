@@ -61,9 +61,7 @@ impl Server {
             ($server:ident) => {{
                 $server.process.stop().await;
                 harness::run(
-                    Command::new("sh")
-                        .args(["-ec", command])
-                        .current_dir($server.directory.path()),
+                    Command::new("sh").args(["-ec", command]).current_dir($server.directory.path()),
                 );
                 $server.restart().await;
             }};
@@ -91,28 +89,16 @@ struct Runner {
 
 /// Runs all scenarios of a script, and then fails if one has.
 pub(crate) fn run(script: &str, server: Server) -> impl Future<Output = ()> {
-    let path = format!(
-        "{}/fixtures/scenarios/{script}.txt",
-        env!("CARGO_MANIFEST_DIR")
-    );
+    let path = format!("{}/fixtures/scenarios/{script}.txt", env!("CARGO_MANIFEST_DIR"));
     Box::pin(async move {
         let ((kind, port), files) = (server.kind_and_port(), Scratch::new());
         let script = expand(&std::fs::read_to_string(path).unwrap().replace("\n  ", " "));
-        let script = script
-            .replace("PORT", &port.to_string())
-            .replace("KIND", &kind);
+        let script = script.replace("PORT", &port.to_string()).replace("KIND", &kind);
         let script = script.replace("FREE", &harness::free_port().to_string());
         let script = script.replace("FILES", files.path().to_str().unwrap());
         let (name, config, said, log_start) = Default::default();
-        let mut runner = Runner {
-            odeon: Odeon::start().await,
-            server,
-            files,
-            name,
-            config,
-            said,
-            log_start,
-        };
+        let mut runner =
+            Runner { odeon: Odeon::start().await, server, files, name, config, said, log_start };
         let filter = std::env::var("ODEON_SCENARIO").unwrap_or_default();
         let (mut defaults, mut failed) = ("", Vec::new());
         for (number, block) in script.split("\n\n").enumerate() {
@@ -127,33 +113,20 @@ pub(crate) fn run(script: &str, server: Server) -> impl Future<Output = ()> {
             let name = format!("case{number}");
             runner.config = merged(json!({}), settings(&defaults.replace('@', &name)));
             (runner.name, runner.log_start) = (name.clone(), runner.odeon.log().len());
-            for line in lines
-                .flatten()
-                .map(|line| line.replace('@', &name).replace("%40", "@"))
-            {
-                if AssertUnwindSafe(Box::pin(runner.step(&line)))
-                    .catch_unwind()
-                    .await
-                    .is_err()
-                {
+            for line in lines.flatten().map(|line| line.replace('@', &name).replace("%40", "@")) {
+                if AssertUnwindSafe(Box::pin(runner.step(&line))).catch_unwind().await.is_err() {
                     failed.push(format!("{title}: {line:.100}"));
                     break;
                 }
             }
-            runner
-                .odeon
-                .rest("DELETE", &format!("/connectors/{name}"), None)
-                .await;
+            runner.odeon.rest("DELETE", &format!("/connectors/{name}"), None).await;
         }
         assert!(failed.is_empty(), "{failed:#?}");
     })
 }
 
 fn for_server<'a>(line: &'a str, kind: &str) -> Option<&'a str> {
-    match line
-        .strip_prefix('[')
-        .and_then(|rest| rest.split_once("] "))
-    {
+    match line.strip_prefix('[').and_then(|rest| rest.split_once("] ")) {
         Some((kinds, line)) => kinds.contains(kind).then_some(line),
         None => Some(line),
     }
@@ -172,12 +145,8 @@ fn expand(script: &str) -> String {
 
 /// The words `KEY=VALUE` of a text. An empty value removes its key.
 fn settings(text: &str) -> Value {
-    let pairs = text
-        .split_whitespace()
-        .filter_map(|word| word.split_once('='));
-    pairs
-        .map(|(key, value)| (key, (!value.is_empty()).then(|| value.replace('~', " "))))
-        .collect()
+    let pairs = text.split_whitespace().filter_map(|word| word.split_once('='));
+    pairs.map(|(key, value)| (key, (!value.is_empty()).then(|| value.replace('~', " ")))).collect()
 }
 
 /// All strings of a JSON value.
@@ -210,11 +179,7 @@ impl Runner {
             "follow" => {
                 let changes = settings(if rest.is_empty() { &self.said.0 } else { rest });
                 assert!(
-                    changes
-                        .as_object()
-                        .unwrap()
-                        .keys()
-                        .all(|key| self.said.1.contains(key)),
+                    changes.as_object().unwrap().keys().all(|key| self.said.1.contains(key)),
                     "{:?}",
                     self.said
                 );
@@ -223,12 +188,9 @@ impl Runner {
             }
             "execute" => {
                 let advice = &self.said.1[self.said.1.find(rest).unwrap()..];
-                self.output(&format!("sql {}", advice.split(". ").next().unwrap()))
-                    .await
-                    .unwrap();
+                self.output(&format!("sql {}", advice.split(". ").next().unwrap())).await.unwrap();
                 self.start().await;
-                self.shell(&format!("odeon connector restart {}", self.name))
-                    .unwrap();
+                self.shell(&format!("odeon connector restart {}", self.name)).unwrap();
             }
             "produce" => {
                 let pairs = rest.split(" ; ").map(|pair| pair.split_once(' ').unwrap());
@@ -242,9 +204,7 @@ impl Runner {
                 let payload = json!({"v": words[3].parse::<Value>().unwrap()});
                 let value =
                     json!({"schema": {"type": "struct", "fields": [field]}, "payload": payload});
-                self.odeon
-                    .produce(&self.name, [(words[0].parse().unwrap(), value)])
-                    .await;
+                self.odeon.produce(&self.name, [(words[0].parse().unwrap(), value)]).await;
             }
             "node" | "offline" => {
                 self.odeon.nodes[0].stop().await;
@@ -268,10 +228,7 @@ impl Runner {
 
     async fn wait_message(&mut self, text: &str) {
         let path = format!("/connectors/{}/config", self.name);
-        let (status, response) = self
-            .odeon
-            .rest("PUT", &path, Some(self.config.clone()))
-            .await;
+        let (status, response) = self.odeon.rest("PUT", &path, Some(self.config.clone())).await;
         let message = wait_within(TIMEOUT, text, async || {
             let details = self.odeon.describe(&self.name).await;
             let log = self.odeon.log();
@@ -279,17 +236,10 @@ impl Runner {
             let warnings = log[self.log_start..]
                 .lines()
                 .filter(|line| !line.contains("task failed") && !line.contains("actor failed"));
-            let messages = [&response, &details]
-                .into_iter()
-                .flat_map(strings)
-                .flat_map(str::lines);
-            let found = messages
-                .chain(warnings)
-                .find(|message| message.contains(text));
+            let messages = [&response, &details].into_iter().flat_map(strings).flat_map(str::lines);
+            let found = messages.chain(warnings).find(|message| message.contains(text));
             assert!(found.is_some() || status < 300, "{text}: {response}");
-            found
-                .map(String::from)
-                .ok_or_else(|| details["tasks"].to_string())
+            found.map(String::from).ok_or_else(|| details["tasks"].to_string())
         });
         self.said = (text.into(), message.await);
         self.log_start = self.odeon.log().len();
@@ -314,22 +264,14 @@ impl Runner {
                 let body = words.get(2).map(|body| body.parse().unwrap());
                 let (status, body) = self.odeon.rest(words[0], words[1], body).await;
                 let error = body["message"].as_str().filter(|_| status >= 300);
-                [status.to_string()]
-                    .into_iter()
-                    .chain(error.map(String::from))
-                    .collect()
+                [status.to_string()].into_iter().chain(error.map(String::from)).collect()
             }
             ("problems", _) => vec![
-                strings(&self.odeon.describe(rest).await["tasks"][0]["problems"])
-                    .len()
-                    .to_string(),
+                strings(&self.odeon.describe(rest).await["tasks"][0]["problems"]).len().to_string(),
             ],
             ("sql", Server::Sql(database)) => {
                 let rows = database.session(USER).await.try_sql(rest).await;
-                rows.map_err(|error| error.message)?
-                    .iter()
-                    .map(|row| row.join("|"))
-                    .collect()
+                rows.map_err(|error| error.message)?.iter().map(|row| row.join("|")).collect()
             }
             ("request", Server::Search(server)) => {
                 let words: Vec<_> = rest.splitn(3, ' ').collect();
@@ -342,19 +284,11 @@ impl Runner {
             }
             ("stored", Server::Search(server)) => {
                 self.odeon.wait_caught_up(&self.name).await;
-                server
-                    .documents(rest)
-                    .await
-                    .values()
-                    .map(Value::to_string)
-                    .collect()
+                server.documents(rest).await.values().map(Value::to_string).collect()
             }
             ("stored", Server::S3(server)) => {
                 let bytes: Vec<_> = server.objects(rest).await.into_values().flatten().collect();
-                String::from_utf8_lossy(&bytes)
-                    .lines()
-                    .map(String::from)
-                    .collect()
+                String::from_utf8_lossy(&bytes).lines().map(String::from).collect()
             }
             _ => panic!("unknown step: {line}"),
         })
@@ -363,10 +297,7 @@ impl Runner {
     /// The command has `odeon` for the node, its data directory in `$DATA`, and the servers' in `$SERVERS`.
     fn shell(&self, command: &str) -> Result<Vec<String>, String> {
         let output = Command::new("sh")
-            .args([
-                "-ec",
-                &format!("odeon() {{ \"$BINARY\" \"$@\"; }}; {command}"),
-            ])
+            .args(["-ec", &format!("odeon() {{ \"$BINARY\" \"$@\"; }}; {command}")])
             .current_dir(self.files.path())
             .env("BINARY", Odeon::binary())
             .env("ODEON_BOOTSTRAP", &self.odeon.bootstrap)
@@ -375,14 +306,7 @@ impl Runner {
             .env("SERVERS", harness::installed(""))
             .output()
             .unwrap();
-        let lines = String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .map(String::from)
-            .collect();
-        output
-            .status
-            .success()
-            .then_some(lines)
-            .ok_or_else(|| format!("{command}: {output:?}"))
+        let lines = String::from_utf8_lossy(&output.stdout).lines().map(String::from).collect();
+        output.status.success().then_some(lines).ok_or_else(|| format!("{command}: {output:?}"))
     }
 }

@@ -52,9 +52,7 @@ async fn written(odeon: &Odeon, name: &str, index: &str) -> Value {
 async fn wait_count(odeon: &Odeon, name: &str, counter: &str, expected: u64) {
     wait_for(counter, async || {
         let task = odeon.describe(name).await["tasks"][0].take();
-        (task["counts"][counter] == expected)
-            .then_some(())
-            .ok_or(task)
+        (task["counts"][counter] == expected).then_some(()).ok_or(task)
     })
     .await;
 }
@@ -73,28 +71,15 @@ async fn a_replay_changes_nothing_and_counts_its_conflicts() {
         (json!("never written"), json!(null)),
     ];
     odeon.produce("Replay", records).await;
-    server
-        .expect(
-            "PUT",
-            "/replay",
-            Some(json!({"settings": {"gc_deletes": "1h"}})),
-        )
-        .await;
+    server.expect("PUT", "/replay", Some(json!({"settings": {"gc_deletes": "1h"}}))).await;
     let changes = json!({"behavior.on.null.values": "DELETE", "connection.compression": "true"});
-    odeon
-        .create("replay", sink(server, "Replay", changes))
-        .await;
+    odeon.create("replay", sink(server, "Replay", changes)).await;
     let expected = json!({"1": {"v": "new"}, odd: {"v": "odd"}});
     assert_eq!(written(&odeon, "replay", "replay").await, expected);
-    assert_eq!(
-        server.expect("GET", "/replay/_doc/1", None).await["_version"],
-        3
-    );
+    assert_eq!(server.expect("GET", "/replay/_doc/1", None).await["_version"], 3);
 
     odeon.stop_connector("replay").await;
-    odeon
-        .expect("DELETE", "/connectors/replay/offsets", None)
-        .await;
+    odeon.expect("DELETE", "/connectors/replay/offsets", None).await;
     odeon.resume_connector("replay").await;
     wait_count(&odeon, "replay", "version_conflicts", 2).await;
     assert_eq!(written(&odeon, "replay", "replay").await, expected);
@@ -116,9 +101,7 @@ async fn upserts_merge_fields_and_deletes_apply_in_order() {
     ];
     odeon.produce("upserts", records).await;
     let changes = json!({"write.method": "upsert", "behavior.on.null.values": "delete"});
-    odeon
-        .create("upserts", sink(server, "upserts", changes))
-        .await;
+    odeon.create("upserts", sink(server, "upserts", changes)).await;
     let expected = json!({"merged": {"a": 1, "b": null, "c": 2}, "again": {"b": 2}});
     assert_eq!(written(&odeon, "upserts", "upserts").await, expected);
 }
@@ -128,28 +111,14 @@ async fn upserts_merge_fields_and_deletes_apply_in_order() {
 async fn a_version_header_decides_which_record_wins() {
     let (server, odeon) = start().await;
     let record = |version: u8| {
-        let record = Record::to("versions")
-            .key("1")
-            .value(json!({"v": version}).to_string());
+        let record = Record::to("versions").key("1").value(json!({"v": version}).to_string());
         record.header("version", version.to_string())
     };
+    odeon.produce_records([record(20), record(30), record(25)]).await;
     odeon
-        .produce_records([record(20), record(30), record(25)])
+        .create("versions", sink(server, "versions", json!({"external.version.header": "version"})))
         .await;
-    odeon
-        .create(
-            "versions",
-            sink(
-                server,
-                "versions",
-                json!({"external.version.header": "version"}),
-            ),
-        )
-        .await;
-    assert_eq!(
-        written(&odeon, "versions", "versions").await,
-        json!({"1": {"v": 30}})
-    );
+    assert_eq!(written(&odeon, "versions", "versions").await, json!({"1": {"v": 30}}));
 }
 
 #[tokio::test]
@@ -169,9 +138,7 @@ async fn a_schema_creates_the_mapping_and_a_null_survives() {
     let value = json!({"schema": {"type": "struct", "fields": fields}, "payload": payload});
     let own = json!({"properties": {"name": {"type": "keyword"}}});
     let template = json!({"index_patterns": ["templated"], "template": {"mappings": own}});
-    server
-        .expect("PUT", "/_index_template/templated", Some(template))
-        .await;
+    server.expect("PUT", "/_index_template/templated", Some(template)).await;
     for topic in ["mapped", "templated"] {
         odeon.produce(topic, [(json!(null), value.clone())]).await;
     }
@@ -181,22 +148,12 @@ async fn a_schema_creates_the_mapping_and_a_null_survives() {
         "value.converter.schemas.enable": "true",
         "value.converter.replace.null.with.default": "false",
     });
-    odeon
-        .create("mapped", sink(server, "mapped,templated", changes))
-        .await;
-    let document = merged(
-        payload,
-        json!({"price": 12.5, "codes": [{"key": 1, "value": "AA=="}]}),
-    );
+    odeon.create("mapped", sink(server, "mapped,templated", changes)).await;
+    let document = merged(payload, json!({"price": 12.5, "codes": [{"key": 1, "value": "AA=="}]}));
     let mut found = written(&odeon, "mapped", "mapped").await["mapped+0+0"].take();
-    assert_eq!(
-        found.as_object_mut().unwrap().remove("level"),
-        Some(json!(null))
-    );
+    assert_eq!(found.as_object_mut().unwrap().remove("level"), Some(json!(null)));
     assert_eq!(found, document);
-    let mappings = server
-        .expect("GET", "/mapped,templated/_mapping", None)
-        .await;
+    let mappings = server.expect("GET", "/mapped,templated/_mapping", None).await;
     let expected = json!({
         "name": {"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": 256}}},
         "level": {"type": "short"},
@@ -206,30 +163,18 @@ async fn a_schema_creates_the_mapping_and_a_null_survives() {
         "codes": {"properties": {"key": {"type": "integer"}, "value": {"type": "binary"}}},
     });
     assert_eq!(mappings["mapped"]["mappings"]["properties"], expected);
-    assert_eq!(
-        mappings["templated"]["mappings"]["properties"]["name"],
-        json!({"type": "keyword"})
-    );
+    assert_eq!(mappings["templated"]["mappings"]["properties"]["name"], json!({"type": "keyword"}));
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn a_rejected_document_fails_the_task_or_is_dropped_or_becomes_a_dead_letter() {
     let (server, odeon) = start().await;
-    let values = [
-        json!({"n": 1}),
-        json!({"n": "confidential"}),
-        json!({"n": 3}),
-    ];
-    odeon
-        .produce("malformed", (0..).map(Value::from).zip(values))
-        .await;
+    let values = [json!({"n": 1}), json!({"n": "confidential"}), json!({"n": 3})];
+    odeon.produce("malformed", (0..).map(Value::from).zip(values)).await;
     let into = |index: &str, changes| {
-        let config = sink(
-            server,
-            "malformed",
-            json!({"topic.index.map": format!("malformed:{index}")}),
-        );
+        let config =
+            sink(server, "malformed", json!({"topic.index.map": format!("malformed:{index}")}));
         merged(config, changes)
     };
     odeon.create("fails", into("fails", json!({}))).await;
@@ -241,35 +186,20 @@ async fn a_rejected_document_fails_the_task_or_is_dropped_or_becomes_a_dead_lett
     assert!(!trace.contains("confidential"), "{trace}");
 
     let good = json!({"0": {"n": 1}, "2": {"n": 3}});
-    odeon
-        .create(
-            "drops",
-            into("drops", json!({"behavior.on.malformed.documents": "warn"})),
-        )
-        .await;
+    odeon.create("drops", into("drops", json!({"behavior.on.malformed.documents": "warn"}))).await;
     assert_eq!(written(&odeon, "drops", "drops").await, good);
     assert!(odeon.log().contains("search sink dropped a record"));
 
     odeon
         .produce(
             "malformed",
-            [
-                (json!(""), json!({})),
-                (json!(4), json!([4])),
-                (json!(5), json!({"_id": 1})),
-            ],
+            [(json!(""), json!({})), (json!(4), json!([4])), (json!(5), json!({"_id": 1}))],
         )
         .await;
-    odeon
-        .create("keeps", into("keeps", dead_letters("dead")))
-        .await;
+    odeon.create("keeps", into("keeps", dead_letters("dead"))).await;
     assert_eq!(written(&odeon, "keeps", "keeps").await, good);
-    let mut keys: Vec<_> = odeon
-        .consume_all("dead")
-        .await
-        .iter()
-        .map(|event| event.key.to_string())
-        .collect();
+    let mut keys: Vec<_> =
+        odeon.consume_all("dead").await.iter().map(|event| event.key.to_string()).collect();
     keys.sort();
     assert_eq!(keys, ["\"\"", "1", "4", "5"]);
 }
@@ -280,13 +210,9 @@ async fn a_blocked_or_closed_index_fails_the_task_until_it_recovers_and_loses_no
     let (server, odeon) = start().await;
     odeon.create_topic("blocked", 1).await;
     server.expect("PUT", "/blocked", None).await;
-    let changes = merged(
-        dead_letters("dead"),
-        json!({"write.method": "upsert", "max.retries": "2"}),
-    );
-    odeon
-        .create("blocked", sink(server, "blocked", changes))
-        .await;
+    let changes =
+        merged(dead_letters("dead"), json!({"write.method": "upsert", "max.retries": "2"}));
+    odeon.create("blocked", sink(server, "blocked", changes)).await;
     let set = async |block: &str, is_set: bool| {
         server
             .expect(
@@ -309,11 +235,7 @@ async fn a_blocked_or_closed_index_fails_the_task_until_it_recovers_and_loses_no
     };
     for (round, block, status) in [(1, "read_only_allow_delete", 429), (2, "write", 403)] {
         set(block, true).await;
-        fail_with(
-            round,
-            &format!("blocked responded with {status} cluster_block_exception"),
-        )
-        .await;
+        fail_with(round, &format!("blocked responded with {status} cluster_block_exception")).await;
         set(block, false).await;
         recover(round).await;
     }
@@ -329,40 +251,23 @@ async fn a_blocked_or_closed_index_fails_the_task_until_it_recovers_and_loses_no
 async fn an_outage_is_shown_and_a_lost_response_creates_no_duplicate() {
     let (server, odeon) = start().await;
     let proxy = Proxy::to(server.port).await;
-    let urls = format!(
-        "http://127.0.0.1:{},http://127.0.0.1:{}/",
-        free_port(),
-        proxy.port
-    );
-    odeon
-        .produce("outage", [(json!(null), json!({"n": 0}))])
-        .await;
+    let urls = format!("http://127.0.0.1:{},http://127.0.0.1:{}/", free_port(), proxy.port);
+    odeon.produce("outage", [(json!(null), json!({"n": 0}))]).await;
     odeon
         .create(
             "outage",
-            sink(
-                server,
-                "outage",
-                json!({"connection.url": urls, "key.ignore": "true"}),
-            ),
+            sink(server, "outage", json!({"connection.url": urls, "key.ignore": "true"})),
         )
         .await;
     odeon.wait_caught_up("outage").await;
 
     proxy.block_responses();
-    odeon
-        .produce("outage", [(json!(null), json!({"n": 1}))])
+    odeon.produce("outage", [(json!(null), json!({"n": 1}))]).await;
+    wait_until("the unacknowledged write", async || server.documents("outage").await.len() == 2)
         .await;
-    wait_until("the unacknowledged write", async || {
-        server.documents("outage").await.len() == 2
-    })
-    .await;
     proxy.reject();
     let trace = odeon.wait_state("outage", "FAILED").await;
-    assert!(
-        trace.contains("the request to http://127.0.0.1:"),
-        "{trace}"
-    );
+    assert!(trace.contains("the request to http://127.0.0.1:"), "{trace}");
     proxy.heal();
     let expected = json!({"outage+0+0": {"n": 0}, "outage+0+1": {"n": 1}});
     assert_eq!(written(&odeon, "outage", "outage").await, expected);
@@ -375,21 +280,9 @@ async fn a_request_that_is_too_large_is_split_and_such_a_document_is_rejected() 
     let (server, odeon) = start().await;
     let quarter = OpenSearch::MAX_REQUEST_BYTES / 4;
     let document = |size| json!({"text": " ".repeat(size)});
-    let sizes = [
-        quarter,
-        quarter,
-        quarter * 5,
-        quarter,
-        quarter,
-        quarter,
-        quarter,
-    ];
-    odeon
-        .produce("large", (0..).map(Value::from).zip(sizes.map(document)))
-        .await;
-    odeon
-        .create("large", sink(server, "large", dead_letters("dead")))
-        .await;
+    let sizes = [quarter, quarter, quarter * 5, quarter, quarter, quarter, quarter];
+    odeon.produce("large", (0..).map(Value::from).zip(sizes.map(document))).await;
+    odeon.create("large", sink(server, "large", dead_letters("dead"))).await;
     odeon.wait_caught_up("large").await;
     assert_eq!(
         Vec::from_iter(server.documents("large").await.into_keys()),
@@ -420,21 +313,12 @@ async fn a_data_stream_needs_a_template_and_gets_each_record_once() {
         return;
     }
     let template = json!({"index_patterns": ["logs-shop-*"], "data_stream": {}});
-    server
-        .expect("PUT", "/_index_template/clicks", Some(template))
-        .await;
+    server.expect("PUT", "/_index_template/clicks", Some(template)).await;
     if server.elasticsearch.is_some() {
         // The minimal distribution lacks the API that creates a data stream, but even a rejected document does so.
-        server
-            .request("POST", "/logs-shop-clicks/_doc", Some(json!({})))
-            .await;
+        server.request("POST", "/logs-shop-clicks/_doc", Some(json!({}))).await;
     }
-    odeon
-        .produce(
-            "Clicks",
-            [(json!(null), json!({"at": "2026-01-02T03:04:05Z"}))],
-        )
-        .await;
+    odeon.produce("Clicks", [(json!(null), json!({"at": "2026-01-02T03:04:05Z"}))]).await;
     for name in ["first", "replay"] {
         odeon.create(name, config.clone()).await;
         let expected = json!({"at": "2026-01-02T03:04:05Z", "@timestamp": "2026-01-02T03:04:05Z"});
@@ -443,9 +327,7 @@ async fn a_data_stream_needs_a_template_and_gets_each_record_once() {
             json!({"Clicks+0+0": expected})
         );
     }
-    let found = server
-        .expect("GET", "/_resolve/index/logs-shop-*", None)
-        .await;
+    let found = server.expect("GET", "/_resolve/index/logs-shop-*", None).await;
     assert_eq!(found["data_streams"][0]["name"], "logs-shop-clicks");
     wait_count(&odeon, "replay", "version_conflicts", 1).await;
 }
@@ -461,15 +343,10 @@ async fn an_external_resource_must_exist() {
         errors,
         "topic.to.external.resource.mapping: current does not exist; create it first\n"
     );
-    server
-        .expect("PUT", "/aliased", Some(json!({"aliases": {"current": {}}})))
-        .await;
+    server.expect("PUT", "/aliased", Some(json!({"aliases": {"current": {}}}))).await;
     odeon.produce("t", [(json!(1), json!({"a": 1}))]).await;
     odeon.create("t", config).await;
-    assert_eq!(
-        written(&odeon, "t", "aliased").await,
-        json!({"1": {"a": 1}})
-    );
+    assert_eq!(written(&odeon, "t", "aliased").await, json!({"1": {"a": 1}}));
 }
 
 #[tokio::test]
@@ -477,11 +354,9 @@ async fn an_external_resource_must_exist() {
 async fn an_index_name_from_a_transform_stays_a_name() {
     let (server, odeon) = start().await;
     let mut expected = BTreeMap::new();
-    for (name, topic) in [
-        ("percent", "routed%2Fa+b&é"),
-        ("pattern", "routed*"),
-        ("path", "routed/_doc/1"),
-    ] {
+    for (name, topic) in
+        [("percent", "routed%2Fa+b&é"), ("pattern", "routed*"), ("path", "routed/_doc/1")]
+    {
         let route = json!({
             "transforms": "route",
             "transforms.route.type": "org.apache.kafka.connect.transforms.RegexRouter",
@@ -495,16 +370,10 @@ async fn an_index_name_from_a_transform_stays_a_name() {
             expected.insert(topic.to_lowercase(), json!({"aliases": {}}));
         } else {
             let trace = odeon.wait_fatal(name).await;
-            assert!(
-                trace.contains("has no index: a name must not contain"),
-                "{trace}"
-            );
+            assert!(trace.contains("has no index: a name must not contain"), "{trace}");
         }
     }
-    assert_eq!(
-        server.expect("GET", "/routed*/_alias", None).await,
-        json!(expected)
-    );
+    assert_eq!(server.expect("GET", "/routed*/_alias", None).await, json!(expected));
 }
 
 #[tokio::test]
@@ -525,37 +394,24 @@ async fn validation_names_what_is_wrong_with_tls_and_the_login() {
     let config = sink(server, "secured", secured);
     let by_address = json!({"connection.url": format!("https://127.0.0.1:{}", gateway.port)});
     for (changes, expected) in [
-        (
-            json!({"connection.password": "wrong"}),
-            "connection.username: https://localhost",
-        ),
+        (json!({"connection.password": "wrong"}), "connection.username: https://localhost"),
         (
             json!({"elastic.https.ssl.truststore.location": other.ca}),
             "truststore.location its issuer",
         ),
-        (
-            json!({"elastic.https.ssl.keystore.location": null}),
-            "connection.url: ",
-        ),
+        (json!({"elastic.https.ssl.keystore.location": null}), "connection.url: "),
         (by_address.clone(), "certificate must name the host"),
         (json!({"kerberos.keytab.path": "k"}), "kerberos.keytab.path"),
     ] {
         let errors = odeon.validate(merged(config.clone(), changes)).await;
         assert!(errors.contains(expected), "{expected}: {errors}");
     }
-    let any_host = merged(
-        by_address,
-        json!({"elastic.https.ssl.endpoint.identification.algorithm": ""}),
-    );
+    let any_host =
+        merged(by_address, json!({"elastic.https.ssl.endpoint.identification.algorithm": ""}));
     assert_eq!(odeon.validate(merged(config.clone(), any_host)).await, "");
-    odeon
-        .produce("secured", [(json!(1), json!({"a": 1}))])
-        .await;
+    odeon.produce("secured", [(json!(1), json!({"a": 1}))]).await;
     odeon.create("secured", config).await;
-    assert_eq!(
-        written(&odeon, "secured", "secured").await,
-        json!({"1": {"a": 1}})
-    );
+    assert_eq!(written(&odeon, "secured", "secured").await, json!({"1": {"a": 1}}));
     assert!(!odeon.log().contains(PASSWORD));
 }
 
@@ -565,25 +421,11 @@ async fn validation_rejects_a_url_without_a_search_server() {
     let (server, odeon) = start().await;
     let endless = Gateway::endless().await;
     for (url, expected) in [
-        (
-            format!("http://127.0.0.1:{}", free_port()),
-            "check that the server runs at this URL",
-        ),
-        (
-            odeon.urls[0].clone(),
-            "neither Elasticsearch nor OpenSearch",
-        ),
-        (
-            format!("http://127.0.0.1:{}", endless.port),
-            "larger than the limit of 16777216 bytes",
-        ),
+        (format!("http://127.0.0.1:{}", free_port()), "check that the server runs at this URL"),
+        (odeon.urls[0].clone(), "neither Elasticsearch nor OpenSearch"),
+        (format!("http://127.0.0.1:{}", endless.port), "larger than the limit of 16777216 bytes"),
     ] {
-        let errors = odeon
-            .validate(sink(server, "t", json!({"connection.url": url})))
-            .await;
-        assert!(
-            errors.starts_with("connection.url: ") && errors.contains(expected),
-            "{errors}"
-        );
+        let errors = odeon.validate(sink(server, "t", json!({"connection.url": url}))).await;
+        assert!(errors.starts_with("connection.url: ") && errors.contains(expected), "{errors}");
     }
 }

@@ -85,11 +85,7 @@ impl Setup {
             Kind::MariaDb => Server::MySql(mysql(Flavor::MariaDb).await),
         };
         let odeon = Odeon::start().await;
-        Self {
-            server,
-            odeon,
-            kind,
-        }
+        Self { server, odeon, kind }
     }
 
     fn pick<T>(&self, postgres: T, mysql: T) -> T {
@@ -107,33 +103,25 @@ impl Setup {
     }
 
     fn url(&self, port: u16) -> String {
-        let scheme = format!("{:?}", self.kind)
-            .to_lowercase()
-            .replace("postgres", "postgresql");
+        let scheme = format!("{:?}", self.kind).to_lowercase().replace("postgres", "postgresql");
         format!("jdbc:{scheme}://127.0.0.1:{port}/{USER}")
     }
 
     /// Runs statements in which double quotes enclose a name.
     async fn try_sql(&self, sql: &str) -> Result<Rows, String> {
         match &self.server {
-            Server::Postgres(server) => server
-                .try_sql(sql)
-                .await
-                .map_err(|error| format!("{error:?}")),
+            Server::Postgres(server) => {
+                server.try_sql(sql).await.map_err(|error| format!("{error:?}"))
+            }
             Server::MySql(server) => {
                 let sql = format!("SET sql_mode = 'ANSI_QUOTES,STRICT_ALL_TABLES'; {sql}");
-                server
-                    .try_sql(&sql)
-                    .await
-                    .map_err(|error| error.to_string())
+                server.try_sql(&sql).await.map_err(|error| error.to_string())
             }
         }
     }
 
     async fn sql(&self, sql: &str) -> Rows {
-        self.try_sql(sql)
-            .await
-            .unwrap_or_else(|error| panic!("{sql}: {error}"))
+        self.try_sql(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"))
     }
 
     async fn session(&self) -> Session {
@@ -151,11 +139,7 @@ impl Setup {
             if rows.as_ref().is_ok_and(|rows| rows == expected) {
                 return Ok(());
             }
-            let statuses = self
-                .odeon
-                .rest("GET", "/connectors?expand=status", None)
-                .await
-                .1;
+            let statuses = self.odeon.rest("GET", "/connectors?expand=status", None).await.1;
             Err(format!("{rows:?}; {statuses}"))
         })
         .await;
@@ -183,10 +167,7 @@ impl Setup {
             "value.converter": "JsonConverter",
             "value.converter.schemas.enable": "false",
         });
-        self.config(
-            "io.confluent.connect.jdbc.JdbcSinkConnector",
-            merged(base, keys),
-        )
+        self.config("io.confluent.connect.jdbc.JdbcSinkConnector", merged(base, keys))
     }
 
     /// The source, which writes plain JSON to topics that begin with `db-`.
@@ -197,10 +178,7 @@ impl Setup {
             "value.converter": "JsonConverter",
             "value.converter.schemas.enable": "false",
         });
-        self.config(
-            "io.confluent.connect.jdbc.JdbcSourceConnector",
-            merged(base, keys),
-        )
+        self.config("io.confluent.connect.jdbc.JdbcSourceConnector", merged(base, keys))
     }
 }
 
@@ -218,10 +196,7 @@ fn dead_letters() -> Value {
 fn field(name: &str, kind: &str) -> Value {
     let (kind, logical) = kind.split_once(' ').unwrap_or((kind, ""));
     let logical = (!logical.is_empty()).then(|| format!("io.debezium.{logical}"));
-    merged(
-        json!({"field": name, "type": kind, "optional": true}),
-        json!({"name": logical}),
-    )
+    merged(json!({"field": name, "type": kind, "optional": true}), json!({"name": logical}))
 }
 
 /// A struct with its schema, for `JsonConverter`.
@@ -235,10 +210,8 @@ fn event(fields: &[Value], op: &str, row: Value) -> Value {
     let source = json!({"field": "source", "type": "struct", "fields": [field("table", "string")]});
     let mut payload = json!({"op": op, "source": {"table": "orders"}});
     payload[if op == "d" { "before" } else { "after" }] = row;
-    let mut event = with_schema(
-        &[side("before"), side("after"), source, field("op", "string")],
-        payload,
-    );
+    let mut event =
+        with_schema(&[side("before"), side("after"), source, field("op", "string")], payload);
     event["schema"]["name"] = "shop.orders.Envelope".into();
     event
 }

@@ -16,10 +16,7 @@ use crate::harness::{Minio, Mosquitto, Odeon, Scratch, merged, wait_for, wait_un
 use crate::{mqtt, s3};
 
 fn append(files: &Scratch, name: &str, text: &str) {
-    let file = File::options()
-        .create(true)
-        .append(true)
-        .open(files.file(name));
+    let file = File::options().create(true).append(true).open(files.file(name));
     file.unwrap().write_all(text.as_bytes()).unwrap();
 }
 
@@ -38,10 +35,7 @@ async fn file_and_csv_connectors_continue_after_their_last_line() {
     append(&files, "orders.csv", "Orders of January\n\nid;note;price\n");
     append_rows(&files, 0..50);
     let sources = [
-        (
-            "log",
-            json!({"connector.class": "FileSource", "path": files.file("*.log")}),
-        ),
+        ("log", json!({"connector.class": "FileSource", "path": files.file("*.log")})),
         (
             "stream",
             json!({"connector.class": "FileStreamSource", "file": files.file("stream.txt")}),
@@ -52,9 +46,7 @@ async fn file_and_csv_connectors_continue_after_their_last_line() {
         ),
     ];
     for (name, config) in sources {
-        odeon
-            .create(name, merged(config, json!({"topic": name})))
-            .await;
+        odeon.create(name, merged(config, json!({"topic": name}))).await;
         odeon.consume(name, 50).await;
     }
     let sink = json!({"connector.class": "FileStreamSink", "topics": "log", "file": files.file("copy.txt")});
@@ -74,19 +66,14 @@ async fn file_and_csv_connectors_continue_after_their_last_line() {
                 _ => json!(format!("line é{id}")),
             });
             let events = odeon.consume(topic, end as usize).await;
-            let found: Vec<Value> = events
-                .iter()
-                .map(|event| event.value["payload"].clone())
-                .collect();
+            let found: Vec<Value> =
+                events.iter().map(|event| event.value["payload"].clone()).collect();
             assert_eq!(found, Vec::from_iter(expected), "{topic}");
         }
         if end == 70 {
             let copy = || fs::read_to_string(files.file("copy.txt")).unwrap();
             wait_until("the sink's last line", async || copy().ends_with("69\n")).await;
-            assert_eq!(
-                copy(),
-                fs::read_to_string(files.file("stream.txt")).unwrap()
-            );
+            assert_eq!(copy(), fs::read_to_string(files.file("stream.txt")).unwrap());
             odeon.restart(0).await;
             append_rows(&files, 70..80);
         }
@@ -107,10 +94,7 @@ async fn the_s3_sink_stores_each_record_once() {
         "flush.size": "9",
     });
     odeon.create("sink", s3::config(&minio.url, by_group)).await;
-    wait_until("the first objects", async || {
-        s3::stored_ids(&minio).await.len() >= 18
-    })
-    .await;
+    wait_until("the first objects", async || s3::stored_ids(&minio).await.len() >= 18).await;
 
     odeon.upgrade().await;
     odeon.produce("t", s3::numbered(23..54)).await;
@@ -150,9 +134,5 @@ async fn the_mqtt_source_resumes_its_session() {
 async fn sql_scenarios() {
     use crate::scenarios::{Server, run};
     let server = crate::harness::Postgres::start_with(&[], None).await;
-    run(
-        "upgrade",
-        Server::Sql(crate::harness::SourceDatabase::Postgres(server)),
-    )
-    .await;
+    run("upgrade", Server::Sql(crate::harness::SourceDatabase::Postgres(server))).await;
 }

@@ -5,9 +5,7 @@ use bytes::Bytes;
 use odeon_connect_data::{Properties, Record, converters, transforms};
 
 fn properties(pairs: &[(&str, &str)]) -> Properties {
-    let owned = pairs
-        .iter()
-        .map(|(key, value)| (key.to_string(), value.to_string()));
+    let owned = pairs.iter().map(|(key, value)| (key.to_string(), value.to_string()));
     owned.collect()
 }
 

@@ -133,11 +133,8 @@ fn frames(mut data: &[u8]) -> (Vec<u8>, usize) {
         let flexible =
             ApiKey::from_code(key).is_some_and(|api| api.request_header_version(version) >= 2);
         // Correlation id 7, client id "f", no tagged fields.
-        let header: &[u8] = if flexible {
-            &[0, 0, 0, 7, 0, 1, b'f', 0]
-        } else {
-            &[0, 0, 0, 7, 0, 1, b'f']
-        };
+        let header: &[u8] =
+            if flexible { &[0, 0, 0, 7, 0, 1, b'f', 0] } else { &[0, 0, 0, 7, 0, 1, b'f'] };
         let size = 4 + header.len() + body.len();
         sent.extend_from_slice(&i32::try_from(size).unwrap_or(i32::MAX).to_be_bytes());
         sent.extend_from_slice(&head[..4]);

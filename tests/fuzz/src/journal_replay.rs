@@ -50,20 +50,12 @@ impl Piece {
             Self::Raw(bytes) => bytes.clone(),
             Self::Header { first_sequence } => {
                 // Version 1, and a salt of 0.
-                let header = [
-                    &b"ODEONJNL\0\0\0\x01\0\0\0\0"[..],
-                    &first_sequence.to_be_bytes(),
-                ]
-                .concat();
+                let header =
+                    [&b"ODEONJNL\0\0\0\x01\0\0\0\0"[..], &first_sequence.to_be_bytes()].concat();
                 [&header[..], &crc32c(&header).to_be_bytes()].concat()
             }
             Self::Body(body) => frame(body),
-            Self::Entry {
-                sequence,
-                position,
-                offset,
-                bytes,
-            } => {
+            Self::Entry { sequence, position, offset, bytes } => {
                 let offset = i64::from(*offset);
                 let valid = || batch(offset).to_bytes().to_vec();
                 let fields = [
@@ -84,9 +76,7 @@ impl Piece {
 
 fn batch(offset: i64) -> PreparedBatch {
     let mut builder = BatchBuilder::new();
-    builder
-        .push(1_000, None, Some(b"value"), &[])
-        .expect("it is small");
+    builder.push(1_000, None, Some(b"value"), &[]).expect("it is small");
     let bytes = builder.build().expect("it has a record");
     let mut batch = PreparedBatch::from_trusted(bytes.into()).expect("it is complete");
     batch.set_base_offset(offset);
@@ -114,15 +104,9 @@ static DISK: LazyLock<SimDisk> = LazyLock::new(|| {
     let disk = SimDisk::new(Arc::new(SimClock::new(1_000)));
     let fill = || {
         let manager = load(&disk)?;
-        let log = manager.create(
-            &TopicPartition::new("orders", 0),
-            TOPIC_ID,
-            LogConfig::default(),
-        )?;
-        let mut writer = log.take_lease(Lease {
-            leader_epoch: 1,
-            incarnation: 0,
-        })?;
+        let log =
+            manager.create(&TopicPartition::new("orders", 0), TOPIC_ID, LogConfig::default())?;
+        let mut writer = log.take_lease(Lease { leader_epoch: 1, incarnation: 0 })?;
         writer.stage(batch(0), Origin::Client)?;
         writer.write()?;
         log.close()
@@ -139,11 +123,7 @@ fn write(disk: &SimDisk, name: &str, bytes: &[u8]) {
 }
 
 fn ends(manager: LogManager) -> Vec<i64> {
-    manager
-        .logs()
-        .iter()
-        .map(|log| log.view().log_end())
-        .collect()
+    manager.logs().iter().map(|log| log.view().log_end()).collect()
 }
 
 pub(crate) fn check(input: Input) {

@@ -6,15 +6,9 @@ use odeon_tls::{CertificateInfo, KeyStore, TrustStore, first_record_bytes, offer
 pub(crate) fn check(data: &[u8]) {
     // Without a store password, JKS is parsed although its digest is wrong.
     if let Ok(store) = KeyStore::read(data, None, Some("key-secret")) {
-        let again = KeyStore::from_pem(
-            store.key_pem().as_bytes(),
-            store.chain_pem().as_bytes(),
-            None,
-        );
-        assert_eq!(
-            again.expect("exported PEM loads").certificate(),
-            store.certificate()
-        );
+        let again =
+            KeyStore::from_pem(store.key_pem().as_bytes(), store.chain_pem().as_bytes(), None);
+        assert_eq!(again.expect("exported PEM loads").certificate(), store.certificate());
     }
     if let Ok(store) = TrustStore::read(data, None) {
         assert_eq!(TrustStore::read(store.pem().as_bytes(), None), Ok(store));

@@ -44,9 +44,7 @@ pub const TARGETS: &[(&str, Check)] = &[
     }),
     #[cfg(feature = "connectors")]
     ("postgres", odeon_connect_postgres::decode_anything),
-    ("principal_rules", |data| {
-        typed(data, principal_rules::check)
-    }),
+    ("principal_rules", |data| typed(data, principal_rules::check)),
     ("record_batch", record_batch::check),
     #[cfg(feature = "node")]
     ("remote_objects", odeon_actors::tiering::fuzz_objects),
@@ -54,16 +52,12 @@ pub const TARGETS: &[(&str, Check)] = &[
     ("response_decode", messages::check_response),
     #[cfg(feature = "connectors")]
     ("s3_path_format", |data| {
-        typed(data, |(format, time)| {
-            odeon_connect_s3::fuzz_path_format(format, time)
-        });
+        typed(data, |(format, time)| odeon_connect_s3::fuzz_path_format(format, time));
     }),
     ("sasl", sasl::check),
     ("schema_avro", |data| schemas::check(Format::Avro, data)),
     ("schema_json", |data| schemas::check(Format::Json, data)),
-    ("schema_protobuf", |data| {
-        schemas::check(Format::Protobuf, data)
-    }),
+    ("schema_protobuf", |data| schemas::check(Format::Protobuf, data)),
     #[cfg(feature = "streams")]
     ("streams", odeon_streams::fuzz::decode),
 ];

@@ -91,11 +91,8 @@ fn partition() -> TopicPartition {
 }
 
 fn open(disk: &SimDisk) -> odeon_log::Result<LogManager> {
-    let defaults = LogConfig {
-        segment_bytes: 1_000,
-        index_interval_bytes: 100,
-        ..LogConfig::default()
-    };
+    let defaults =
+        LogConfig { segment_bytes: 1_000, index_interval_bytes: 100, ..LogConfig::default() };
     let config = ManagerConfig {
         dirs: vec![PathBuf::from(DIR)],
         node_id: 1,
@@ -113,16 +110,10 @@ fn open(disk: &SimDisk) -> odeon_log::Result<LogManager> {
 fn made(clean: bool) -> SimDisk {
     let disk = SimDisk::new(clock());
     let manager = open(&disk).expect("an empty disk");
-    let config = LogConfig {
-        segment_bytes: 1_000,
-        index_interval_bytes: 100,
-        ..LogConfig::default()
-    };
+    let config =
+        LogConfig { segment_bytes: 1_000, index_interval_bytes: 100, ..LogConfig::default() };
     let log = manager.create(&partition(), Uuid([7; 16]), config);
-    let mut writer = log
-        .expect("it is new")
-        .take_lease(lease(1))
-        .expect("the first");
+    let mut writer = log.expect("it is new").take_lease(lease(1)).expect("the first");
     writer.begin_epoch().expect("the first");
     for sequence in 0..12 {
         append(&mut writer, sequence);
@@ -140,10 +131,7 @@ fn made(clean: bool) -> SimDisk {
 }
 
 fn lease(leader_epoch: i32) -> Lease {
-    Lease {
-        leader_epoch,
-        incarnation: 0,
-    }
+    Lease { leader_epoch, incarnation: 0 }
 }
 
 fn append(writer: &mut LogWriter, sequence: i32) {
@@ -231,8 +219,7 @@ fn files(disk: &SimDisk) -> Vec<PathBuf> {
 fn write(disk: &SimDisk, path: &Path, bytes: &[u8]) {
     let file = disk.open(path, OpenMode::Create).expect("a simulated disk");
     file.set_len(0).expect("a simulated disk");
-    file.write_all_at(&[IoSlice::new(bytes)], 0)
-        .expect("a simulated disk");
+    file.write_all_at(&[IoSlice::new(bytes)], 0).expect("a simulated disk");
 }
 
 fn apply(disk: &SimDisk, change: &Change) {

@@ -41,9 +41,8 @@ pub(crate) fn check(data: &[u8]) {
     let (first, second) = text.split_once('\n').unwrap_or((&text, ""));
     match parser % 7 {
         6 => {
-            if let Some(user) = NameRules::parse(first)
-                .ok()
-                .and_then(|rules| rules.user(second, "R"))
+            if let Some(user) =
+                NameRules::parse(first).ok().and_then(|rules| rules.user(second, "R"))
             {
                 assert!(!user.is_empty() && !user.contains(['/', '@']));
             }
@@ -58,14 +57,10 @@ pub(crate) fn check(data: &[u8]) {
         }
         2 => {
             if let Ok(message) = ClientFirst::parse(first.as_bytes()) {
-                let (hash, challenge) = (
-                    ScramHash::Sha256,
-                    message.challenge([0; 25], b"salt", 4_096),
-                );
+                let (hash, challenge) =
+                    (ScramHash::Sha256, message.challenge([0; 25], b"salt", 4_096));
                 assert!(
-                    challenge
-                        .verify(hash, Some(&hash.keys(b"secret")), second.as_bytes())
-                        .is_err()
+                    challenge.verify(hash, Some(&hash.keys(b"secret")), second.as_bytes()).is_err()
                 );
             }
         }
@@ -81,11 +76,7 @@ pub(crate) fn check(data: &[u8]) {
             // The fuzzer writes the JSON, which it would hardly find through base64.
             let [header, claims] = [first, second].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
             let _ = rules(false).verify(&format!("{header}.{claims}."), &KEYS, 0);
-            assert!(
-                rules(true)
-                    .verify(&format!("{header}.{claims}."), &KEYS, 0)
-                    .is_err()
-            );
+            assert!(rules(true).verify(&format!("{header}.{claims}."), &KEYS, 0).is_err());
         }
         _ => {
             if let Ok(keys) = KeySet::parse(first.as_bytes()) {

@@ -10,15 +10,7 @@ pub(crate) fn check(format: Format, data: &[u8]) {
     let [first, second] = [first, second].map(String::from_utf8_lossy);
     let Ok(schema) = Schema::parse(format, &first, &[], true) else {
         // Stored schemas are read with fewer checks.
-        let stored = Schema::parse(
-            format,
-            &first,
-            &[Import {
-                name: "a",
-                text: &second,
-            }],
-            false,
-        );
+        let stored = Schema::parse(format, &first, &[Import { name: "a", text: &second }], false);
         return drop(stored.map(|stored| (stored.identity(), stored.decode(record))));
     };
     let stored = Schema::parse(format, &schema.text(), &[], false).expect("the stored text parses");
@@ -27,27 +19,17 @@ pub(crate) fn check(format: Format, data: &[u8]) {
     // As in Java, the type alias `.A` is printed as `A`, and so moves into the namespace of its type.
     let may_move = first.contains("\".") || first.to_lowercase().contains("\\u002e");
     if !(may_move && avro.as_ref().is_some_and(|json| any(json, has_type_alias))) {
-        assert_eq!(
-            (stored.text(), stored.identity()),
-            (schema.text(), schema.identity())
-        );
+        assert_eq!((stored.text(), stored.identity()), (schema.text(), schema.identity()));
     }
     if !avro.is_some_and(|json| any(&json, has_ambiguous_field)) {
         let problems = schema.incompatibilities(&stored).unwrap_or_default();
-        assert!(
-            problems.is_empty(),
-            "a schema reads its own records: {problems:?}"
-        );
+        assert!(problems.is_empty(), "a schema reads its own records: {problems:?}");
     }
     if let Ok(other) = Schema::parse(format, &second, &[], false) {
-        drop((
-            schema.incompatibilities(&other),
-            other.incompatibilities(&schema),
-        ));
+        drop((schema.incompatibilities(&other), other.incompatibilities(&schema)));
     }
-    let json = schema
-        .decode(record)
-        .unwrap_or_else(|_| String::from_utf8_lossy(record).into_owned());
+    let json =
+        schema.decode(record).unwrap_or_else(|_| String::from_utf8_lossy(record).into_owned());
     drop(schema.encode(&json));
 }
 

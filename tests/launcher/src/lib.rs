@@ -2,10 +2,7 @@
 //!
 //! It depends on no Odeon crate, so it builds in seconds and runs any release's binary.
 
-#![allow(
-    clippy::disallowed_methods,
-    reason = "processes have real files and clocks"
-)]
+#![allow(clippy::disallowed_methods, reason = "processes have real files and clocks")]
 
 use std::time::{Duration, Instant};
 

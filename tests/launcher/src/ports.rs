@@ -28,10 +28,8 @@ pub fn free_port() -> u16 {
             }
         }
         let claim = |first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?));
-        let (first, socket) = PORTS
-            .step_by(BLOCK.into())
-            .find_map(claim)
-            .expect("a block of ports is free");
+        let (first, socket) =
+            PORTS.step_by(BLOCK.into()).find_map(claim).expect("a block of ports is free");
         claims.push(socket);
         *unused = first + 2..first + BLOCK;
     }

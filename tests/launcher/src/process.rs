@@ -54,16 +54,9 @@ impl Process {
         let output = BufReader::new(child.stdout.take().expect("the output is piped"));
         let (sender, lines) = mpsc::channel();
         std::thread::spawn(move || {
-            output
-                .lines()
-                .map_while(Result::ok)
-                .try_for_each(|line| sender.send(line))
+            output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
         });
-        Ok(Self {
-            child,
-            log: Some(log.to_owned()),
-            lines: lines.into(),
-        })
+        Ok(Self { child, log: Some(log.to_owned()), lines: lines.into() })
     }
 
     /// Starts a program without input, and appends both its outputs to `log`.
@@ -131,11 +124,7 @@ impl Process {
 /// For a child whose output the caller reads itself.
 impl From<Child> for Process {
     fn from(child: Child) -> Self {
-        Self {
-            child,
-            log: None,
-            lines: mpsc::channel().1.into(),
-        }
+        Self { child, log: None, lines: mpsc::channel().1.into() }
     }
 }
 

@@ -214,14 +214,9 @@ impl Clerk {
 
     async fn attempt(&mut self, name: &str, commit: bool) -> Result<(), Stop> {
         let (count, accounts, topic) = (self.count, self.bank.accounts, self.bank.topic.clone());
-        let (from, to) = (
-            count % accounts,
-            (count + 1 + count % (accounts - 1)) % accounts,
-        );
+        let (from, to) = (count % accounts, (count + 1 + count % (accounts - 1)) % accounts);
         let producer = &mut self.producer;
-        producer
-            .send(&topic, from, &format!("{name}:-{count}"))
-            .await?;
+        producer.send(&topic, from, &format!("{name}:-{count}")).await?;
         // What the network kept back since the last transaction, and says the contrary.
         if let Some(code) = producer.repeat_last_end_as_its_contrary().await
             && code == ErrorCode::None
@@ -229,9 +224,7 @@ impl Clerk {
             let what = format!("{name}: the end of an earlier transaction was taken for its own");
             return Err(Stop::Wrong(what));
         }
-        producer
-            .send(&topic, to, &format!("{name}:{count}"))
-            .await?;
+        producer.send(&topic, to, &format!("{name}:{count}")).await?;
         Ok(producer.end(commit).await?)
     }
 }

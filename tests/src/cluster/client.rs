@@ -34,9 +34,7 @@ pub struct ClusterClient {
 
 impl fmt::Debug for ClusterClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClusterClient")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
+        f.debug_struct("ClusterClient").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -102,9 +100,8 @@ impl ClusterClient {
             Some(bytes.freeze())
         };
         let clock = self.cluster.clock();
-        let answer: Option<Bytes> = timeout(&*clock, self.answer_limit, answer)
-            .await
-            .unwrap_or(None);
+        let answer: Option<Bytes> =
+            timeout(&*clock, self.answer_limit, answer).await.unwrap_or(None);
         cluster.note(|| {
             let sum = answer.as_ref().map_or(0, |answer| digest(answer));
             format!("{name} hears {node} {} {sum:x}", R::NAME)

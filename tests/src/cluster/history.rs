@@ -20,11 +20,7 @@ impl History {
     pub fn new(clock: SharedClock, kept: bool) -> Self {
         let lines = kept.then(Arc::default);
         let is_shown = std::env::var_os("ODEON_SIM_SHOW").is_some();
-        Self {
-            clock,
-            lines,
-            is_shown,
-        }
+        Self { clock, lines, is_shown }
     }
 
     /// Notes something, which is put into words only if the history is kept.

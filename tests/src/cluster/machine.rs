@@ -47,10 +47,7 @@ pub(super) struct Life {
 
 impl Machine {
     pub(super) fn new(clock: &SharedClock) -> Self {
-        let clock = NodeClock {
-            base: clock.clone(),
-            shift_ms: Arc::default(),
-        };
+        let clock = NodeClock { base: clock.clone(), shift_ms: Arc::default() };
         Self {
             disk: SimDisk::new(Arc::new(clock.clone())),
             clock,
@@ -239,13 +236,10 @@ impl Disk for LifeDisk {
         self.0.check()?;
         let (free, total) = self.0.disk.space_bytes(path)?;
         let volumes = locks::lock(&self.0.volumes);
-        let volume = volumes
-            .iter()
-            .find(|(directory, _)| path.starts_with(directory));
+        let volume = volumes.iter().find(|(directory, _)| path.starts_with(directory));
         // All files of the node count for each of its directories.
-        Ok(volume.map_or((free, total), |(_, (size, left))| {
-            (left.saturating_sub(total - free), *size)
-        }))
+        Ok(volume
+            .map_or((free, total), |(_, (size, left))| (left.saturating_sub(total - free), *size)))
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DirLock>> {

@@ -74,11 +74,8 @@ impl ClusterClient {
             configs: configs.collect(),
             ..Default::default()
         };
-        let request = CreateTopicsRequest {
-            topics: vec![topic],
-            timeout_ms: 10_000,
-            ..Default::default()
-        };
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
         let answer = self.call(via, 7, &request).await?.topics.remove(0);
         check(answer.error_code)?;
         Ok(answer.topic_id)
@@ -106,10 +103,8 @@ impl ClusterClient {
             configs: vec![config],
             ..Default::default()
         };
-        let request = IncrementalAlterConfigsRequest {
-            resources: vec![resource],
-            ..Default::default()
-        };
+        let request =
+            IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
         let mut answer = self.call(via, 1, &request).await?;
         check(answer.responses.remove(0).error_code)
     }
@@ -120,10 +115,8 @@ impl ClusterClient {
     /// # Errors
     /// [`Trouble`].
     pub async fn find_leader(&mut self, via: NodeId, topic: &str, partition: i32) -> Tried<NodeId> {
-        let request = MetadataRequest {
-            allow_auto_topic_creation: false,
-            ..metadata_request(topic)
-        };
+        let request =
+            MetadataRequest { allow_auto_topic_creation: false, ..metadata_request(topic) };
         let mut answer = self.call(via, 12, &request).await?;
         let topic = answer.topics.remove(0);
         check(topic.error_code)?;
@@ -180,10 +173,7 @@ impl ClusterClient {
         partition: i32,
         batch: Bytes,
     ) -> Tried<i64> {
-        let request = ProduceRequest {
-            acks: 1,
-            ..produce_request(topic, partition, batch)
-        };
+        let request = ProduceRequest { acks: 1, ..produce_request(topic, partition, batch) };
         self.produce_as(leader, request).await
     }
 
@@ -210,9 +200,8 @@ impl ClusterClient {
         let fetched = self.fetch_set(leader, place, from, max_wait_ms).await?;
         let (set, high_watermark) = fetched;
         let records = records::read(&set).into_iter();
-        let records = records
-            .map(|(offset, _, value)| (offset, value))
-            .filter(|(offset, _)| *offset >= from);
+        let records =
+            records.map(|(offset, _, value)| (offset, value)).filter(|(offset, _)| *offset >= from);
         Ok((records.collect(), high_watermark))
     }
 
@@ -258,10 +247,7 @@ impl ClusterClient {
     /// # Errors
     /// [`Trouble`].
     pub async fn find_coordinator(&mut self, via: NodeId, group: &str) -> Tried<NodeId> {
-        let request = FindCoordinatorRequest {
-            key: group.to_owned(),
-            ..Default::default()
-        };
+        let request = FindCoordinatorRequest { key: group.to_owned(), ..Default::default() };
         let answer = self.call(via, 3, &request).await?;
         check(answer.error_code)?;
         Ok(answer.node_id)

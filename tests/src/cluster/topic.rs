@@ -66,9 +66,7 @@ impl TestTopic {
         let mut tries = Tries::new(cluster, name);
         loop {
             let via = tries.next().await;
-            let created = client
-                .create_topic(via, name, partitions, copies, configs)
-                .await;
+            let created = client.create_topic(via, name, partitions, copies, configs).await;
             match created {
                 Ok(_) | Err(Trouble::Code(ErrorCode::TopicAlreadyExists)) => break,
                 Err(trouble) => tries.trouble = Some(trouble),
@@ -161,9 +159,7 @@ impl TestTopic {
         loop {
             let leader = asking.leader().await;
             let client = &mut asking.client;
-            let answer = client
-                .produce(leader, &self.name, partition, batch.clone())
-                .await;
+            let answer = client.produce(leader, &self.name, partition, batch.clone()).await;
             if let Some(offset) = asking.take(answer) {
                 return offset;
             }
@@ -181,13 +177,9 @@ impl TestTopic {
         while next < end {
             let leader = asking.leader().await;
             let client = &mut asking.client;
-            let answer = client
-                .fetch_set(leader, (&self.name, partition), next, 100)
-                .await;
+            let answer = client.fetch_set(leader, (&self.name, partition), next, 100).await;
             let set = asking.take(answer).unwrap_or_default().0;
-            let records = read(&set)
-                .into_iter()
-                .filter(|(offset, ..)| *offset >= next);
+            let records = read(&set).into_iter().filter(|(offset, ..)| *offset >= next);
             values.extend(records.map(|(.., value)| value));
             // Compaction can leave batches without records.
             next = headers(&set).last().map_or(next, |last| last.next_offset());
@@ -203,10 +195,7 @@ impl TestTopic {
         let mut asking = Asking::new(self, partition);
         loop {
             let leader = asking.leader().await;
-            let answer = asking
-                .client
-                .offset(leader, &self.name, partition, -1)
-                .await;
+            let answer = asking.client.offset(leader, &self.name, partition, -1).await;
             if let Some(end) = asking.take(answer) {
                 return end;
             }
@@ -290,10 +279,7 @@ impl<'a> Tries<'a> {
                 clock.sleep(PAUSE * factor as u32).await;
             }
             let (what, trouble) = (self.what, self.trouble);
-            assert!(
-                clock.monotonic() < self.until,
-                "{what}: in vain, {trouble:?}"
-            );
+            assert!(clock.monotonic() < self.until, "{what}: in vain, {trouble:?}");
             self.count += 1;
             let running = self.cluster.running();
             if !running.is_empty() {

@@ -118,9 +118,7 @@ impl TransactionalProducer {
         }
         let (id, epoch) = self.producer;
         let sequence = *self.sequences.entry(place.clone()).or_default();
-        let mut batch = BatchBuilder::new()
-            .producer(id, epoch, sequence)
-            .transactional(true);
+        let mut batch = BatchBuilder::new().producer(id, epoch, sequence).transactional(true);
         // A key of its own: compaction keeps it.
         let bytes = Some(value.as_bytes());
         batch.push(1_000, bytes, bytes, &[]).expect("it is small");
@@ -180,9 +178,7 @@ impl TransactionalProducer {
         };
         let code = |answer: &odeon_protocol::messages::AddPartitionsToTxnResponse| {
             let topic = answer.results_by_topic_v3_and_below.first();
-            topic.map_or(0, |topic| {
-                topic.results_by_partition[0].partition_error_code
-            })
+            topic.map_or(0, |topic| topic.results_by_partition[0].partition_error_code)
         };
         self.ask(3, &request, code).await.map(drop)
     }
@@ -253,9 +249,7 @@ impl TransactionalProducer {
             Protocol::Classic => 4,
             Protocol::Second => 5,
         };
-        let ended = self
-            .ask(version, &request, |answer| answer.error_code)
-            .await?;
+        let ended = self.ask(version, &request, |answer| answer.error_code).await?;
         self.added.clear();
         if self.protocol == Protocol::Second {
             self.begin_as((ended.producer_id, ended.producer_epoch));
@@ -268,10 +262,7 @@ impl TransactionalProducer {
     /// Only transactions version 2 can tell it from one for the next transaction.
     pub async fn repeat_last_end_as_its_contrary(&mut self) -> Option<ErrorCode> {
         let late = self.last_end.take()?;
-        let late = EndTxnRequest {
-            committed: !late.committed,
-            ..late
-        };
+        let late = EndTxnRequest { committed: !late.committed, ..late };
         let (id, via) = (self.id.clone(), *self.client.cluster().running().first()?);
         let coordinator = self.coordinator(via, TRANSACTION, &id).await?;
         let answer = self.client.call(coordinator, 5, &late).await.ok()?;
@@ -286,8 +277,7 @@ impl TransactionalProducer {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ErrorCode> {
         let id = self.id.clone();
-        self.ask_of((TRANSACTION, &id), version, request, code)
-            .await
+        self.ask_of((TRANSACTION, &id), version, request, code).await
     }
 
     async fn ask_of<R: Request>(
@@ -316,11 +306,8 @@ impl TransactionalProducer {
     }
 
     async fn coordinator(&mut self, via: NodeId, key_type: i8, key: &str) -> Option<NodeId> {
-        let request = FindCoordinatorRequest {
-            key: key.to_owned(),
-            key_type,
-            ..Default::default()
-        };
+        let request =
+            FindCoordinatorRequest { key: key.to_owned(), key_type, ..Default::default() };
         let answer = self.client.call(via, 3, &request).await.ok()?;
         (answer.error_code == 0).then_some(answer.node_id)
     }
@@ -356,10 +343,7 @@ pub async fn committed_records(
     // Producers whose records do not count, from which offset on.
     let mut aborted: BTreeSet<i64> = BTreeSet::new();
     loop {
-        let request = FetchRequest {
-            isolation_level: 1,
-            ..fetch_request(place, next, 0, 1 << 20)
-        };
+        let request = FetchRequest { isolation_level: 1, ..fetch_request(place, next, 0, 1 << 20) };
         let mut answer = client.call(leader, 12, &request).await.ok()?;
         let found = answer.responses.pop()?.partitions.pop()?;
         if found.error_code != 0 {

@@ -37,10 +37,7 @@ pub fn example(name: &str) -> PathBuf {
 /// Builds a target with the same libraries as the tests, and returns the profile's directory.
 fn build(what: &[&str]) -> PathBuf {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo
-        .args(["build", "--quiet", "--workspace", "--target-dir"])
-        .arg(target_dir())
-        .args(what);
+    cargo.args(["build", "--quiet", "--workspace", "--target-dir"]).arg(target_dir()).args(what);
     let profile = profile_dir();
     if profile.ends_with("release") {
         cargo.arg("--release");
@@ -57,17 +54,11 @@ fn build(what: &[&str]) -> PathBuf {
 /// The test does not run from a target directory.
 pub fn target_dir() -> PathBuf {
     let profile = profile_dir();
-    profile
-        .parent()
-        .expect("a profile's directory has a parent")
-        .to_owned()
+    profile.parent().expect("a profile's directory has a parent").to_owned()
 }
 
 fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("the test knows its own file");
-    let dir = test
-        .ancestors()
-        .nth(2)
-        .expect("tests lie in target/PROFILE/deps");
+    let dir = test.ancestors().nth(2).expect("tests lie in target/PROFILE/deps");
     dir.to_owned()
 }

@@ -17,10 +17,7 @@ pub struct Surroundings {
 
 impl Surroundings {
     /// The loopback and the disk of all; needs no rights.
-    pub const SHARED: Self = Self {
-        network: false,
-        volume: Volume::Shared,
-    };
+    pub const SHARED: Self = Self { network: false, volume: Volume::Shared };
 
     /// What of these this machine allows, and why not the rest.
     pub fn allowed(self) -> (Self, Vec<String>) {
@@ -96,12 +93,7 @@ impl ClusterProcess {
     /// # Panics
     /// It does not within 100 seconds.
     pub fn until_healthy(&self) {
-        self.says(&[
-            "cluster",
-            "health",
-            "--wait=100s",
-            "--ignore=disk_almost_full",
-        ]);
+        self.says(&["cluster", "health", "--wait=100s", "--ignore=disk_almost_full"]);
     }
 
     /// Creates the nodes' directories and chooses their ports, without starting them.
@@ -119,14 +111,11 @@ impl ClusterProcess {
         };
         let place = |id| match &network {
             None => Place::LOOPBACK,
-            Some(network) => Place {
-                host: network.address(id),
-                namespace: Some(network.namespace(id)),
-            },
+            Some(network) => {
+                Place { host: network.address(id), namespace: Some(network.namespace(id)) }
+            }
         };
-        let places: Vec<_> = (1..=nodes)
-            .map(|id| (id, place(id), free_ports()))
-            .collect();
+        let places: Vec<_> = (1..=nodes).map(|id| (id, place(id), free_ports())).collect();
         let voter = |(id, place, ports): &(i32, Place, [u16; 2])| {
             format!("{id}@{}:{}", place.host, ports[1])
         };
@@ -154,9 +143,7 @@ impl ClusterProcess {
     /// # Panics
     /// They have none.
     pub fn network(&self) -> &Network {
-        self.network
-            .as_ref()
-            .expect("they have a network of their own")
+        self.network.as_ref().expect("they have a network of their own")
     }
 
     /// Starts all nodes that do not run and waits until they serve; how long that took.

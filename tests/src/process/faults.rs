@@ -61,15 +61,8 @@ impl NodeProcess {
     /// It does not end in time.
     pub fn stop(&mut self, signal: &str) -> (ExitStatus, Duration) {
         let begun = Instant::now();
-        let status = self
-            .child
-            .take()
-            .expect("the node runs")
-            .stop(signal, STOP_LIMIT);
-        (
-            status.unwrap_or_else(|error| panic!("{error}")),
-            begun.elapsed(),
-        )
+        let status = self.child.take().expect("the node runs").stop(signal, STOP_LIMIT);
+        (status.unwrap_or_else(|error| panic!("{error}")), begun.elapsed())
     }
 
     /// Whether its process ended by itself, and how; it is off then.

@@ -50,11 +50,7 @@ impl Mount {
         super::run(mount.arg(at))?;
         // A log directory of its own holds nothing else.
         let _ = fs::remove_dir(at.join("lost+found"));
-        Ok(Some(Self {
-            at: at.to_owned(),
-            is_blocked: false,
-            keeps: false,
-        }))
+        Ok(Some(Self { at: at.to_owned(), is_blocked: false, keeps: false }))
     }
 
     /// Blocks all writes, or lets them go on.
@@ -75,10 +71,7 @@ impl Mount {
     /// # Errors
     /// Anything but that there is no room.
     pub(super) fn fill(&self) -> io::Result<()> {
-        let mut ballast = File::options()
-            .create(true)
-            .append(true)
-            .open(self.ballast())?;
+        let mut ballast = File::options().create(true).append(true).open(self.ballast())?;
         for size in [1 << 20, 4096] {
             let bytes = vec![0; size];
             loop {

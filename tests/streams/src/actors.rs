@@ -57,10 +57,8 @@ fn key(number: u32) -> String {
 
 #[tokio::main]
 pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
-    let (client, percent) = (
-        Client::connect(&arguments.bootstrap).await?,
-        arguments.percent.max(1),
-    );
+    let (client, percent) =
+        (Client::connect(&arguments.bootstrap).await?, arguments.percent.max(1));
     if arguments.row == Row::Consumer {
         return consumer(&client, 1_000 * percent).await;
     }
@@ -72,14 +70,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     }
     match arguments.row {
         Row::Memory => {
-            memory(
-                &client,
-                bank.commands().name(),
-                &host,
-                &accounts,
-                10_000 * percent,
-            )
-            .await?
+            memory(&client, bank.commands().name(), &host, &accounts, 10_000 * percent).await?
         }
         row => latency(&accounts, row, 400 * percent).await?,
     }
@@ -123,11 +114,8 @@ async fn memory(
 ) -> Result<()> {
     let start = Instant::now();
     for first in (0..count).step_by(10_000) {
-        let deposit = |number| {
-            Ok(Record::to(topic)
-                .key(key(number))
-                .value((number + 1).to_string()))
-        };
+        let deposit =
+            |number| Ok(Record::to(topic).key(key(number)).value((number + 1).to_string()));
         load(client, (first..first + 10_000).map(deposit)).await?;
     }
     let accounts = accounts.with_timeout(10 * MINUTE);
@@ -137,13 +125,8 @@ async fn memory(
         }
     }
     host.stop().await?;
-    let (status, took) = (
-        std::fs::read_to_string("/proc/self/status")?,
-        start.elapsed(),
-    );
-    let peak = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
+    let (status, took) = (std::fs::read_to_string("/proc/self/status")?, start.elapsed());
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
     let megabytes = peak.ok_or("no VmHWM")?.trim().parse::<u64>()? * 1024 / 1_000_000;
     println!(
         "Memory: {count} actors in {took:.1?}, with a peak of {megabytes} MB (goal: a million in 200 MB)"
@@ -153,11 +136,8 @@ async fn memory(
 
 async fn consumer(client: &Client, count: u32) -> Result<()> {
     create_topics(client, &["jobs"], 1).await?;
-    let job = |number: u32| {
-        Ok(Record::to("jobs")
-            .key(key(number % 1_000))
-            .value(number.to_string()))
-    };
+    let job =
+        |number: u32| Ok(Record::to("jobs").key(key(number % 1_000)).value(number.to_string()));
     load(client, (0..count).map(job)).await?;
     let (sender, mut handled) = tokio::sync::mpsc::unbounded_channel();
     let handler = move |number: u32| {
@@ -172,9 +152,8 @@ async fn consumer(client: &Client, count: u32) -> Result<()> {
     let subscription = jobs.concurrency(128).start(handler).await?;
     let (mut next, mut start) = (Vec::from_iter(0..1_000), None);
     for _ in 0..count {
-        let (number, started) = timeout(MINUTE, handled.recv())
-            .await?
-            .ok_or("the consumer ended")?;
+        let (number, started) =
+            timeout(MINUTE, handled.recv()).await?.ok_or("the consumer ended")?;
         start.get_or_insert(started);
         if std::mem::replace(&mut next[number as usize % 1_000], number + 1_000) != number {
             return Err(format!("record {number} was handled out of order").into());

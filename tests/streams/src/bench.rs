@@ -71,32 +71,21 @@ fn row(name: &str) -> Result<&'static Row> {
             ROWS.each_ref().map(|row| row.name).join(", ")
         )
     };
-    Ok(ROWS
-        .iter()
-        .find(|row| row.name == name)
-        .ok_or_else(unknown)?)
+    Ok(ROWS.iter().find(|row| row.name == name).ok_or_else(unknown)?)
 }
 
 #[tokio::main]
 pub(crate) async fn run_application(arguments: &Application) -> Result<()> {
     let plan = Plan::new(&arguments.id);
     (row(&arguments.row)?.define)(&plan, &arguments.id);
-    let config = Config::default()
-        .state_dir(&arguments.state_dir)
-        .memory_bytes(arguments.state_bytes);
-    Ok(plan
-        .build()?
-        .run(&Client::connect(&arguments.bootstrap).await?, config)
-        .await?)
+    let config =
+        Config::default().state_dir(&arguments.state_dir).memory_bytes(arguments.state_bytes);
+    Ok(plan.build()?.run(&Client::connect(&arguments.bootstrap).await?, config).await?)
 }
 
 #[tokio::main]
 pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
-    let mut rows = arguments
-        .rows
-        .iter()
-        .map(|name| row(name))
-        .collect::<Result<Vec<_>>>()?;
+    let mut rows = arguments.rows.iter().map(|name| row(name)).collect::<Result<Vec<_>>>()?;
     if rows.is_empty() {
         rows.extend(&ROWS);
     }
@@ -128,24 +117,16 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
         };
         let each = |figure: fn(&Measurement) -> f64| {
             [&ours, &theirs]
-                .map(|run| {
-                    run.as_ref()
-                        .map_or(String::new(), |run| format!("{:.0}", figure(run)))
-                })
+                .map(|run| run.as_ref().map_or(String::new(), |run| format!("{:.0}", figure(run))))
                 .join(" | ")
         };
         let (records, ratio) = (
             row.input.records(arguments.percent),
             ratio.map_or(String::new(), |ratio| format!("{ratio:.1}")),
         );
-        let (rates, memory) = (
-            each(Measurement::rate),
-            each(|run| run.peak_kib as f64 * 1024.0 / 1e6),
-        );
-        println!(
-            "| {} | {records} | {rates} | {ratio} | {memory} | {results} |",
-            row.name
-        );
+        let (rates, memory) =
+            (each(Measurement::rate), each(|run| run.peak_kib as f64 * 1024.0 / 1e6));
+        println!("| {} | {records} | {rates} | {ratio} | {memory} | {results} |", row.name);
     }
     if !ratios.is_empty() {
         let mean = (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp();
@@ -166,9 +147,7 @@ async fn figures(
     arguments: &Arguments,
 ) -> Result<Option<Measurement>> {
     let id = format!("{}-{}", library.name(), row.name);
-    let saved = arguments
-        .home
-        .join(format!("{id}-{}.json", arguments.percent));
+    let saved = arguments.home.join(format!("{id}-{}.json", arguments.percent));
     if arguments.only.is_some_and(|only| only != library) {
         return Ok(std::fs::read(saved)
             .ok()
@@ -186,27 +165,16 @@ async fn figures(
         Library::Odeon => command.arg("bench-application"),
         // The compiler threads must not exit, because their CPU time is subtracted.
         Library::Java => command
-            .args([
-                "-Xmx512m",
-                "-XX:+UseSerialGC",
-                "-XX:-UseDynamicNumberOfCompilerThreads",
-            ])
+            .args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:-UseDynamicNumberOfCompilerThreads"])
             .arg(format!("-Djava.io.tmpdir={}", state.display()))
             .args(["-cp", &arguments.class_path, "Bench"]),
     };
-    command
-        .args([row.name, &id, &arguments.bootstrap])
-        .arg(&state)
-        .arg(STATE_BYTES.to_string());
+    command.args([row.name, &id, &arguments.bootstrap]).arg(&state).arg(STATE_BYTES.to_string());
     let log = arguments.home.join(format!("{id}.log"));
     let output = std::fs::File::create(&log)?;
     command.stdout(output.try_clone()?).stderr(output);
     let records = row.input.records(arguments.percent);
-    let warm_up = if library == Library::Java {
-        records / 2
-    } else {
-        0
-    };
+    let warm_up = if library == Library::Java { records / 2 } else { 0 };
     let measured = measure::measure(client, row, &id, command, (warm_up, records)).await;
     std::fs::remove_dir_all(state)?;
     let measured = measured.map_err(|error| format!("{id}: {error}; see {}", log.display()))?;

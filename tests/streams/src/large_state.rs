@@ -33,20 +33,12 @@ enum Step {
     Load { keys: u64, updates: u64 },
     /// Run an instance until it has committed this many updates. It prints `processing` once all tasks do, `committed
     /// N` as it progresses, and `rows N updates N` at the end
-    Run {
-        state_dir: PathBuf,
-        memory_bytes: usize,
-        row_bytes: usize,
-        updates: i64,
-    },
+    Run { state_dir: PathBuf, memory_bytes: usize, row_bytes: usize, updates: i64 },
 }
 
 #[tokio::main]
 pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
-    tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .with_ansi(false)
-        .init();
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     let client = Client::connect(&arguments.bootstrap).await?;
     match arguments.step {
         Step::Load { keys, updates } => {
@@ -58,15 +50,8 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
             )
             .await
         }
-        Step::Run {
-            ref state_dir,
-            memory_bytes,
-            row_bytes,
-            updates,
-        } => {
-            let config = Config::default()
-                .state_dir(state_dir)
-                .memory_bytes(memory_bytes);
+        Step::Run { ref state_dir, memory_bytes, row_bytes, updates } => {
+            let config = Config::default().state_dir(state_dir).memory_bytes(memory_bytes);
             process(&client, config, row_bytes, updates).await
         }
     }
@@ -74,9 +59,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 
 async fn process(client: &Client, config: Config, row_bytes: usize, updates: i64) -> Result<()> {
     let plan = Plan::new("large-state");
-    let updated = plan
-        .stream(&Topic::<String, String>::new("updates", Text))
-        .group_by_key();
+    let updated = plan.stream(&Topic::<String, String>::new("updates", Text)).group_by_key();
     let _table = updated.aggregate(
         "rows",
         move || (0, "x".repeat(row_bytes)),

@@ -51,11 +51,8 @@ impl Case {
     fn new(name: &str, crash: bool, configure: impl FnOnce(Driver) -> Driver) -> Result<Self> {
         let topology = topologies::build(name)?;
         let plan = topology.description();
-        let written = plan
-            .sub_topologies
-            .iter()
-            .flat_map(|sub| &sub.sinks)
-            .chain(&plan.dead_letters);
+        let written =
+            plan.sub_topologies.iter().flat_map(|sub| &sub.sinks).chain(&plan.dead_letters);
         let written = written
             .map(|topic| &plan.topics[*topic])
             .filter(|topic| topic.kind == TopicKind::External);
@@ -63,25 +60,16 @@ impl Case {
         outputs.sort();
         // Schedules start again after a crash, in Kafka Streams too, so punctuations would differ.
         let crash = crash && name != "processor";
-        Ok(Self {
-            driver: configure(Driver::new(topology)),
-            outputs,
-            inputs: 0,
-            crash,
-        })
+        Ok(Self { driver: configure(Driver::new(topology)), outputs, inputs: 0, crash })
     }
 
     fn feed(&mut self, input: &Input) -> Result<Vec<Output>> {
         if input.topic == "wall-clock" {
-            self.driver
-                .advance_wall_clock(Duration::from_millis(input.timestamp.try_into()?))?;
+            self.driver.advance_wall_clock(Duration::from_millis(input.timestamp.try_into()?))?;
         } else {
             let (key, value) = (input.key.as_deref(), input.value.as_deref());
-            let record = RawRecord::new(
-                key.map(str::as_bytes),
-                value.map(str::as_bytes),
-                input.timestamp,
-            );
+            let record =
+                RawRecord::new(key.map(str::as_bytes), value.map(str::as_bytes), input.timestamp);
             self.driver.send_raw(&input.topic, record)?;
         }
         if self.crash {
@@ -94,23 +82,18 @@ impl Case {
 
     fn read(&mut self) -> Result<Vec<Output>> {
         let text = |bytes: &Option<Bytes>| {
-            bytes
-                .as_ref()
-                .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+            bytes.as_ref().map(|bytes| String::from_utf8_lossy(bytes).into_owned())
         };
         let mut outputs = Vec::new();
         for topic in &self.outputs {
-            outputs.extend(self.driver.read_raw(topic)?.iter().map(|record| {
-                Output {
-                    input: self.inputs,
-                    topic: topic.clone(),
-                    key: text(&record.key),
-                    value: text(&record.value),
-                    timestamp: record.timestamp,
-                    offset: record
-                        .header("__streams.errors.offset")
-                        .and_then(|offset| offset.parse().ok()),
-                }
+            outputs.extend(self.driver.read_raw(topic)?.iter().map(|record| Output {
+                input: self.inputs,
+                topic: topic.clone(),
+                key: text(&record.key),
+                value: text(&record.value),
+                timestamp: record.timestamp,
+                offset:
+                    record.header("__streams.errors.offset").and_then(|offset| offset.parse().ok()),
             }));
         }
         Ok(outputs)
@@ -145,9 +128,7 @@ fn handle(
         *case = Some(Case::new(name, arguments.crash, |driver| driver)?);
         return Ok(writeln!(output, "{line}")?);
     }
-    let case = case
-        .as_mut()
-        .ok_or(r#"the first line must be {"topology":"NAME"}"#)?;
+    let case = case.as_mut().ok_or(r#"the first line must be {"topology":"NAME"}"#)?;
     for record in case.feed(&serde_json::from_value(json)?)? {
         writeln!(output, "{}", serde_json::to_string(&record)?)?;
     }

@@ -39,47 +39,31 @@ enum Step {
 
 #[tokio::main]
 pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
-    tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .with_ansi(false)
-        .init();
+    tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
     let client = Client::connect(&arguments.bootstrap).await?;
     match &arguments.step {
         Step::Create => create_topics(&client, &["lines", "word-counts"], PARTITIONS).await,
         Step::Load => {
             load(
                 &client,
-                std::io::stdin()
-                    .lock()
-                    .lines()
-                    .map(|line| Ok(Record::to("lines").value(line?))),
+                std::io::stdin().lock().lines().map(|line| Ok(Record::to("lines").value(line?))),
             )
             .await
         }
-        Step::Run {
-            state_dir,
-            standbys,
-        } => {
+        Step::Run { state_dir, standbys } => {
             let plan = Plan::new("word-count");
             plan.stream(&Topic::<String, String>::new("lines", Text))
                 .flat_map_values(|line| {
-                    line.split_ascii_whitespace()
-                        .map(str::to_owned)
-                        .collect::<Vec<_>>()
+                    line.split_ascii_whitespace().map(str::to_owned).collect::<Vec<_>>()
                 })
                 .group_by("words", |_, word| word.clone())
                 .count("counts")
                 .to(&Topic::new("word-counts", BigEndian));
-            let config = Config::default()
-                .state_dir(state_dir)
-                .standbys(*standbys)
-                .memory_bytes(64 << 20);
+            let config =
+                Config::default().state_dir(state_dir).standbys(*standbys).memory_bytes(64 << 20);
             Ok(plan
                 .build()?
-                .run(
-                    &client,
-                    config.maintenance_interval(Duration::from_secs(10)),
-                )
+                .run(&client, config.maintenance_interval(Duration::from_secs(10)))
                 .await?)
         }
         Step::Print { words } => print(&client, *words).await,
@@ -89,10 +73,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 pub(crate) async fn create_topics(client: &Client, names: &[&str], partitions: i32) -> Result<()> {
     let topics: Vec<_> = names
         .iter()
-        .map(|name| NewTopic {
-            partitions: Some(partitions),
-            ..NewTopic::named(*name)
-        })
+        .map(|name| NewTopic { partitions: Some(partitions), ..NewTopic::named(*name) })
         .collect();
     for (_, created) in client.admin().create_topics(&topics, false).await? {
         created?;
@@ -116,10 +97,8 @@ pub(crate) async fn load(
 }
 
 async fn print(client: &Client, words: i64) -> Result<()> {
-    let mut consumer = client.consumer(ConsumerConfig {
-        isolation: Isolation::ReadCommitted,
-        ..Default::default()
-    });
+    let mut consumer = client
+        .consumer(ConsumerConfig { isolation: Isolation::ReadCommitted, ..Default::default() });
     consumer.assign(
         (0..PARTITIONS)
             .map(|partition| (TopicPartition::new("word-counts", partition), Start::At(0))),
@@ -127,10 +106,8 @@ async fn print(client: &Client, words: i64) -> Result<()> {
     let (mut counts, mut total, mut last_record) = (BTreeMap::new(), 0, Instant::now());
     while last_record.elapsed() < if total < words { STALL } else { QUIET } {
         for record in consumer.poll(Duration::from_millis(500)).await? {
-            let (word, count) = record
-                .key
-                .zip(record.value)
-                .ok_or("a result has no word or no count")?;
+            let (word, count) =
+                record.key.zip(record.value).ok_or("a result has no word or no count")?;
             let count = i64::from_be_bytes(count[..].try_into()?);
             let before = counts.insert(word.to_vec(), count).unwrap_or(0);
             if count <= before {

@@ -26,18 +26,12 @@ fn with_copy<F>(
         original.produce(0..10).await;
         original.pass(2).await;
         original.cluster.stop(1).await;
-        let (backup, cluster) = (
-            Backup::take(original.cluster.disk(1), Path::new("/data")),
-            second.build(),
-        );
+        let (backup, cluster) =
+            (Backup::take(original.cluster.disk(1), Path::new("/data")), second.build());
         backup.unwrap().put_back(cluster.disk(1)).unwrap();
         original.cluster.restart(1).await;
         original.assert_holds(0..10).await;
-        let copy = Tiered {
-            topic: cluster.topic(TOPIC),
-            cluster,
-            id: original.id,
-        };
+        let copy = Tiered { topic: cluster.topic(TOPIC), cluster, id: original.id };
         Box::pin(test(original, copy)).await;
     };
     sim::run(&clock, &rng, Box::pin(run));
@@ -46,35 +40,32 @@ fn with_copy<F>(
 #[test]
 fn no_kind_of_deletion_in_a_copy_removes_the_originals_records() {
     for case in ["retention", "records", "topic", "tiering", "take-over"] {
-        with_copy(
-            &[("remote.log.delete.on.disable", "true")],
-            move |original, copy| async move {
-                if case == "take-over" {
-                    copy.cluster.recover(1, None).unwrap();
+        with_copy(&[("remote.log.delete.on.disable", "true")], move |original, copy| async move {
+            if case == "take-over" {
+                copy.cluster.recover(1, None).unwrap();
+            }
+            copy.cluster.restart(1).await;
+            copy.assert_holds(0..10).await;
+            match case {
+                "retention" => copy.set("retention.ms", "1").await,
+                "topic" => delete_topic(&copy.cluster, TOPIC).await,
+                "tiering" => copy.set("remote.storage.enable", "false").await,
+                "records" => assert_eq!(delete_records(&copy.cluster, 1, 7).await, 0),
+                _ => {
+                    assert_eq!(delete_records(&copy.cluster, 1, 1).await, 0);
+                    copy.take_over().await;
+                    copy.set("retention.ms", "1").await;
                 }
-                copy.cluster.restart(1).await;
-                copy.assert_holds(0..10).await;
-                match case {
-                    "retention" => copy.set("retention.ms", "1").await,
-                    "topic" => delete_topic(&copy.cluster, TOPIC).await,
-                    "tiering" => copy.set("remote.storage.enable", "false").await,
-                    "records" => assert_eq!(delete_records(&copy.cluster, 1, 7).await, 0),
-                    _ => {
-                        assert_eq!(delete_records(&copy.cluster, 1, 1).await, 0);
-                        copy.take_over().await;
-                        copy.set("retention.ms", "1").await;
-                    }
-                }
-                copy.pass(5).await;
-                // For much longer than its lease.
-                original.cluster.kill(1);
-                copy.pass(32).await;
-                assert!(copy.health().await.contains(SHARED), "{case}");
-                original.cluster.restart(1).await;
-                original.pass(1).await;
-                original.assert_holds(0..10).await;
-            },
-        );
+            }
+            copy.pass(5).await;
+            // For much longer than its lease.
+            original.cluster.kill(1);
+            copy.pass(32).await;
+            assert!(copy.health().await.contains(SHARED), "{case}");
+            original.cluster.restart(1).await;
+            original.pass(1).await;
+            original.assert_holds(0..10).await;
+        });
     }
 }
 
@@ -86,9 +77,7 @@ fn the_originals_deletions_resume_when_its_clone_stops() {
         assert_eq!(delete_records(&original.cluster, 1, 7).await, 0);
         assert!(original.health().await.contains("Stop the copy"));
         original.produce(10..16).await;
-        original
-            .until("it uploads", || original.keys(".log").len() == 5)
-            .await;
+        original.until("it uploads", || original.keys(".log").len() == 5).await;
         copy.assert_holds(0..10).await;
         copy.cluster.kill(1);
         original.settle().await;
@@ -143,23 +132,20 @@ fn a_take_over_resumes_the_uploads_of_an_older_or_a_recovered_copy() {
 
 #[test]
 fn a_backup_from_before_tiering_gets_the_stores_records_after_enabling_it() {
-    with_copy(
-        &[("remote.storage.enable", "false")],
-        |original, copy| async move {
-            original.set("remote.storage.enable", "true").await;
-            original.produce(10..16).await;
-            original.settle().await;
-            original.cluster.kill(1);
-            copy.cluster.recover(1, None).unwrap();
-            copy.cluster.restart(1).await;
-            copy.assert_holds(0..10).await;
-            let error = copy.try_take_over().await.unwrap_err();
-            assert!(error.contains("set remote.storage.enable=true"), "{error}");
-            copy.set("remote.storage.enable", "true").await;
-            copy.pass(1).await;
-            copy.take_over().await;
-            copy.pass(2).await;
-            copy.assert_holds(0..15).await;
-        },
-    );
+    with_copy(&[("remote.storage.enable", "false")], |original, copy| async move {
+        original.set("remote.storage.enable", "true").await;
+        original.produce(10..16).await;
+        original.settle().await;
+        original.cluster.kill(1);
+        copy.cluster.recover(1, None).unwrap();
+        copy.cluster.restart(1).await;
+        copy.assert_holds(0..10).await;
+        let error = copy.try_take_over().await.unwrap_err();
+        assert!(error.contains("set remote.storage.enable=true"), "{error}");
+        copy.set("remote.storage.enable", "true").await;
+        copy.pass(1).await;
+        copy.take_over().await;
+        copy.pass(2).await;
+        copy.assert_holds(0..15).await;
+    });
 }

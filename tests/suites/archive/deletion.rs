@@ -22,18 +22,12 @@ fn leader_changes_and_failed_uploads_never_make_size_retention_delete_early() {
         });
         for end in [10, 20, 30, 40] {
             orders.produce(end - 10..end).await;
-            orders
-                .until("some are uploaded", || {
-                    orders.manifest().next_offset() > end - 10
-                })
-                .await;
+            orders.until("some are uploaded", || orders.manifest().next_offset() > end - 10).await;
             orders.fail_over().await;
             let start = orders.log(orders.leader()).view().log_start();
             assert!(start <= (end - 19).max(0), "the log is {start}..{end}");
         }
-        orders
-            .until("the oldest expire", || orders.manifest().log_start >= 21)
-            .await;
+        orders.until("the oldest expire", || orders.manifest().log_start >= 21).await;
         orders.settle().await;
         orders.assert_holds(21..40).await;
     });
@@ -54,10 +48,7 @@ fn deleted_records_stay_deleted_after_a_failover_during_an_outage() {
         orders.settle().await;
         orders.assert_holds(7..13).await;
         assert_eq!(orders.keys(".log").len(), 2);
-        let deleted = cluster
-            .client("reader")
-            .fetch(orders.leader(), TOPIC, 0, 6, 0)
-            .await;
+        let deleted = cluster.client("reader").fetch(orders.leader(), TOPIC, 0, 6, 0).await;
         assert_eq!(deleted, Err(Trouble::Code(ErrorCode::OffsetOutOfRange)));
     });
 }
@@ -128,9 +119,7 @@ fn a_cluster_changes_nothing_in_a_topic_that_another_has_taken_over() {
         orders.produce(7..13).await;
         assert_eq!(delete_records(&cluster, 1, 4).await, 0);
         orders
-            .until("the leader is fenced", || {
-                orders.has_error("another cluster has taken")
-            })
+            .until("the leader is fenced", || orders.has_error("another cluster has taken"))
             .await;
         assert_eq!(orders.log(1).view().local_start(), 6);
         delete_topic(&cluster, TOPIC).await;

@@ -12,15 +12,12 @@ impl Tiered {
         let has_new_epoch = || {
             let image = self.cluster.image(1).unwrap();
             let partition = image.partition(TOPIC, 0).unwrap();
-            let route = self.cluster.with_node(partition.leader, |node| {
-                node.handle().routing.get(self.id, 0)
-            });
-            route
-                .flatten()
-                .is_some_and(|route| route.view.leader_epoch == partition.leader_epoch)
+            let route = self
+                .cluster
+                .with_node(partition.leader, |node| node.handle().routing.get(self.id, 0));
+            route.flatten().is_some_and(|route| route.view.leader_epoch == partition.leader_epoch)
         };
-        self.until("the leader has its new epoch", has_new_epoch)
-            .await;
+        self.until("the leader has its new epoch", has_new_epoch).await;
     }
 
     pub(super) async fn try_take_over(&self) -> Result<(), String> {
@@ -32,10 +29,7 @@ impl Tiered {
             reclaim: true,
             ..RestoreOptions::default()
         };
-        let (context, store) = (
-            node.tiering_context(),
-            node.tiering.as_ref().unwrap().store(),
-        );
+        let (context, store) = (node.tiering_context(), node.tiering.as_ref().unwrap().store());
         Box::pin(restore(&context, store, &options))
             .await
             .map(drop)
@@ -72,25 +66,16 @@ fn another_history_in_place_of_removed_records_is_never_served_and_its_branch_is
         let orders = Tiered::create(&cluster, 1, &[]).await;
         orders.produce(0..10).await;
         orders.settle().await;
-        let is_freed = || {
-            cluster
-                .ids()
-                .all(|id| orders.log(id).view().local_start() == 9)
-        };
-        orders
-            .until("all replicas have removed the segments", is_freed)
-            .await;
+        let is_freed = || cluster.ids().all(|id| orders.log(id).view().local_start() == 9);
+        orders.until("all replicas have removed the segments", is_freed).await;
         // The same offsets, epochs and owner, but another segment.
         let own = orders.manifest();
         let mut other = own.clone();
         other.segments.last_mut().unwrap().attempt ^= 1;
         orders.remote().commit(other).await.unwrap();
         orders.fail_over().await;
-        let is_reported = || {
-            orders
-                .status()
-                .is_some_and(|status| status.needs_take_over && status.is_unreadable)
-        };
+        let is_reported =
+            || orders.status().is_some_and(|status| status.needs_take_over && status.is_unreadable);
         orders.until("the new leader reports it", is_reported).await;
 
         let branch = format!("{}/0/branch/1-9", orders.id);

@@ -8,10 +8,7 @@ use crate::durability::{delete_records, delete_topic};
 
 impl Tiered {
     pub(super) async fn pass(&self, seconds: u64) {
-        self.cluster
-            .clock()
-            .sleep(Duration::from_secs(seconds))
-            .await;
+        self.cluster.clock().sleep(Duration::from_secs(seconds)).await;
     }
 
     pub(super) async fn restart(&self) {
@@ -20,37 +17,24 @@ impl Tiered {
     }
 
     async fn admin(&self) -> Admin {
-        Box::pin(Client::with_config(observer(&self.cluster)))
-            .await
-            .unwrap()
-            .admin()
+        Box::pin(Client::with_config(observer(&self.cluster))).await.unwrap().admin()
     }
 
     async fn problems(&self) -> Vec<HealthProblem> {
         let admin = self.admin().await;
-        Box::pin(admin.health(Duration::from_secs(5)))
-            .await
-            .unwrap()
-            .problems
+        Box::pin(admin.health(Duration::from_secs(5))).await.unwrap().problems
     }
 
     /// The messages of all problems.
     pub(super) async fn health(&self) -> String {
-        self.problems()
-            .await
-            .into_iter()
-            .map(|one| one.message)
-            .collect()
+        self.problems().await.into_iter().map(|one| one.message).collect()
     }
 
     pub(super) async fn assert_advice_ignores_all_problems(&self) {
         let problems = self.problems().await;
         assert!(!problems.is_empty());
         for HealthProblem { kind, message, .. } in problems {
-            assert!(
-                message.contains(&format!("--ignore {}", kind.name())),
-                "{message}"
-            );
+            assert!(message.contains(&format!("--ignore {}", kind.name())), "{message}");
         }
     }
 
@@ -68,33 +52,14 @@ fn offsets_and_deletions_wait_for_a_repair_and_can_be_ignored_meanwhile() {
     let builder = nodes(1).set("odeon.remote.offsets.interval.ms", "1000");
     simulate(builder, |cluster| async move {
         let orders = Tiered::uploaded(&cluster).await;
-        cluster
-            .create_topic_with("old", 1, 1, &[("remote.storage.enable", "true")])
-            .await;
+        cluster.create_topic_with("old", 1, 1, &[("remote.storage.enable", "true")]).await;
         orders.pass(2).await;
-        let old = cluster
-            .image(1)
-            .unwrap()
-            .topic("old")
-            .unwrap()
-            .id
-            .to_string();
-        let has_old = || {
-            cluster
-                .store(1)
-                .objects()
-                .keys()
-                .any(|key| key.starts_with(&old))
-        };
+        let old = cluster.image(1).unwrap().topic("old").unwrap().id.to_string();
+        let has_old = || cluster.store(1).objects().keys().any(|key| key.starts_with(&old));
         orders.set_faults(down());
         delete_topic(&cluster, "old").await;
-        let (admin, offsets) = (
-            orders.admin().await,
-            [(TopicPartition::new(TOPIC, 0), 3)].into(),
-        );
-        Box::pin(admin.alter_group_offsets("billing", &offsets))
-            .await
-            .unwrap();
+        let (admin, offsets) = (orders.admin().await, [(TopicPartition::new(TOPIC, 0), 3)].into());
+        Box::pin(admin.alter_group_offsets("billing", &offsets)).await.unwrap();
         orders.produce(10..16).await;
         orders.pass(35).await;
         assert_eq!((orders.problems().await.len(), has_old()), (3, true));
@@ -114,9 +79,7 @@ fn objects_that_vanish_under_a_leader_are_put_back_or_given_up() {
             let orders = Tiered::uploaded(&cluster).await;
             let objects = std::mem::take(&mut *cluster.store(1).objects());
             orders.produce(10..16).await;
-            orders
-                .until("it is reported", || orders.has_error("put them back"))
-                .await;
+            orders.until("it is reported", || orders.has_error("put them back")).await;
             if start == 0 {
                 cluster.store(1).objects().extend(objects);
             } else {
@@ -134,11 +97,7 @@ fn a_missing_segment_is_given_up_with_the_earlier_records() {
     simulate(nodes(1), |cluster| async move {
         let orders = Tiered::uploaded(&cluster).await;
         orders.replace(&orders.keys(".log")[1], None);
-        cluster
-            .client("reader")
-            .fetch(1, TOPIC, 0, 3, 200)
-            .await
-            .unwrap_err();
+        cluster.client("reader").fetch(1, TOPIC, 0, 3, 200).await.unwrap_err();
         orders.pass(16).await;
         assert!(orders.health().await.contains("odeon topic delete-records"));
         assert_eq!(delete_records(&cluster, 1, 6).await, 0);
@@ -153,17 +112,13 @@ fn a_corrupt_branch_is_put_back_or_deleted_with_its_directory() {
     for is_put_back in [true, false] {
         simulate(nodes(1), move |cluster| async move {
             let orders = Tiered::uploaded(&cluster).await;
-            let (directory, intact) = (
-                format!("{}/0/branch", orders.id),
-                orders.manifest().encode(),
-            );
+            let (directory, intact) =
+                (format!("{}/0/branch", orders.id), orders.manifest().encode());
             let key = format!("{directory}/1-9");
             orders.replace(&key, Some("corrupt".into()));
             orders.produce(10..16).await;
             let advice = format!("put it back, or delete all objects under {directory} ");
-            orders
-                .until("it is reported", || orders.has_error(&advice))
-                .await;
+            orders.until("it is reported", || orders.has_error(&advice)).await;
             orders.replace(&key, is_put_back.then_some(intact));
             orders.settle().await;
             orders.assert_holds(0..16).await;
@@ -180,10 +135,7 @@ fn uploads_resume_when_the_other_brokers_use_the_same_store() {
             cluster.store(id).set_faults(down());
         }
         orders.pass(1).await;
-        cluster
-            .store(1)
-            .objects()
-            .retain(|key, _| !key.starts_with("clusters/"));
+        cluster.store(1).objects().retain(|key, _| !key.starts_with("clusters/"));
         cluster.restart(1).await;
         orders.pass(3).await;
         assert!(orders.health().await.contains("must use the same bucket"));

@@ -17,11 +17,7 @@ fn a_paused_leader_and_other_segment_boundaries_leave_no_gap_or_leak() {
             let orders = Tiered::create(&cluster, 1, &[]).await;
             orders.produce(0..1).await;
             let old = orders.leader();
-            for log in cluster
-                .ids()
-                .filter(|id| *id != old)
-                .map(|id| orders.log(id))
-            {
+            for log in cluster.ids().filter(|id| *id != old).map(|id| orders.log(id)) {
                 log.set_config(LogConfig {
                     segment_bytes: 1_700,
                     ..LogConfig::clone(&log.config())
@@ -39,9 +35,7 @@ fn a_paused_leader_and_other_segment_boundaries_leave_no_gap_or_leak() {
             orders.pass(1).await;
             cluster.isolate(old);
             orders
-                .until("another node leads", || {
-                    orders.leader() != old && orders.status().is_some()
-                })
+                .until("another node leads", || orders.leader() != old && orders.status().is_some())
                 .await;
             orders.settle().await;
             // A leader that stalls while it lists has already created its manifest.
@@ -52,15 +46,7 @@ fn a_paused_leader_and_other_segment_boundaries_leave_no_gap_or_leak() {
             cluster.clock().sleep(Duration::from_millis(200)).await;
             orders.settle().await;
             cluster.heal();
-            let knows = || {
-                cluster
-                    .image(old)
-                    .unwrap()
-                    .partition(TOPIC, 0)
-                    .unwrap()
-                    .leader
-                    != old
-            };
+            let knows = || cluster.image(old).unwrap().partition(TOPIC, 0).unwrap().leader != old;
             orders.until("the old leader follows", knows).await;
             orders.produce(13..21).await;
             orders.settle().await;
@@ -90,31 +76,20 @@ fn an_outage_stops_no_producer_and_every_replica_frees_its_disk_afterwards() {
         assert_eq!(orders.topic.fetch(0, 6).await.len(), 13);
         let mut client = cluster.client("reader");
         let failed = Some(Trouble::Code(ErrorCode::KafkaStorageError));
-        assert_eq!(
-            client.fetch(orders.leader(), TOPIC, 0, 0, 100).await.err(),
-            failed
-        );
-        assert_eq!(
-            client.offset(orders.leader(), TOPIC, 0, 0).await.err(),
-            failed
-        );
+        assert_eq!(client.fetch(orders.leader(), TOPIC, 0, 0, 100).await.err(), failed);
+        assert_eq!(client.offset(orders.leader(), TOPIC, 0, 0).await.err(), failed);
 
         orders.set_faults(StoreFaults::default());
         orders.settle().await;
         orders
             .until("all disks are freed", || {
-                cluster
-                    .ids()
-                    .all(|id| orders.log(id).view().local_start() == 18)
+                cluster.ids().all(|id| orders.log(id).view().local_start() == 18)
             })
             .await;
         orders.assert_holds(0..19).await;
         let follower = orders.leader() % 3 + 1;
         let redirected = client.fetch(follower, TOPIC, 0, 0, 100).await;
-        assert_eq!(
-            redirected,
-            Err(Trouble::Code(ErrorCode::NotLeaderOrFollower))
-        );
+        assert_eq!(redirected, Err(Trouble::Code(ErrorCode::NotLeaderOrFollower)));
     });
 }
 
@@ -127,16 +102,9 @@ fn an_idle_partition_makes_no_requests_and_the_topic_file_follows_the_settings()
         orders.settle().await;
         // The first sweep follows the first exchange of heartbeats.
         orders.pass(3).await;
-        let file = TopicFile::load(cluster.store(1), orders.id)
-            .await
-            .unwrap()
-            .unwrap();
+        let file = TopicFile::load(cluster.store(1), orders.id).await.unwrap().unwrap();
         assert_eq!(
-            (
-                &*file.name,
-                file.partitions,
-                &*file.settings["max.message.bytes"]
-            ),
+            (&*file.name, file.partitions, &*file.settings["max.message.bytes"]),
             (TOPIC, 2, "999")
         );
         let requests = cluster.store(1).requests();
@@ -159,14 +127,8 @@ fn uploads_and_downloads_keep_to_their_rates() {
         orders.settle().await;
         let uploaded = clock.monotonic();
         orders.assert_holds(0..31).await;
-        let seconds = (
-            (uploaded - start).as_secs(),
-            (clock.monotonic() - uploaded).as_secs(),
-        );
-        assert!(
-            matches!(seconds, (3..=5, 7..=10)),
-            "9,660 bytes took {seconds:?} s"
-        );
+        let seconds = ((uploaded - start).as_secs(), (clock.monotonic() - uploaded).as_secs());
+        assert!(matches!(seconds, (3..=5, 7..=10)), "9,660 bytes took {seconds:?} s");
     });
 }
 
@@ -180,11 +142,7 @@ fn an_emptied_bucket_stops_local_retention_until_the_lost_records_are_deleted() 
         cluster.store(1).objects().clear();
         cluster.restart(1).await;
         orders.produce(7..13).await;
-        orders
-            .until("the loss is reported", || {
-                orders.has_error("offset 0 is neither")
-            })
-            .await;
+        orders.until("the loss is reported", || orders.has_error("offset 0 is neither")).await;
         assert_eq!(orders.log(1).view().local_start(), 6);
         assert_eq!(delete_records(&cluster, 1, 6).await, 0);
         orders.settle().await;

@@ -64,10 +64,8 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
         .partitions(2)
         .configure(|config| config.state_dir(directory.path()))
         .service(&COUNT, async |_, _| Err("closed".into()));
-    let (host, caller) = (
-        tills.start(&client).await.unwrap(),
-        tills.connect(&client).await.unwrap(),
-    );
+    let (host, caller) =
+        (tills.start(&client).await.unwrap(), tills.connect(&client).await.unwrap());
     caller.tell(7_u64, Command::Add(1)).await.unwrap();
     caller.tell(8_u64, Command::Add(10)).await.unwrap();
     caller.ask(7_u64, Command::Add(100)).await.unwrap_err();
@@ -76,54 +74,33 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
     }
     IS_BROKEN.store(false, Ordering::Relaxed);
 
-    let redrive = |options: &str| {
-        shell.json(&format!(
-            "topic redrive tills-dead-letters --json {options}"
-        ))
-    };
+    let redrive =
+        |options: &str| shell.json(&format!("topic redrive tills-dead-letters --json {options}"));
     let preview = redrive("");
     assert_eq!(preview["count"], 2);
-    assert_eq!(
-        preview["left_out"],
-        json!({"answered to a caller (see --answered)": 1})
-    );
-    for (options, count) in [
-        ("--key 7 --key-type u64 --execute", 1),
-        ("--execute", 1),
-        ("--execute", 0),
-    ] {
+    assert_eq!(preview["left_out"], json!({"answered to a caller (see --answered)": 1}));
+    for (options, count) in
+        [("--key 7 --key-type u64 --execute", 1), ("--execute", 1), ("--execute", 0)]
+    {
         assert_eq!(redrive(options)["count"], count, "{options}");
     }
     let id = client.topic("tills-dead-letters", false).await.unwrap().id;
-    let marks = shell.ok(
-        "consume tills-dead-letters-redriven --from beginning -e --format %k\\n",
-        "",
-    );
+    let marks =
+        shell.ok("consume tills-dead-letters-redriven --from beginning -e --format %k\\n", "");
     assert_eq!(
-        marks
-            .lines()
-            .filter(|key| key.starts_with(&format!("{id}:0:")))
-            .count(),
+        marks.lines().filter(|key| key.starts_with(&format!("{id}:0:"))).count(),
         2,
         "{marks}"
     );
 
-    let unknown = Record::to("tills-commands")
-        .key(7_u64.to_be_bytes().to_vec())
-        .value(r#""Audit""#);
+    let unknown =
+        Record::to("tills-commands").key(7_u64.to_be_bytes().to_vec()).value(r#""Audit""#);
     let producer = client.producer(Default::default()).unwrap();
-    producer
-        .send(unknown.header("odeon-hold", ""))
-        .await
-        .unwrap();
+    producer.send(unknown.header("odeon-hold", "")).await.unwrap();
     caller.tell(7_u64, Command::Add(2)).await.unwrap();
     let show = || shell.json("actor show tills 7 --key-type u64 --json");
-    until("two commands are held", || {
-        show()["held"][1]["command"] == r#"{"Add":2}"#
-    });
-    until("an attempt has failed", || {
-        show()["calls"][0]["last_error"] == "closed"
-    });
+    until("two commands are held", || show()["held"][1]["command"] == r#"{"Add":2}"#);
+    until("an attempt has failed", || show()["calls"][0]["last_error"] == "closed");
     let actor = show();
     assert_eq!(actor["state"], json!({"coins": {"2": 1}}));
     assert_eq!(actor["timers"][0]["name"], "close");
@@ -135,33 +112,16 @@ async fn an_operator_sees_an_actor_skips_a_held_command_and_sends_each_dead_lett
     let list = |options: &str| shell.json(&format!("actor list {options} --json"));
     until("both calls fail", || list("")[0]["failing"] == 2);
     let first = list("tills --limit 1");
-    assert!(
-        first["total"] == 4 && first["items"][0]["content"] == r#""Audit""#,
-        "{first}"
-    );
+    assert!(first["total"] == 4 && first["items"][0]["content"] == r#""Audit""#, "{first}");
     shell.ok("actor skip tills 7 --key-type u64 --execute", "");
     until("the actor continues", || show()["state"]["coins"]["2"] == 3);
-    assert!(
-        shell
-            .fails("actor skip tills 7 --key-type u64", 1)
-            .contains("holds no command")
-    );
-    assert!(
-        shell
-            .fails("actor show tills x --key-type u64", 2)
-            .contains("--key-type")
-    );
+    assert!(shell.fails("actor skip tills 7 --key-type u64", 1).contains("holds no command"));
+    assert!(shell.fails("actor show tills x --key-type u64", 2).contains("--key-type"));
 
     shell.fails("actor cancel tills --execute", 2);
-    assert!(
-        shell
-            .ok("actor cancel tills --all", "")
-            .contains("would cancel 2 calls")
-    );
+    assert!(shell.ok("actor cancel tills --all", "").contains("would cancel 2 calls"));
     shell.ok("actor retry tills --key 7 --key-type u64 --execute", "");
-    until("the call was retried", || {
-        show()["calls"][0]["failures"] == 2
-    });
+    until("the call was retried", || show()["calls"][0]["failures"] == 2);
     let id = actor["calls"][0]["idempotency_key"].as_str().unwrap();
     let cancel = format!("actor cancel tills --id {id} --execute");
     shell.ok(&cancel, "");

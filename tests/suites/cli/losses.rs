@@ -19,10 +19,7 @@ fn a_single_copy_serves_its_intact_records_and_reports_the_gap_until_it_is_accep
     std::fs::write(&segment, bytes).unwrap();
     shell.node.start_again();
 
-    assert_eq!(
-        shell.ok("consume t --from beginning --until-end", ""),
-        "first\nthird\n"
-    );
+    assert_eq!(shell.ok("consume t --from beginning --until-end", ""), "first\nthird\n");
     let health = shell.run("cluster health", "");
     let text = String::from_utf8_lossy(&health.stdout);
     assert_eq!(health.status.code(), Some(3), "{text}");

@@ -19,10 +19,7 @@ fn a_profile_or_the_environment_gives_the_address_and_the_login() {
         command
     };
     let run = |line: &str, variables: &[(&str, &str)]| {
-        let output = command(line)
-            .envs(variables.iter().copied())
-            .output()
-            .unwrap();
+        let output = command(line).envs(variables.iter().copied()).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.code().unwrap(), text)
     };
@@ -40,11 +37,7 @@ fn a_profile_or_the_environment_gives_the_address_and_the_login() {
     assert_eq!(ok("whoami"), "User:admin\n");
     let added: Value = serde_json::from_str(&ok("user add alice --json")).unwrap();
     let password = added["password"].as_str().unwrap();
-    std::fs::write(
-        home.path().join("password"),
-        format!("\u{feff}{password}\r\n"),
-    )
-    .unwrap();
+    std::fs::write(home.path().join("password"), format!("\u{feff}{password}\r\n")).unwrap();
     ok(&format!(
         "profile set alice -b {address} --user alice --password-file password --ca-file s/ca.pem"
     ));
@@ -61,32 +54,16 @@ fn a_profile_or_the_environment_gives_the_address_and_the_login() {
     // A user without rights learns that the health is unknown, and changes no log level.
     let health = ok("cluster health --ignore disk_almost_full");
     assert!(health.starts_with("healthy: 1 live node"), "{health}");
-    for line in [
-        "cluster health",
-        "cluster log-level",
-        "cluster log-level debug",
-    ] {
+    for line in ["cluster health", "cluster log-level", "cluster log-level debug"] {
         let (code, text) = run(line, &variables);
-        assert!(
-            code == 1 && text.contains("CLUSTER_AUTHORIZATION_FAILED"),
-            "{line}: {text}"
-        );
+        assert!(code == 1 && text.contains("CLUSTER_AUTHORIZATION_FAILED"), "{line}: {text}");
     }
 
-    let shown = [
-        run("profile show", &variables).1,
-        ok("profile show alice --json"),
-        ok("profile show"),
-    ]
-    .concat();
-    assert!(
-        shown.contains("ODEON_PASSWORD") && shown.contains("sasl.jaas.config"),
-        "{shown}"
-    );
-    assert!(
-        !shown.contains(password) && !shown.contains("password=\""),
-        "{shown}"
-    );
+    let shown =
+        [run("profile show", &variables).1, ok("profile show alice --json"), ok("profile show")]
+            .concat();
+    assert!(shown.contains("ODEON_PASSWORD") && shown.contains("sasl.jaas.config"), "{shown}");
+    assert!(!shown.contains(password) && !shown.contains("password=\""), "{shown}");
     let (code, text) = run("profile set alice --set sasl.password=hunter2", &[]);
     assert!(code == 2 && !text.contains("hunter2"), "{text}");
     let file = home.path().join(".config/odeon/profiles/alice.properties");

@@ -20,14 +20,9 @@ fn start(target: &str) -> Shell {
 /// Writes the letter for the record `KEY=VALUE` at an offset of `prices`.
 fn fail(shell: &Shell, offset: usize, record: &str, more: &str) {
     let fields = format!("topic=prices partition=0 offset={offset} {more}");
-    let headers: Vec<_> = fields
-        .split_whitespace()
-        .map(|one| format!("-H __consumer.errors.{one}"))
-        .collect();
-    shell.ok(
-        &format!("produce dead -K = --null-value NULL {}", headers.join(" ")),
-        record,
-    );
+    let headers: Vec<_> =
+        fields.split_whitespace().map(|one| format!("-H __consumer.errors.{one}")).collect();
+    shell.ok(&format!("produce dead -K = --null-value NULL {}", headers.join(" ")), record);
 }
 
 fn redrive(shell: &Shell, options: &str) -> serde_json::Value {
@@ -36,29 +31,20 @@ fn redrive(shell: &Shell, options: &str) -> serde_json::Value {
 
 /// Includes aborted records.
 fn read(shell: &Shell, topic: &str, from: usize) -> String {
-    shell.ok(
-        &format!("consume {topic} --from {from} -e --format %k=%s,"),
-        "",
-    )
+    shell.ok(&format!("consume {topic} --from {from} -e --format %k=%s,"), "")
 }
 
 #[test]
 fn a_newer_value_or_a_deletion_is_replaced_only_on_request() {
     let shell = start("-c cleanup.policy=compact");
-    let records = [
-        "tea=100", "jam=NULL", "egg=1", "ham=7", "tea=120", "jam=50", "egg=NULL",
-    ];
+    let records = ["tea=100", "jam=NULL", "egg=1", "ham=7", "tea=120", "jam=50", "egg=NULL"];
     shell.ok("produce prices -K = --null-value NULL", &records.join("\n"));
     for (offset, record) in records[..4].iter().enumerate() {
         fail(&shell, offset, record, "");
     }
     // Compaction has removed this record and its tombstone.
     fail(&shell, 0, "oil=3", "");
-    assert!(
-        shell
-            .ok("topic redrive dead", "")
-            .contains("(see --overwrite): 4")
-    );
+    assert!(shell.ok("topic redrive dead", "").contains("(see --overwrite): 4"));
     assert_eq!(redrive(&shell, ""), 1);
     assert_eq!(redrive(&shell, "--overwrite --key tea"), 1);
     assert_eq!(read(&shell, "prices", 7), "ham=7,tea=100,");
@@ -83,10 +69,7 @@ fn a_record_is_sent_once_however_many_letters_name_it() {
     }
     assert_eq!(redrive(&shell, ""), 1);
     let mark = shell.ok("consume dead-redriven --from 0 -e --json", "");
-    assert!(
-        mark.contains("origin") && mark.contains("prices:0:0:e3069283:5"),
-        "{mark}"
-    );
+    assert!(mark.contains("origin") && mark.contains("prices:0:0:e3069283:5"), "{mark}");
     shell.ok("topic delete-records dead --before 1 --execute", "");
     assert_eq!(redrive(&shell, ""), 0);
     // Another offset, and two records of a recreated topic.
@@ -94,40 +77,25 @@ fn a_record_is_sent_once_however_many_letters_name_it() {
     fail(&shell, 0, "1234=56789", "timestamp=6");
     fail(&shell, 0, "1234=0", "timestamp=5");
     assert_eq!(redrive(&shell, ""), 3);
-    assert_eq!(
-        read(&shell, "prices", 0),
-        "1234=56789,".repeat(3) + "1234=0,"
-    );
+    assert_eq!(read(&shell, "prices", 0), "1234=56789,".repeat(3) + "1234=0,");
 }
 
 #[test]
 fn a_rejected_letter_is_named_and_can_be_left_out_and_sent_later() {
     let shell = start("-c max.message.bytes=1000");
     let large = format!("b={}", "x".repeat(2_000));
-    for (offset, (record, more)) in [
-        ("a=1", ""),
-        (&*large, ""),
-        ("c=3", "topic=gone"),
-        ("d=4", ""),
-    ]
-    .into_iter()
-    .enumerate()
+    for (offset, (record, more)) in
+        [("a=1", ""), (&*large, ""), ("c=3", "topic=gone"), ("d=4", "")].into_iter().enumerate()
     {
         fail(&shell, offset, record, more);
     }
     let preview = shell.run("topic redrive dead", "");
     let preview = String::from_utf8([preview.stderr, preview.stdout].concat()).unwrap();
-    for part in [
-        "may reject the letter at offset 1",
-        "add --skip-rejected --execute",
-    ] {
+    for part in ["may reject the letter at offset 1", "add --skip-rejected --execute"] {
         assert!(preview.contains(part), "{preview}");
     }
     let error = shell.fails("topic redrive dead --execute --offset 0 --offset 1", 1);
-    assert!(
-        error.contains("offset 1 of dead-0") && error.contains("--skip-rejected"),
-        "{error}"
-    );
+    assert!(error.contains("offset 1 of dead-0") && error.contains("--skip-rejected"), "{error}");
     assert_eq!(redrive(&shell, "--skip-rejected"), 1);
     shell.ok("topic alter prices --set max.message.bytes=9000", "");
     assert_eq!(redrive(&shell, "--to prices"), 2);

@@ -21,10 +21,7 @@ use super::{Shell, until};
 
 mod remedies;
 
-const FIXTURE: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/suites/upgrade/format-9/bucket.tar.gz"
-);
+const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/suites/upgrade/format-9/bucket.tar.gz");
 const READ: &str = "consume orders -p 0 --from beginning --until-end";
 
 pub(super) fn start(store: &Path, more: &[(&str, &str)]) -> Shell {
@@ -47,20 +44,14 @@ pub(super) fn start(store: &Path, more: &[(&str, &str)]) -> Shell {
 
 fn fixture() -> TempDir {
     let store = TempDir::new().unwrap();
-    tar::Archive::new(GzDecoder::new(File::open(FIXTURE).unwrap()))
-        .unpack(&store)
-        .unwrap();
+    tar::Archive::new(GzDecoder::new(File::open(FIXTURE).unwrap())).unpack(&store).unwrap();
     store
 }
 
 pub(super) fn http_get(shell: &Shell, path: &str) -> String {
     let address = shell.node.ready()["console"].as_str().unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
-    write!(
-        stream,
-        "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
-    )
-    .unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
     std::io::read_to_string(stream).unwrap()
 }
 
@@ -77,17 +68,9 @@ async fn write_sample(shell: &Shell) {
     );
     shell.ok("produce orders -p 0", "plain\n");
     let client = Client::connect(&shell.bootstrap).await.unwrap();
-    let producer = async |id: &str| {
-        client
-            .transactional_producer(TransactionalConfig::new(id))
-            .await
-            .unwrap()
-    };
-    let (mut a, mut b, mut c) = (
-        producer("a").await,
-        producer("b").await,
-        producer("c").await,
-    );
+    let producer =
+        async |id: &str| client.transactional_producer(TransactionalConfig::new(id)).await.unwrap();
+    let (mut a, mut b, mut c) = (producer("a").await, producer("b").await, producer("c").await);
     let transaction = a.begin().await.unwrap();
     transaction.send(record("committed")).await.unwrap();
     transaction.commit().await.unwrap();
@@ -107,11 +90,7 @@ async fn write_sample(shell: &Shell) {
     std::mem::forget(c);
     for (group, offset) in [("slow", 1), ("fast", 11)] {
         let offsets = [(TopicPartition::new("orders", 0), offset)].into();
-        client
-            .admin()
-            .alter_group_offsets(group, &offsets)
-            .await
-            .unwrap();
+        client.admin().alter_group_offsets(group, &offsets).await.unwrap();
     }
 }
 
@@ -128,10 +107,7 @@ async fn check_sample(shell: &Shell) {
     assert_eq!(committed_offset(shell, "fast").await, 8);
     shell.ok("produce orders -p 0", "new-1\n");
     let client = Client::connect(&shell.bootstrap).await.unwrap();
-    let mut producer = client
-        .transactional_producer(TransactionalConfig::new("a"))
-        .await
-        .unwrap();
+    let mut producer = client.transactional_producer(TransactionalConfig::new("a")).await.unwrap();
     let transaction = producer.begin().await.unwrap();
     transaction.send(record("new-2")).await.unwrap();
     transaction.commit().await.unwrap();
@@ -143,10 +119,7 @@ async fn check_sample(shell: &Shell) {
 fn a_new_cluster_restores_identical_records_and_takes_the_topic_from_the_old_one() {
     let (store, runtime) = (TempDir::new().unwrap(), Runtime::new().unwrap());
     let (old, new) = (start(store.path(), &[]), start(store.path(), &[]));
-    assert!(
-        new.fails("topic restore", 1)
-            .contains("the store has no topics")
-    );
+    assert!(new.fails("topic restore", 1).contains("the store has no topics"));
     runtime.block_on(write_sample(&old));
     until("the segments are uploaded", || {
         old.json("topic describe orders --json")[0]["partitions"][0]["tiered"]["remote_end_offset"]
@@ -161,25 +134,17 @@ fn a_new_cluster_restores_identical_records_and_takes_the_topic_from_the_old_one
         new.json("topic restore --json")[0]["groups"] == json!({"fast": {"0": 8}, "slow": {"0": 1}})
     });
     if let Some(file) = std::env::var_os("ODEON_WRITE_BUCKET") {
-        let mut archive = tar::Builder::new(GzEncoder::new(
-            File::create(file).unwrap(),
-            Default::default(),
-        ));
+        let mut archive =
+            tar::Builder::new(GzEncoder::new(File::create(file).unwrap(), Default::default()));
         archive.append_dir_all(".", &store).unwrap();
     }
     assert_eq!(new.json("topic list --json"), json!([]));
-    assert!(
-        old.ok("topic restore", "")
-            .contains("already in this cluster")
-    );
+    assert!(old.ok("topic restore", "").contains("already in this cluster"));
 
     new.ok("topic restore --take-over --force", "");
     let read = format!("{READ} --json --max 6");
     assert_eq!(new.ok(&read, ""), old.ok(&read, ""));
-    assert!(
-        old.ok("topic restore", "")
-            .contains("not uploaded until it is taken over")
-    );
+    assert!(old.ok("topic restore", "").contains("not uploaded until it is taken over"));
     old.ok("topic delete orders", "");
     runtime.block_on(check_sample(&new));
 }
@@ -196,10 +161,7 @@ fn a_bucket_of_format_9_is_restored_repeatably_and_then_by_a_third_cluster() {
         let offsets = [(TopicPartition::new("orders", 0), 3)].into();
         admin.alter_group_offsets("slow", &offsets).await.unwrap();
     });
-    assert_eq!(
-        shell.json("topic restore --take-over --json")[0]["existed"],
-        true
-    );
+    assert_eq!(shell.json("topic restore --take-over --json")[0]["existed"], true);
     assert_eq!(runtime.block_on(committed_offset(&shell, "slow")), 3);
 
     // The first cluster's offset 11 would now skip a record of the second.
@@ -216,10 +178,7 @@ fn a_bucket_of_format_9_is_restored_repeatably_and_then_by_a_third_cluster() {
 fn a_live_owner_is_taken_over_only_by_force_and_takes_its_topic_back() {
     let store = TempDir::new().unwrap();
     let (old, new) = (start(store.path(), &[]), start(store.path(), &[]));
-    old.ok(
-        "topic create orders -c remote.storage.enable=true -c internal.segment.bytes=120",
-        "",
-    );
+    old.ok("topic create orders -c remote.storage.enable=true -c internal.segment.bytes=120", "");
     let mut written = String::new();
     let mut write = || {
         let line = format!("old-{}\n", written.len());
@@ -249,16 +208,9 @@ fn a_live_owner_is_taken_over_only_by_force_and_takes_its_topic_back() {
         new.ok("produce orders", line);
         write();
     }
-    until("the new owner uploads", || {
-        uploaded(&new) > Some(taken.lines().count() as i64)
-    });
-    assert!(
-        old.ok("topic restore --take-over --force", "")
-            .contains("set aside")
-    );
-    until("the old owner uploads", || {
-        uploaded(&old) == Some(written.lines().count() as i64 - 1)
-    });
+    until("the new owner uploads", || uploaded(&new) > Some(taken.lines().count() as i64));
+    assert!(old.ok("topic restore --take-over --force", "").contains("set aside"));
+    until("the old owner uploads", || uploaded(&old) == Some(written.lines().count() as i64 - 1));
     assert_eq!(old.ok(READ, ""), written);
     assert_eq!(new.ok(READ, ""), format!("{taken}new-1\nnew-2\n"));
     let third = start(store.path(), &[]);
@@ -268,12 +220,8 @@ fn a_live_owner_is_taken_over_only_by_force_and_takes_its_topic_back() {
 
 /// The files of a directory whose names end with `suffix`, in order.
 fn files(directory: &Path, suffix: &str) -> Vec<PathBuf> {
-    let all = fs::read_dir(directory)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    let mut files: Vec<_> = all
-        .filter(|path| path.to_str().unwrap().ends_with(suffix))
-        .collect();
+    let all = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> = all.filter(|path| path.to_str().unwrap().ends_with(suffix)).collect();
     files.sort();
     files
 }
@@ -282,17 +230,11 @@ fn files(directory: &Path, suffix: &str) -> Vec<PathBuf> {
 fn what_the_store_lacks_is_named_and_a_rejected_restore_changes_nothing() {
     let store = fixture();
     let shell = start(store.path(), &[]);
-    let id = shell.json("topic restore --json")[0]["id"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let id = shell.json("topic restore --json")[0]["id"].as_str().unwrap().to_owned();
     let topic = store.path().join(&id);
     let manifests = files(&topic.join("0/manifest"), "");
     let rejects = |arguments: &str, code: i32, reason: &str| {
-        let error = shell.fails(
-            &format!("topic restore --take-over --force {arguments}"),
-            code,
-        );
+        let error = shell.fails(&format!("topic restore --take-over --force {arguments}"), code);
         assert!(error.contains(reason), "{reason}: {error}");
     };
     rejects("-r 2", 1, "2 brokers are required");
@@ -312,11 +254,7 @@ fn what_the_store_lacks_is_named_and_a_rejected_restore_changes_nothing() {
     });
     without(&topic.join("0/manifest"), &|| assert_eq!(end(""), 8));
     without(&files(&topic.join("0"), ".meta").pop().unwrap(), &|| {
-        assert!(
-            shell
-                .ok("topic restore", "")
-                .contains("restored without offsets 7 to 7")
-        );
+        assert!(shell.ok("topic restore", "").contains("restored without offsets 7 to 7"));
     });
     let namesake = store.path().join("AAAAAAAAAAAAAAAAAAAAAw");
     fs::create_dir(&namesake).unwrap();
@@ -329,27 +267,16 @@ fn what_the_store_lacks_is_named_and_a_rejected_restore_changes_nothing() {
     for file in &files(&topic.join("0"), ".log")[3..5] {
         fs::remove_file(file).unwrap();
     }
-    let report = shell.ok(
-        &format!("topic restore {id} --as old --take-over --force"),
-        "",
-    );
-    assert!(
-        report.contains("partition 0 lacks objects for offsets 3 to 4"),
-        "{report}"
-    );
+    let report = shell.ok(&format!("topic restore {id} --as old --take-over --force"), "");
+    assert!(report.contains("partition 0 lacks objects for offsets 3 to 4"), "{report}");
 }
 
 #[test]
 fn restoring_needs_alter_on_the_cluster() {
     let store = fixture();
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let settings = [
-        ("authorizer.class.name", authorizer),
-        ("super.users", "User:admin"),
-    ];
+    let settings = [("authorizer.class.name", authorizer), ("super.users", "User:admin")];
     assert!(
-        start(store.path(), &settings)
-            .fails("topic restore", 1)
-            .contains("Alter on the cluster")
+        start(store.path(), &settings).fails("topic restore", 1).contains("Alter on the cluster")
     );
 }

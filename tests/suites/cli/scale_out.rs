@@ -16,37 +16,23 @@ pub struct Running(odeon_launcher::Process);
 
 impl Running {
     fn spawn(mut command: Command) -> Self {
-        Self(
-            command
-                .stdout(Stdio::piped())
-                .stderr(Stdio::null())
-                .spawn()
-                .unwrap()
-                .into(),
-        )
+        Self(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap().into())
     }
 
     /// Starts a node, and waits until it says that it is ready.
     pub fn start(command: Command) -> Self {
         let mut node = Self::spawn(command);
         let mut lines = BufReader::new(node.0.stdout.as_mut().unwrap()).lines();
-        assert!(
-            lines.any(|line| line.unwrap().contains("is ready")),
-            "the node ended"
-        );
+        assert!(lines.any(|line| line.unwrap().contains("is ready")), "the node ended");
         node
     }
 }
 
 /// The commands in a section of the manual, without `odeon`.
 fn commands(heading: &str) -> Vec<&'static str> {
-    let section = MANUAL
-        .split("\n## ")
-        .find(|section| section.starts_with(heading));
+    let section = MANUAL.split("\n## ").find(|section| section.starts_with(heading));
     let lines = section.unwrap().lines();
-    lines
-        .filter_map(|line| line.strip_prefix("odeon "))
-        .collect()
+    lines.filter_map(|line| line.strip_prefix("odeon ")).collect()
 }
 
 /// The directory and the ports that stand for those of the manual.
@@ -66,10 +52,7 @@ impl Site {
             line.push_str(" --ignore disk_almost_full");
         }
         let mut command = Command::new(binary());
-        command
-            .args(line.split_whitespace())
-            .current_dir(&self.home)
-            .env_clear();
+        command.args(line.split_whitespace()).current_dir(&self.home).env_clear();
         command.env("ODEON_BOOTSTRAP", format!("127.0.0.1:{}", self.ports[0]));
         command
     }
@@ -93,12 +76,7 @@ impl Site {
     /// One column of `node list`.
     fn per_node(&self, field: &str) -> Value {
         let nodes = self.json("node list");
-        nodes
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|node| node[field].clone())
-            .collect()
+        nodes.as_array().unwrap().iter().map(|node| node[field].clone()).collect()
     }
 
     fn is_throttled(&self) -> bool {
@@ -119,11 +97,7 @@ impl Drop for Stop<'_> {
 /// Produces numbered lines until it is stopped, and returns their number.
 fn produce(site: &Site, is_stopped: &AtomicBool) -> usize {
     let mut command = site.command("produce orders -K : --json");
-    let mut producer = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .spawn()
-        .unwrap();
+    let mut producer = command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
     let (mut input, mut count) = (producer.stdin.take().unwrap(), 0);
     while !is_stopped.load(Ordering::Relaxed) {
         writeln!(input, "{count}:{count}").unwrap();
@@ -138,27 +112,16 @@ fn produce(site: &Site, is_stopped: &AtomicBool) -> usize {
 
 #[test]
 fn a_fourth_node_takes_its_share_under_load_by_the_manual() {
-    let site = Site {
-        home: TempDir::new().unwrap(),
-        ports: free_port_pairs(),
-    };
-    let (three, fourth) = (
-        commands("Three nodes on one machine"),
-        commands("Add a node and move load"),
-    );
-    let mut nodes: Vec<_> = three[..3]
-        .iter()
-        .map(|line| Running::spawn(site.node(line)))
-        .collect();
+    let site = Site { home: TempDir::new().unwrap(), ports: free_port_pairs() };
+    let (three, fourth) =
+        (commands("Three nodes on one machine"), commands("Add a node and move load"));
+    let mut nodes: Vec<_> = three[..3].iter().map(|line| Running::spawn(site.node(line))).collect();
     for line in &three[3..] {
         site.run(line, 0);
     }
     let is_stopped = AtomicBool::new(false);
     let count = std::thread::scope(|scope| {
-        let (producer, stop) = (
-            scope.spawn(|| produce(&site, &is_stopped)),
-            Stop(&is_stopped),
-        );
+        let (producer, stop) = (scope.spawn(|| produce(&site, &is_stopped)), Stop(&is_stopped));
         until("each partition has records", || {
             let described = site.json("topic describe orders");
             let mut partitions = described[0]["partitions"].as_array().unwrap().iter();
@@ -166,30 +129,19 @@ fn a_fourth_node_takes_its_share_under_load_by_the_manual() {
         });
         nodes.push(Running::start(site.node(fourth[0])));
         let health = site.run("cluster health --wait 1m", 0);
-        assert!(
-            health.contains("mode=balance` would give node 4"),
-            "{health}"
-        );
+        assert!(health.contains("mode=balance` would give node 4"), "{health}");
         for line in &fourth[1..] {
             site.run(line, 0);
         }
         assert_eq!(site.per_node("replicas"), json!([9, 9, 9, 9]));
         assert_eq!(site.per_node("leads"), json!([3, 3, 3, 3]));
-        assert_eq!(
-            site.json("cluster status")["quorum"]["voters"],
-            json!([1, 2, 3])
-        );
+        assert_eq!(site.json("cluster status")["quorum"]["voters"], json!([1, 2, 3]));
         assert!(!site.is_throttled());
-        assert_eq!(
-            site.json("cluster rebalance --dry-run")["partitions"],
-            json!([])
-        );
+        assert_eq!(site.json("cluster rebalance --dry-run")["partitions"], json!([]));
 
         site.run("node drain 4", 0);
         let excluded = || site.json("cluster balancer")["excluded"].clone();
-        until("the Balancer leaves the node alone", || {
-            excluded() == json!([4])
-        });
+        until("the Balancer leaves the node alone", || excluded() == json!([4]));
         assert_eq!(site.json("node undrain 4")["leads"], 3);
         until("the Balancer may use the node", || excluded() == json!([]));
         drop(stop);
@@ -208,10 +160,7 @@ fn a_decommissioned_node_stays_empty_until_it_is_undrained(site: &Site) {
     site.run("topic create wide -r 4", 1);
     site.run("partition reassign orders:0 --replicas 1,2,4", 1);
     assert_eq!(site.json("cluster rebalance")["replicas_to_copy"], 0);
-    assert!(
-        site.run("cluster balancer", 0)
-            .contains("`odeon node undrain 4`")
-    );
+    assert!(site.run("cluster balancer", 0).contains("`odeon node undrain 4`"));
     site.run("node undrain 4", 0);
     until("the node may get replicas", || {
         site.json("cluster rebalance --dry-run")["replicas_to_copy"] == 9
@@ -223,29 +172,21 @@ fn an_interrupted_reassignment_is_cancelled_or_finished(site: &Site) {
     site.run("topic create big -p 1 -r 1", 0);
     site.run("partition reassign big --replicas 1", 0);
     // More than one fetch, so that the throttle holds the copy back.
-    std::fs::write(
-        site.home.path().join("big"),
-        format!("{}\n", "x".repeat(100_000)).repeat(50),
-    )
-    .unwrap();
+    std::fs::write(site.home.path().join("big"), format!("{}\n", "x".repeat(100_000)).repeat(50))
+        .unwrap();
     site.run("produce big --file big", 0);
     let replicas = || site.json("topic describe big")[0]["partitions"][0]["replicas"].clone();
     let interrupt = || {
         let mut command =
             Running::spawn(site.command("partition reassign big --replicas 4 --throttle 1kB"));
-        until("the reassignment has started", || {
-            site.json("partition reassignments") != json!([])
-        });
+        until("the reassignment has started", || site.json("partition reassignments") != json!([]));
         signal(&command.0, "INT");
         assert_eq!(command.0.wait().unwrap().code(), Some(130));
     };
     interrupt();
     assert!(site.is_throttled());
     site.run("cluster health", 0);
-    assert_eq!(
-        site.json("partition cancel")[0]["cancelled_replicas"],
-        json!([4])
-    );
+    assert_eq!(site.json("partition cancel")[0]["cancelled_replicas"], json!([4]));
     assert!(!site.is_throttled());
     assert_eq!(replicas(), json!([1]));
     interrupt();
@@ -258,24 +199,12 @@ fn an_interrupted_reassignment_is_cancelled_or_finished(site: &Site) {
 /// Node 4 has the only replica of `big`, and is not a voter.
 fn health_reports_a_killed_node(site: &Site, node: Running) {
     drop(node);
-    until("the node is fenced", || {
-        site.per_node("state")[3] == "fenced"
-    });
+    until("the node is fenced", || site.per_node("state")[3] == "fenced");
     let health: Value = serde_json::from_str(&site.run("cluster health --json", 4)).unwrap();
-    let kinds: Value = health["problems"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|one| one["kind"].clone())
-        .collect();
-    assert_eq!(
-        kinds,
-        json!(["offline_partitions", "node_down", "under_replicated"])
-    );
-    assert_eq!(
-        site.json("topic describe big")[0]["partitions"][0]["end_offset"],
-        Value::Null
-    );
+    let kinds: Value =
+        health["problems"].as_array().unwrap().iter().map(|one| one["kind"].clone()).collect();
+    assert_eq!(kinds, json!(["offline_partitions", "node_down", "under_replicated"]));
+    assert_eq!(site.json("topic describe big")[0]["partitions"][0]["end_offset"], Value::Null);
     assert_eq!(site.json("partition elect --unclean")[0]["topic"], "big");
     site.run("topic delete big", 0);
     let text = site.run("cluster health --wait 100ms", 3);
@@ -286,10 +215,7 @@ fn health_reports_a_killed_node(site: &Site, node: Running) {
     ignored_problems_are_reported_but_do_not_count(site);
     site.run("cluster status", 0);
     site.run("cluster rebalance", 1);
-    assert_eq!(
-        site.json("node decommission 4 --throttle 1GiB")["forgotten"],
-        true
-    );
+    assert_eq!(site.json("node decommission 4 --throttle 1GiB")["forgotten"], true);
     site.run("cluster health --wait 1m", 0);
     site.run("partition elect", 0);
     assert!(!site.is_throttled());

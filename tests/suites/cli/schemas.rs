@@ -27,38 +27,21 @@ fn records_are_decoded_across_a_schema_change_and_failures_skip_none() {
         String::from_utf8_lossy(&output.stderr).contains("line 3: the value does not match"),
         "{output:?}"
     );
-    assert_eq!(
-        shell.ok("consume t --from beginning -n 1", ""),
-        "\0\0\0\0\x01\x02\n"
-    );
+    assert_eq!(shell.ok("consume t --from beginning -n 1", ""), "\0\0\0\0\x01\x02\n");
 
     assert!(schema("check t-value - --type avro", &new, 1).contains("note"));
-    assert_eq!(
-        schema("compatibility t-value --set forward", "", 0),
-        "FORWARD\n"
-    );
+    assert_eq!(schema("compatibility t-value --set forward", "", 0), "FORWARD\n");
     assert_eq!(schema(register, &new, 0), "t-value: version 2, id 2\n");
     assert!(schema("describe t-value --version 1", "", 0).contains(old));
     shell.ok("produce t -p 0", "plain");
     shell.ok(&produce, &format!("{second}\n"));
     assert_eq!(schema("list", "", 0), "SUBJECT\nt-value\n");
-    assert_eq!(
-        schema("delete t-value", "", 0),
-        "t-value: deleted 2 versions\n"
-    );
+    assert_eq!(schema("delete t-value", "", 0), "t-value: deleted 2 versions\n");
 
     let consume = "consume t --from beginning --until-end --decode";
     assert!(shell.fails(consume, 2).contains("--registry"));
-    assert!(
-        shell
-            .fails(&format!("{consume} {registry}"), 1)
-            .contains("offset 1 of t-0")
-    );
+    assert!(shell.fails(&format!("{consume} {registry}"), 1).contains("offset 1 of t-0"));
     let skipping = format!("{consume} --skip-undecodable {registry}");
-    assert!(
-        shell
-            .fails(&format!("{skipping}/wrong"), 1)
-            .contains("status 404")
-    );
+    assert!(shell.fails(&format!("{skipping}/wrong"), 1).contains("status 404"));
     assert_eq!(shell.ok(&skipping, ""), format!("{first}{second}"));
 }

@@ -16,29 +16,18 @@ fn run(line: &str, input: &str) -> (i32, String, String) {
     command.arg0(words.next().unwrap()).args(words);
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.stderr(Stdio::piped()).spawn().unwrap();
-    child
-        .stdin
-        .take()
-        .unwrap()
-        .write_all(input.as_bytes())
-        .unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
     let output = child.wait_with_output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    (
-        output.status.code().unwrap(),
-        text(output.stdout),
-        text(output.stderr),
-    )
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
 #[test]
 fn the_scripts_print_what_kafkas_print() {
     let shell = Shell::new();
     let script = |line: &str, input: &str, expected: i32| {
-        let (code, output, errors) = run(
-            &format!("{line} --bootstrap-server {}", shell.bootstrap),
-            input,
-        );
+        let (code, output, errors) =
+            run(&format!("{line} --bootstrap-server {}", shell.bootstrap), input);
         assert_eq!(code, expected, "{line}: {errors}");
         output
     };
@@ -57,17 +46,9 @@ fn the_scripts_print_what_kafkas_print() {
         1,
     );
     let consume = "kafka-console-consumer --topic jobs --group g --from-beginning --max-messages 1";
-    assert_eq!(
-        script(&format!("{consume} --property print.key=true"), "", 0),
-        "a\t1\n"
-    );
+    assert_eq!(script(&format!("{consume} --property print.key=true"), "", 0), "a\t1\n");
     let described = script("kafka-consumer-groups --describe --group g", "", 0);
-    let row: Vec<_> = described
-        .lines()
-        .last()
-        .unwrap()
-        .split_whitespace()
-        .collect();
+    let row: Vec<_> = described.lines().last().unwrap().split_whitespace().collect();
     assert_eq!(row, ["g", "jobs", "0", "1", "2", "1", "-", "-", "-"]);
 
     let idle = "kafka-console-consumer --topic jobs --timeout-ms 100 --partition";
@@ -76,10 +57,7 @@ fn the_scripts_print_what_kafkas_print() {
     script(&format!("{idle} 1"), "", 1);
 
     let alter = "kafka-configs --alter --topic jobs --add-config cleanup.policy=[compact,delete]";
-    assert_eq!(
-        script(alter, "", 0),
-        "Completed updating config for topic jobs.\n"
-    );
+    assert_eq!(script(alter, "", 0), "Completed updating config for topic jobs.\n");
     // Kafka's producer exits with 0 when the broker rejects a record.
     script("kafka-console-producer --topic jobs", "no key\n", 1);
 
@@ -96,13 +74,8 @@ fn the_scripts_print_what_kafkas_print() {
     let id = id.trim().strip_prefix("Cluster ID: ").expect(&errors);
     assert!(script("odeon cluster status --json", "", 0).contains(&format!("\"{id}\"")));
 
-    let ready = |counts: &str| {
-        run(
-            &format!("cub kafka-ready -b {} {counts}", shell.bootstrap),
-            "",
-        )
-        .0
-    };
+    let ready =
+        |counts: &str| run(&format!("cub kafka-ready -b {} {counts}", shell.bootstrap), "").0;
     assert_eq!((ready("1 60"), ready("2 1")), (0, 1));
     let address = shell.bootstrap.replace(':', " ");
     assert_eq!(run(&format!("nc {address}"), "").0, 0);
@@ -142,23 +115,14 @@ fn links_never_replace_or_hide_another_program() {
     let install = |directory: &str, path: &str| {
         let mut command = Command::new(binary());
         command.current_dir(home.path()).env("PATH", path);
-        let output = command
-            .args(["install-scripts", directory])
-            .output()
-            .unwrap();
-        (
-            output.status.success(),
-            home.path().join(directory).read_dir().unwrap().count(),
-        )
+        let output = command.args(["install-scripts", directory]).output().unwrap();
+        (output.status.success(), home.path().join(directory).read_dir().unwrap().count())
     };
     assert_eq!(install("kafka", ""), (false, 1));
     assert_eq!(install("own", "own:kafka"), (false, 0));
     assert_eq!(install("own", "kafka"), (true, 12));
     assert_eq!(install("own", "own"), (true, 12));
-    let help = Command::new(own.join("kafka-topics"))
-        .arg("--help")
-        .output()
-        .unwrap();
+    let help = Command::new(own.join("kafka-topics")).arg("--help").output().unwrap();
     assert!(String::from_utf8_lossy(&help.stdout).contains("--if-not-exists"));
 }
 
@@ -168,8 +132,5 @@ fn a_consumer_without_a_coordinator_does_not_report_an_empty_topic() {
     let consume = "kafka-console-consumer --topic jobs --timeout-ms 100 --bootstrap-server";
     let (code, _, errors) = run(&format!("{consume} {}", node.address()), "");
     assert_eq!(code, 1, "{errors}");
-    assert!(
-        errors.contains("offsets.topic.replication.factor"),
-        "{errors}"
-    );
+    assert!(errors.contains("offsets.topic.replication.factor"), "{errors}");
 }

@@ -34,10 +34,8 @@ fn a_failing_store_shows_in_health_and_the_console_until_it_is_repaired_and_the_
 
     // A file in place of each directory fails all requests, whatever rights the test has.
     shell.node.stop("TERM");
-    let directories: Vec<_> = fs::read_dir(&store)
-        .unwrap()
-        .map(|one| one.unwrap().path())
-        .collect();
+    let directories: Vec<_> =
+        fs::read_dir(&store).unwrap().map(|one| one.unwrap().path()).collect();
     let aside = TempDir::new().unwrap();
     for path in &directories {
         fs::rename(path, aside.path().join(path.file_name().unwrap())).unwrap();
@@ -46,9 +44,7 @@ fn a_failing_store_shows_in_health_and_the_console_until_it_is_repaired_and_the_
     shell.node.start_again();
     let summary = |problems: &Value| -> Value {
         let problems = problems.as_array().unwrap().iter();
-        problems
-            .map(|one| json!([one["kind"], one["partitions"][0]["topic"]]))
-            .collect()
+        problems.map(|one| json!([one["kind"], one["partitions"][0]["topic"]])).collect()
     };
     // The leader of an empty partition must read the store before it starts. The last problem is the node's own.
     let expected = json!([
@@ -56,9 +52,7 @@ fn a_failing_store_shows_in_health_and_the_console_until_it_is_repaired_and_the_
         ["history_unreadable", "orders"],
         ["upload_stalled", null]
     ]);
-    until("the failures last", || {
-        summary(&health(&shell, "").1) == expected
-    });
+    until("the failures last", || summary(&health(&shell, "").1) == expected);
 
     let (code, problems) = health(&shell, "");
     assert_eq!(code, Some(4));
@@ -66,10 +60,7 @@ fn a_failing_store_shows_in_health_and_the_console_until_it_is_repaired_and_the_
     let remedy = message.rsplit('`').nth(1).unwrap();
     assert_eq!(health(&shell, remedy), (Some(0), json!([])), "{message}");
     for page in ["/api/v1/overview", "/topics/orders/partitions"] {
-        assert!(
-            http_get(&shell, page).contains("cannot serve older records"),
-            "{page}"
-        );
+        assert!(http_get(&shell, page).contains("cannot serve older records"), "{page}");
     }
     assert!(http_get(&shell, "/topics?unhealthy=true").contains("History unreadable"));
     assert!(http_get(&shell, "/health").starts_with("HTTP/1.1 200"));

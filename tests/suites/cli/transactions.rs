@@ -8,10 +8,8 @@ use odeon_tests::records::transactional;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_transaction_without_a_coordinator_is_found_and_aborted_in_its_partition() {
-    let node = NodeBuilder::default()
-        .set("transaction.state.log.num.partitions", "1")
-        .start()
-        .await;
+    let node =
+        NodeBuilder::default().set("transaction.state.log.num.partitions", "1").start().await;
     let id = node.create_topic("t", 1, &[]).await;
     let bootstrap = node.address().to_string();
     let odeon = |line: &str| says(&bootstrap, &line.split(' ').collect::<Vec<_>>());
@@ -21,12 +19,7 @@ async fn only_a_transaction_without_a_coordinator_is_found_and_aborted_in_its_pa
     let batch = transactional((900_000, 0, 0), "hangs");
     let guard = route.view.verification(batch.header(), 0).unwrap();
     let origin = guard.map_or(Origin::Client, Origin::Verified);
-    route
-        .leader
-        .append(batch, Acks::All, origin)
-        .await
-        .unwrap()
-        .unwrap();
+    route.leader.append(batch, Acks::All, origin).await.unwrap().unwrap();
     let client = Client::connect(&bootstrap).await.unwrap();
     let config = TransactionalConfig::new("open");
     let mut producer = client.transactional_producer(config).await.unwrap();
@@ -35,10 +28,7 @@ async fn only_a_transaction_without_a_coordinator_is_found_and_aborted_in_its_pa
     assert_eq!(delivery.wait().await.unwrap().offset, 1);
 
     assert_eq!(odeon("transaction list").unwrap()[0]["state"], "Ongoing");
-    assert_eq!(
-        odeon("transaction describe open").unwrap()["partitions"][0]["topic"],
-        "t"
-    );
+    assert_eq!(odeon("transaction describe open").unwrap()["partitions"][0]["topic"], "t");
     let hanging = || odeon("transaction find-hanging --min-age 0s").unwrap();
     let found = hanging();
     assert_eq!(found.as_array().unwrap().len(), 1, "{found}");
@@ -59,8 +49,5 @@ async fn only_a_transaction_without_a_coordinator_is_found_and_aborted_in_its_pa
         .send(Record::to("t").value("after"))
         .await
         .unwrap();
-    assert_eq!(
-        odeon("consume t --from 0 --committed -n 1").unwrap()["value"],
-        "after"
-    );
+    assert_eq!(odeon("consume t --from 0 --committed -n 1").unwrap()["value"], "after");
 }

@@ -35,10 +35,7 @@ async fn quotas_are_set_shown_and_taken_away() {
     let entity = BTreeMap::from([("client-id".to_owned(), Some(fresh("client")))]);
     let rate = |rate| BTreeMap::from([("producer_byte_rate".to_owned(), rate)]);
     for limit in [Some(1_000_000.0), None] {
-        admin
-            .alter_client_quotas(&entity, &rate(limit))
-            .await
-            .unwrap();
+        admin.alter_client_quotas(&entity, &rate(limit)).await.unwrap();
         // A broker may learn of it a moment later.
         let shown = async {
             loop {

@@ -77,18 +77,15 @@ async fn members_share_their_topics_and_read_nothing_twice() {
         let new = || member(&client, config(&group, &topic, protocol));
         let (mut members, mut seen) = (vec![new()], Seen::default());
         write(&client, &topic).await;
-        seen.until(&mut members, |seen| seen.records.len() == 4)
-            .await;
+        seen.until(&mut members, |seen| seen.records.len() == 4).await;
         members.push(new());
         seen.until(&mut members, |seen| seen.shares == [2, 2]).await;
         write(&client, &topic).await;
-        seen.until(&mut members, |seen| seen.records.len() == 8)
-            .await;
+        seen.until(&mut members, |seen| seen.records.len() == 8).await;
         // Who leaves has committed, and the other one goes on there.
         members.remove(0).close().await.unwrap();
         write(&client, &topic).await;
-        seen.until(&mut members, |seen| seen.records.len() == 12)
-            .await;
+        seen.until(&mut members, |seen| seen.records.len() == 12).await;
         assert_eq!(shares(&members), [4]);
         members.remove(0).close().await.unwrap();
         let offsets = client.admin().group_offsets(&group).await.unwrap();
@@ -121,8 +118,7 @@ async fn a_group_reads_topics_and_partitions_that_come_later() {
         }
         seen.until(&mut members, |seen| seen.shares == [4]).await;
         write(&client, &topic).await;
-        seen.until(&mut members, |seen| seen.records.len() == 4)
-            .await;
+        seen.until(&mut members, |seen| seen.records.len() == 4).await;
         members.remove(0).close().await.unwrap();
     }
 }
@@ -157,20 +153,14 @@ async fn what_stays_with_its_member_goes_on_where_it_is() {
     for protocol in [GroupProtocol::Cooperative, GroupProtocol::Consumer] {
         let (topic, group) = (topic(&client, PARTITIONS).await, fresh("group"));
         // Nothing is committed: whoever began anew would read everything again.
-        let config = GroupConfig {
-            auto_commit_interval: None,
-            ..config(&group, &topic, protocol)
-        };
+        let config = GroupConfig { auto_commit_interval: None, ..config(&group, &topic, protocol) };
         let mut members = vec![member(&client, config.clone())];
         write(&client, &topic).await;
-        Seen::default()
-            .until(&mut members, |seen| seen.records.len() == 4)
-            .await;
+        Seen::default().until(&mut members, |seen| seen.records.len() == 4).await;
         members.push(member(&client, config));
         // The second one reads again what nobody has committed, the first one does not.
         let mut seen = Seen::default();
-        seen.until(&mut members, |seen| seen.records.len() == 2)
-            .await;
+        seen.until(&mut members, |seen| seen.records.len() == 2).await;
         assert!(seen.records.values().all(|index| *index == 1), "{seen:?}");
         assert_eq!(shares(&members), [2, 2]);
         let positions = members[0].positions();
@@ -184,15 +174,11 @@ async fn a_commit_in_the_background_is_done_when_its_consumer_is_closed() {
     let client = cluster.client().await;
     for protocol in PROTOCOLS {
         let (topic, group) = (topic(&client, PARTITIONS).await, fresh("group"));
-        let config = GroupConfig {
-            auto_commit_interval: None,
-            ..config(&group, &topic, protocol)
-        };
+        let config = GroupConfig { auto_commit_interval: None, ..config(&group, &topic, protocol) };
         let mut members = vec![member(&client, config)];
         write(&client, &topic).await;
         let mut seen = Seen::default();
-        seen.until(&mut members, |seen| seen.records.len() == 4)
-            .await;
+        seen.until(&mut members, |seen| seen.records.len() == 4).await;
         members[0].commit_async().await.unwrap();
         members.remove(0).close().await.unwrap();
         let offsets = client.admin().group_offsets(&group).await.unwrap();
@@ -214,13 +200,11 @@ async fn a_pattern_reads_topics_that_come_later() {
     };
     let (mut members, mut seen) = (vec![member(&client, config)], Seen::default());
     write(&client, &first).await;
-    seen.until(&mut members, |seen| seen.records.len() == 4)
-        .await;
+    seen.until(&mut members, |seen| seen.records.len() == 4).await;
     let second = format!("{first}-too");
     create(&client, &second, PARTITIONS, &[]).await;
     write(&client, &second).await;
-    seen.until(&mut members, |seen| seen.records.len() == 8)
-        .await;
+    seen.until(&mut members, |seen| seen.records.len() == 8).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,11 +225,9 @@ async fn a_static_member_finds_its_partitions_again() {
     members.remove(0).close().await.unwrap();
     write(&client, &topic).await;
     // The other one reads its own; nobody takes over what the first one will be back for.
-    seen.until(&mut members, |seen| seen.records.len() == 2)
-        .await;
+    seen.until(&mut members, |seen| seen.records.len() == 2).await;
     members.insert(0, new("a"));
-    seen.until(&mut members, |seen| seen.records.len() == 4)
-        .await;
+    seen.until(&mut members, |seen| seen.records.len() == 4).await;
     assert_eq!([members[0].assignment(), members[1].assignment()], before);
 }
 
@@ -257,8 +239,7 @@ async fn a_member_that_was_removed_is_back_at_its_next_poll() {
     let config = config(&group, &topic, GroupProtocol::Consumer);
     let (mut members, mut seen) = (vec![member(&client, config)], Seen::default());
     write(&client, &topic).await;
-    seen.until(&mut members, |seen| seen.records.len() == 4)
-        .await;
+    seen.until(&mut members, |seen| seen.records.len() == 4).await;
     members[0].commit().await.unwrap();
     if !cluster.is_ours() {
         // Another cluster's coordinator may be any of its brokers.
@@ -306,8 +287,5 @@ async fn what_the_coordinator_refuses_comes_back_from_the_poll() {
     }
     let mut consumer = member(&client, wish(GroupProtocol::Classic));
     let refused = consumer.poll(PATIENCE).await;
-    assert!(
-        matches!(refused, Err(ClientError::InvalidConfig(_))),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(ClientError::InvalidConfig(_))), "{refused:?}");
 }

@@ -13,11 +13,8 @@ async fn narrow_topic(client: &Client) -> String {
 
 /// Sends nothing before it is told to: what is taken in until then is one batch.
 fn patient(client: &Client, compression: Compression) -> Producer {
-    let config = ProducerConfig {
-        compression: compression.into(),
-        linger: PATIENCE,
-        ..Default::default()
-    };
+    let config =
+        ProducerConfig { compression: compression.into(), linger: PATIENCE, ..Default::default() };
     client.producer(config).unwrap()
 }
 
@@ -96,10 +93,7 @@ async fn what_nobody_answers_for_has_arrived_when_the_producer_is_closed() {
     let client = cluster.client().await;
     let topic = topic(&client, 1).await;
     for round in 1..=5 {
-        let producer = client.producer(ProducerConfig {
-            acks: Acks::None,
-            ..Default::default()
-        });
+        let producer = client.producer(ProducerConfig { acks: Acks::None, ..Default::default() });
         let producer = producer.unwrap();
         enqueue(&producer, &topic, "x").await;
         producer.close().await;

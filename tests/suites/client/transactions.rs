@@ -214,10 +214,7 @@ async fn an_abort_right_behind_a_commit_shuts_its_producer_not_out() {
             transaction.commit().await.unwrap();
             // The coordinator may still be at its markers.
             let transaction = producer.begin().await.unwrap();
-            transaction
-                .enqueue(record(&topic, 0, "lost"))
-                .await
-                .unwrap();
+            transaction.enqueue(record(&topic, 0, "lost")).await.unwrap();
             transaction.abort().await.unwrap();
         }
         let seen = committed(client, &topic, &mut producer).await;
@@ -415,10 +412,8 @@ async fn an_open_transaction_holds_up_no_partition_but_those_of_its_offsets() {
             let record = record(&topic, gone.partition, "x");
             source.send(record).await.unwrap();
         }
-        let config = TransactionalConfig {
-            timeout: 10 * PATIENCE,
-            ..TransactionalConfig::new(fresh("id"))
-        };
+        let config =
+            TransactionalConfig { timeout: 10 * PATIENCE, ..TransactionalConfig::new(fresh("id")) };
         let producer = client.transactional_producer(config).await;
         let mut producer = producer.unwrap();
         let open = loop {

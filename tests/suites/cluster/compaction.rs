@@ -31,10 +31,7 @@ async fn put(topic: &TestTopic, key: &str, value: Option<&[u8]>) -> i64 {
 
 fn log(cluster: &TestCluster, id: NodeId) -> Log {
     let partition = TopicPartition::new("t", 0);
-    cluster
-        .with_node(id, |node| node.handle().logs.get(&partition))
-        .flatten()
-        .unwrap()
+    cluster.with_node(id, |node| node.handle().logs.get(&partition)).flatten().unwrap()
 }
 
 /// Returns the offsets of all records and markers up to `last`.
@@ -76,13 +73,7 @@ impl Scenario {
         let endings = [aborted + 1, put(&topic, "deleted", None).await];
         producer.send("t", 0, "committed").await.unwrap();
         producer.end(true).await.unwrap();
-        let scenario = Self {
-            cluster,
-            topic,
-            absent,
-            kept,
-            endings,
-        };
+        let scenario = Self { cluster, topic, absent, kept, endings };
         scenario.expect_after_compaction(&endings).await;
         scenario
     }
@@ -102,10 +93,7 @@ impl Scenario {
             }
         }
         for log in &logs {
-            assert_eq!(
-                offsets(log, self.endings[1]),
-                [&[self.kept], expected].concat()
-            );
+            assert_eq!(offsets(log, self.endings[1]), [&[self.kept], expected].concat());
         }
     }
 
@@ -114,9 +102,7 @@ impl Scenario {
         let end = self.topic.end(0).await;
         self.cluster.restart(self.absent).await;
         let log = log(&self.cluster, self.absent);
-        self.cluster
-            .until("it has caught up", |_| log.view().log_end() >= end)
-            .await;
+        self.cluster.until("it has caught up", |_| log.view().log_end() >= end).await;
     }
 }
 

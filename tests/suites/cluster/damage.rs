@@ -28,9 +28,7 @@ fn rot(cluster: &TestCluster, id: i32, at: u64) {
 }
 
 fn isr(image: &MetadataImage) -> Vec<i32> {
-    image
-        .partition("orders", 0)
-        .map_or(Vec::new(), |p| p.isr.clone())
+    image.partition("orders", 0).map_or(Vec::new(), |p| p.isr.clone())
 }
 
 /// Rises with each change of the ISR.
@@ -61,9 +59,7 @@ async fn another_leads(cluster: &TestCluster, former: i32) {
 }
 
 async fn whole(cluster: &TestCluster, orders: &TestTopic) {
-    cluster
-        .until("all are in sync", |image| isr(image).len() == 3)
-        .await;
+    cluster.until("all are in sync", |image| isr(image).len() == 3).await;
     let expected: Vec<String> = (0..RECORDS).map(|n| format!("record {n}")).collect();
     assert_eq!(orders.fetch(0, 0).await, expected);
     equal(cluster).await;

@@ -15,10 +15,7 @@ pub(super) async fn delete_before(client: &mut ClusterClient, leader: NodeId, of
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: "orders".to_owned(),
-            partitions: vec![DeleteRecordsPartition {
-                offset,
-                ..Default::default()
-            }],
+            partitions: vec![DeleteRecordsPartition { offset, ..Default::default() }],
             ..Default::default()
         }],
         timeout_ms: 10_000,

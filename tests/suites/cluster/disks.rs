@@ -68,14 +68,12 @@ fn no_acknowledgement_precedes_a_followers_sync_and_its_pull_does_not_wait_for_i
         orders.produce(0, "before").await;
         let gate = Arc::new(Gate::default());
         let guard = gate.clone();
-        cluster
-            .disk(slow)
-            .set_hook(Arc::new(move |op, path: &Path| {
-                if op == DiskOp::SyncData && path.to_string_lossy().contains("orders-0") {
-                    guard.pass();
-                }
-                Ok(())
-            }));
+        cluster.disk(slow).set_hook(Arc::new(move |op, path: &Path| {
+            if op == DiskOp::SyncData && path.to_string_lossy().contains("orders-0") {
+                guard.pass();
+            }
+            Ok(())
+        }));
         gate.shut(true);
         let before = ends(&cluster, slow, "orders");
         let waiting = {
@@ -93,28 +91,17 @@ fn no_acknowledgement_precedes_a_followers_sync_and_its_pull_does_not_wait_for_i
         for _ in 0..50 {
             let value = "x".repeat(100_000);
             let record = batch(clock.now_ms(), &[&value]);
-            client
-                .produce_for_leader(leader, "orders", 0, record)
-                .await
-                .unwrap();
+            client.produce_for_leader(leader, "orders", 0, record).await.unwrap();
         }
         while ends(&cluster, slow, "orders").0 < target + 50 {
             clock.sleep(Duration::from_millis(1)).await;
         }
-        assert_eq!(
-            ends(&cluster, slow, "orders").1,
-            before.1,
-            "nothing was synced"
-        );
+        assert_eq!(ends(&cluster, slow, "orders").1, before.1, "nothing was synced");
         assert!(!waiting.is_finished(), "acknowledged before the sync");
         assert_eq!(orders.end(0).await, before.0, "readers see it");
         gate.shut(false);
         let mut waiting = waiting;
-        let offset = waiting
-            .join()
-            .await
-            .expect("no panic")
-            .expect("acknowledged");
+        let offset = waiting.join().await.expect("no panic").expect("acknowledged");
         assert!(ends(&cluster, slow, "orders").1 > offset);
         cluster.shutdown().await;
     });
@@ -141,14 +128,12 @@ fn a_follower_with_a_slow_disk_catches_up_and_acknowledgements_wait_for_its_sync
         }
         let gate = Gate::default();
         gate.shut(true);
-        cluster
-            .disk(slow)
-            .set_hook(Arc::new(move |op, path: &Path| {
-                if op == DiskOp::SyncData && path.to_string_lossy().contains("bulk-0") {
-                    gate.pass_within(SLOW_SYNC);
-                }
-                Ok(())
-            }));
+        cluster.disk(slow).set_hook(Arc::new(move |op, path: &Path| {
+            if op == DiskOp::SyncData && path.to_string_lossy().contains("bulk-0") {
+                gate.pass_within(SLOW_SYNC);
+            }
+            Ok(())
+        }));
         cluster.restart(slow).await;
         cluster
             .until("it is in sync", |image| {
@@ -162,10 +147,7 @@ fn a_follower_with_a_slow_disk_catches_up_and_acknowledgements_wait_for_its_sync
             let took = clock.monotonic() - since;
             assert!(took >= SLOW_SYNC, "acknowledged within {took:?}");
             let flushed = ends(&cluster, slow, "bulk").1;
-            assert!(
-                flushed > offset,
-                "{offset} is acknowledged, {flushed} synced"
-            );
+            assert!(flushed > offset, "{offset} is acknowledged, {flushed} synced");
         }
         cluster.shutdown().await;
     });
@@ -191,12 +173,7 @@ fn a_cluster_whose_power_goes_as_a_whole_keeps_what_it_acknowledged() {
                     })
                 })
                 .collect();
-            while acknowledged
-                .lock()
-                .unwrap()
-                .iter()
-                .any(|done| done.len() < 20)
-            {
+            while acknowledged.lock().unwrap().iter().any(|done| done.len() < 20) {
                 cluster.clock().sleep(Duration::from_millis(1)).await;
             }
             for id in cluster.ids() {
@@ -204,10 +181,7 @@ fn a_cluster_whose_power_goes_as_a_whole_keeps_what_it_acknowledged() {
             }
             let promised = acknowledged.lock().unwrap().clone();
             drop(producers);
-            let boots: Vec<_> = cluster
-                .ids()
-                .map(|id| spawn(cluster.clone().boot(id)))
-                .collect();
+            let boots: Vec<_> = cluster.ids().map(|id| spawn(cluster.clone().boot(id))).collect();
             for boot in boots {
                 boot.await.unwrap().unwrap();
             }
@@ -216,11 +190,7 @@ fn a_cluster_whose_power_goes_as_a_whole_keeps_what_it_acknowledged() {
                 let found = orders.fetch(partition, first).await;
                 for (offset, value) in promised {
                     let at = (offset - first) as usize;
-                    assert_eq!(
-                        found.get(at),
-                        Some(&value),
-                        "partition {partition}, {offset}"
-                    );
+                    assert_eq!(found.get(at), Some(&value), "partition {partition}, {offset}");
                 }
             }
         }
@@ -282,15 +252,13 @@ fn no_room_for_orders(cluster: &TestCluster, node: i32) -> Arc<Gate> {
     let no_room = Arc::new(Gate::default());
     no_room.shut(true);
     let guard = no_room.clone();
-    cluster
-        .disk(node)
-        .set_hook(Arc::new(move |op, path: &Path| {
-            let is_data = path.to_string_lossy().contains("orders-0");
-            match op == DiskOp::Write && is_data && *guard.is_shut.lock().unwrap() {
-                true => Err(std::io::ErrorKind::StorageFull.into()),
-                false => Ok(()),
-            }
-        }));
+    cluster.disk(node).set_hook(Arc::new(move |op, path: &Path| {
+        let is_data = path.to_string_lossy().contains("orders-0");
+        match op == DiskOp::Write && is_data && *guard.is_shut.lock().unwrap() {
+            true => Err(std::io::ErrorKind::StorageFull.into()),
+            false => Ok(()),
+        }
+    }));
     no_room
 }
 
@@ -366,9 +334,7 @@ fn a_follower_without_room_holds_up_nobody_for_long_and_comes_back() {
         let isr = |image: &odeon_metadata::MetadataImage| {
             image.partition("orders", 0).map_or(0, |p| p.isr.len())
         };
-        cluster
-            .until("it left the ISR", |image| isr(image) == 2)
-            .await;
+        cluster.until("it left the ISR", |image| isr(image) == 2).await;
         no_room.shut(false);
         cluster.until("it is back", |image| isr(image) == 3).await;
         assert_eq!(orders.fetch(0, 0).await.len(), 11);
@@ -389,10 +355,9 @@ fn a_leader_without_room_tells_a_producer_nothing_that_makes_it_start_over() {
         assert_eq!(first.unwrap(), 0);
         let no_room = no_room_for_orders(&cluster, leader);
         // The second is out of sequence by the leader's fault.
-        for (sequence, code) in [
-            (1, ErrorCode::KafkaStorageError),
-            (2, ErrorCode::NotLeaderOrFollower),
-        ] {
+        for (sequence, code) in
+            [(1, ErrorCode::KafkaStorageError), (2, ErrorCode::NotLeaderOrFollower)]
+        {
             let refused = client.produce(leader, "orders", 0, batch(sequence)).await;
             assert!(
                 matches!(refused, Err(Trouble::Code(found)) if found == code),
@@ -406,10 +371,7 @@ fn a_leader_without_room_tells_a_producer_nothing_that_makes_it_start_over() {
         }
         // Now the gap is the producer's own.
         let gap = client.produce(leader, "orders", 0, batch(9)).await;
-        assert!(matches!(
-            gap,
-            Err(Trouble::Code(ErrorCode::OutOfOrderSequenceNumber))
-        ));
+        assert!(matches!(gap, Err(Trouble::Code(ErrorCode::OutOfOrderSequenceNumber))));
         cluster.shutdown().await;
     });
 }
@@ -423,8 +385,7 @@ fn a_flow_to_the_page_cache_reaches_each_replicas_disk_long_before_its_segment_c
         let partition = TopicPartition::new("flow", 0);
         let has_synced = |id| {
             let log = cluster.with_node(id, |node| node.handle().logs.get(&partition));
-            log.flatten()
-                .is_some_and(|log| log.view().recovery_point() > 0)
+            log.flatten().is_some_and(|log| log.view().recovery_point() > 0)
         };
         flow.produce(0, "a little stays in the page cache").await;
         assert!(!cluster.ids().any(has_synced));

@@ -29,10 +29,8 @@ async fn client(cluster: &TestCluster, node: i32, software: &str) -> ClusterClie
 async fn metadata(client: &mut ClusterClient, node: i32) -> (i32, Vec<i32>, Duration) {
     let clock = client.cluster().clock();
     let began = clock.monotonic();
-    let response: MetadataResponse = client
-        .call(node, 12, &metadata_request("orders"))
-        .await
-        .unwrap();
+    let response: MetadataResponse =
+        client.call(node, 12, &metadata_request("orders")).await.unwrap();
     let brokers = response.brokers.iter().map(|broker| broker.node_id);
     let leader = response.topics[0].partitions[0].leader_id;
     (leader, brokers.collect(), clock.monotonic() - began)
@@ -53,11 +51,7 @@ fn librdkafka_gets_the_new_leader_at_its_first_request_and_the_dead_broker_is_st
         let mut librdkafka = client(&cluster, via, "librdkafka").await;
         let mut java = client(&cluster, via, "apache-kafka-java").await;
         cluster.kill(dead);
-        assert_eq!(
-            metadata(&mut java, via).await.0,
-            dead,
-            "other clients are not held"
-        );
+        assert_eq!(metadata(&mut java, via).await.0, dead, "other clients are not held");
 
         let (leader, brokers, time) = metadata(&mut librdkafka, via).await;
         assert!(leader != dead && leader > 0, "{leader}");

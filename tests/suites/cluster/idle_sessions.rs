@@ -18,14 +18,12 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 
 /// The request that opens a session on the partitions of `orders`, at these offsets.
 fn opening(offsets: &[i64]) -> FetchRequest {
-    let partitions = (0..)
-        .zip(offsets)
-        .map(|(partition, offset)| FetchPartition {
-            partition,
-            fetch_offset: *offset,
-            partition_max_bytes: 1 << 20,
-            ..Default::default()
-        });
+    let partitions = (0..).zip(offsets).map(|(partition, offset)| FetchPartition {
+        partition,
+        fetch_offset: *offset,
+        partition_max_bytes: 1 << 20,
+        ..Default::default()
+    });
     FetchRequest {
         session_epoch: 0,
         topics: vec![FetchTopic {
@@ -66,11 +64,7 @@ impl Session {
         self.next.session_epoch += 1;
         let response = self.client.call(self.node, 12, &self.next).await.unwrap();
         assert_eq!(response.error_code, 0);
-        response
-            .responses
-            .into_iter()
-            .flat_map(|topic| topic.partitions)
-            .collect()
+        response.responses.into_iter().flat_map(|topic| topic.partitions).collect()
     }
 
     /// What a waiting fetch returns when `change` happens. The change must end the wait.
@@ -113,12 +107,7 @@ fn records_and_deletion_wake_a_fetch_whose_partitions_were_idle() {
         };
         let woken = session.woken_by(admin.call(1, 5, &delete)).await;
         assert_eq!(woken[0].error_code, ErrorCode::NotLeaderOrFollower.code());
-        let codes: Vec<i16> = session
-            .fetch()
-            .await
-            .iter()
-            .map(|data| data.error_code)
-            .collect();
+        let codes: Vec<i16> = session.fetch().await.iter().map(|data| data.error_code).collect();
         assert_eq!(codes, [ErrorCode::UnknownTopicOrPartition.code(); 3]);
     });
 }
@@ -131,9 +120,7 @@ fn a_reassignment_wakes_a_fetch_on_the_old_leader() {
         let leader = orders.leader(0).await;
         let mut session = Session::open(&cluster, leader, &[1]).await;
         let (mut admin, target) = (cluster.client("admin"), [leader % 3 + 1]);
-        let woken = session
-            .woken_by(admin.reassign(leader, "orders", 0, &target))
-            .await;
+        let woken = session.woken_by(admin.reassign(leader, "orders", 0, &target)).await;
         assert_eq!(woken[0].error_code, ErrorCode::NotLeaderOrFollower.code());
     });
 }
@@ -155,12 +142,8 @@ fn a_log_start_that_retention_moves_is_reported_by_the_leader_and_by_followers()
         // A new image would make every partition due.
         assert!(Arc::ptr_eq(&image, &cluster.image(1).unwrap()));
         for mut session in sessions {
-            let starts: Vec<i64> = session
-                .fetch()
-                .await
-                .iter()
-                .map(|data| data.log_start_offset)
-                .collect();
+            let starts: Vec<i64> =
+                session.fetch().await.iter().map(|data| data.log_start_offset).collect();
             assert_eq!(starts, [1], "node {}", session.node);
         }
     });
@@ -178,27 +161,15 @@ impl Authorizer for Revocable {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_custom_authorizer_can_revoke_an_idle_partition_without_a_metadata_change() {
     let authorizer = Arc::new(Revocable::default());
-    let node = NodeBuilder::default()
-        .authorizer(authorizer.clone())
-        .start()
-        .await;
+    let node = NodeBuilder::default().authorizer(authorizer.clone()).start().await;
     node.create_topic("orders", 1, &[]).await;
     let mut connection = node.connect().await;
     let session_id = connection.call(12, &opening(&[0])).await.session_id;
     let denied = ErrorCode::TopicAuthorizationFailed.code();
-    let steps = [
-        (false, None),
-        (true, Some(denied)),
-        (false, Some(0)),
-        (false, None),
-    ];
+    let steps = [(false, None), (true, Some(denied)), (false, Some(0)), (false, None)];
     for (session_epoch, (is_revoked, code)) in (1..).zip(steps) {
         authorizer.0.store(is_revoked, Ordering::SeqCst);
-        let request = FetchRequest {
-            session_id,
-            session_epoch,
-            ..Default::default()
-        };
+        let request = FetchRequest { session_id, session_epoch, ..Default::default() };
         let response = connection.call(12, &request).await;
         let first = response.responses.first();
         assert_eq!(first.map(|topic| topic.partitions[0].error_code), code);

@@ -98,11 +98,7 @@ fn any_actor_may_be_killed_at_any_moment() {
         stop.store(true, Ordering::Relaxed);
         for (partition, producer) in (0..PARTITIONS).zip(producers) {
             let sent = producer.await.expect("a producer does not panic");
-            assert_eq!(
-                orders.fetch(partition, 0).await,
-                sent,
-                "partition {partition}"
-            );
+            assert_eq!(orders.fetch(partition, 0).await, sent, "partition {partition}");
         }
         assert_eq!(cluster.running(), [1, 2, 3], "no node ended");
         cluster.shutdown().await;

@@ -56,10 +56,8 @@ pub async fn reassign(
     topic: &str,
     replicas: Option<&[NodeId]>,
 ) -> ErrorCode {
-    let partition = ReassignablePartition {
-        replicas: replicas.map(<[_]>::to_vec),
-        ..Default::default()
-    };
+    let partition =
+        ReassignablePartition { replicas: replicas.map(<[_]>::to_vec), ..Default::default() };
     let request = m::AlterPartitionReassignmentsRequest {
         topics: vec![ReassignableTopic {
             name: topic.to_owned(),
@@ -142,10 +140,7 @@ fn a_replica_that_speaks_before_its_leader_knows_of_it_is_heard_later() {
 }
 
 async fn has_log(client: &mut ClusterClient, node: NodeId, topic: &str) -> bool {
-    let request = m::DescribeLogDirsRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let request = m::DescribeLogDirsRequest { topics: None, ..Default::default() };
     let answer = client.call(node, 4, &request).await.unwrap();
     let mut topics = answer.results.iter().flat_map(|dir| &dir.topics);
     topics.any(|found| found.name == topic)
@@ -166,10 +161,7 @@ fn a_metadata_log_that_lies_apart_has_a_directory_id_of_its_own() {
         assert!(before.iter().all(|id| !id.is_zero()));
         cluster.kill(2);
         cluster.restart(2).await;
-        let told = quorum(&mut client, 2, |told| {
-            all(told) && directories(told) == before
-        })
-        .await;
+        let told = quorum(&mut client, 2, |told| all(told) && directories(told) == before).await;
         assert!(told.observers.is_empty());
         cluster.shutdown().await;
     });
@@ -191,20 +183,14 @@ fn a_move_that_cannot_end_is_listed_and_taken_back() {
             (_, code) => code,
         };
         assert_eq!(code, ErrorCode::None);
-        let request = m::ListPartitionReassignmentsRequest {
-            topics: None,
-            ..Default::default()
-        };
+        let request = m::ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
         let listed = client.call(1, 0, &request).await.unwrap();
         let moving = &listed.topics[0].partitions[0];
         assert_eq!(
             (&*moving.adding_replicas, &*moving.removing_replicas),
             (&[4][..], &[leader][..])
         );
-        assert_eq!(
-            reassign(&mut client, 2, "orders", None).await,
-            ErrorCode::None
-        );
+        assert_eq!(reassign(&mut client, 2, "orders", None).await, ErrorCode::None);
         until_on(&cluster, "orders", &[leader]).await;
         topic.produce(0, "b").await;
         assert_eq!(topic.fetch(0, first).await, ["a", "b"]);
@@ -224,9 +210,7 @@ fn a_preferred_leader_is_elected_on_request() {
         cluster.restart(preferred).await;
         cluster
             .until("all in sync", |image| {
-                image
-                    .partition("orders", 0)
-                    .is_some_and(|p| p.isr.len() == 3)
+                image.partition("orders", 0).is_some_and(|p| p.isr.len() == 3)
             })
             .await;
         assert_ne!(topic.leader(0).await, preferred);
@@ -260,10 +244,7 @@ fn a_node_that_lost_its_disk_comes_back_as_another_voter_and_gets_its_replicas()
         let lost = topic.leader(0).await;
         cluster.kill(lost);
         topic.produce(0, "b").await;
-        cluster
-            .disk(lost)
-            .remove_dir_all(Path::new("/data"))
-            .unwrap();
+        cluster.disk(lost).remove_dir_all(Path::new("/data")).unwrap();
         cluster.restart(lost).await;
         let others: Vec<NodeId> = cluster.ids().filter(|id| *id != lost).collect();
         let directory = |told: &PartitionData, id: NodeId| {
@@ -285,9 +266,7 @@ fn a_node_that_lost_its_disk_comes_back_as_another_voter_and_gets_its_replicas()
         }
         cluster
             .until("all in sync", |image| {
-                image
-                    .partition("orders", 0)
-                    .is_some_and(|p| p.isr.len() == 3)
+                image.partition("orders", 0).is_some_and(|p| p.isr.len() == 3)
             })
             .await;
         // Its vote and its copies are as good as any.

@@ -33,17 +33,11 @@ enum Fault {
 
 fn list(disk: &SimDisk, dir: &str) -> Vec<PathBuf> {
     let entries = disk.read_dir(dir.as_ref()).unwrap().into_iter();
-    entries
-        .map(|entry| Path::new(dir).join(entry.name))
-        .collect()
+    entries.map(|entry| Path::new(dir).join(entry.name)).collect()
 }
 
 fn damage(disk: &SimDisk, older: &SimDisk, target: &str, fault: Fault, rng: &Rng) {
-    let files = if target == LOG {
-        list(disk, LOG)
-    } else {
-        vec![target.into()]
-    };
+    let files = if target == LOG { list(disk, LOG) } else { vec![target.into()] };
     for path in files {
         let mut bytes = disk.read(&path).unwrap();
         let position = usize::try_from(rng.below(bytes.len() as u64)).unwrap();
@@ -62,9 +56,7 @@ fn damage(disk: &SimDisk, older: &SimDisk, target: &str, fault: Fault, rng: &Rng
 async fn until_all_vote(cluster: &TestCluster) {
     let meta = |id| String::from_utf8(cluster.disk(id).read(META.as_ref()).unwrap()).unwrap();
     let is_current = |id: NodeId| {
-        let voters = cluster
-            .with_node(id, |node| node.handle().quorum.status().voters)
-            .unwrap();
+        let voters = cluster.with_node(id, |node| node.handle().quorum.status().voters).unwrap();
         voters.len() == 3
             && voters
                 .iter()
@@ -100,27 +92,20 @@ async fn damage_each_file(builder: ClusterBuilder, rng: Arc<Rng>) {
             let disk = cluster.disk(id);
             damage(disk, &older[index], target, fault, &rng);
             let segment = disk.read(SEGMENT.as_ref()).ok();
-            let boots: Vec<_> = down
-                .iter()
-                .map(|id| spawn(cluster.clone().boot(*id)))
-                .collect();
+            let boots: Vec<_> = down.iter().map(|id| spawn(cluster.clone().boot(*id))).collect();
             for boot in boots {
                 boot.await.unwrap().unwrap();
             }
             until_all_vote(&cluster).await;
             let paths = list(disk, "/data");
             assert!(
-                !paths
-                    .iter()
-                    .any(|path| path.to_string_lossy().ends_with("-stray")),
+                !paths.iter().any(|path| path.to_string_lossy().ends_with("-stray")),
                 "{paths:?}"
             );
             if target == SEGMENT && fault != Fault::Delete {
                 let name = Path::new(SEGMENT).file_name().unwrap();
                 assert!(
-                    paths
-                        .iter()
-                        .any(|dir| disk.read(&dir.join(name)).ok() == segment),
+                    paths.iter().any(|dir| disk.read(&dir.join(name)).ok() == segment),
                     "{paths:?}"
                 );
             }
@@ -134,14 +119,7 @@ async fn damage_each_file(builder: ClusterBuilder, rng: Arc<Rng>) {
 
 #[test]
 fn a_voter_or_learner_rejoins_after_any_fault_in_its_metadata_log_or_identity_files() {
-    let (clock, rng) = (
-        SimClock::new(1_700_000_000_000),
-        Arc::new(Rng::from_seed(0)),
-    );
+    let (clock, rng) = (SimClock::new(1_700_000_000_000), Arc::new(Rng::from_seed(0)));
     let builder = ClusterBuilder::new(4).voters(3).simulated(&clock, &rng);
-    sim::run(
-        &clock,
-        &rng,
-        Box::pin(damage_each_file(builder, rng.clone())),
-    );
+    sim::run(&clock, &rng, Box::pin(damage_each_file(builder, rng.clone())));
 }

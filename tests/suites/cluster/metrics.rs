@@ -30,17 +30,11 @@ async fn expect(cluster: &TestCluster, series: &str, expected: impl Into<Option<
     let (expected, clock) = (expected.into(), cluster.clock());
     let deadline = clock.monotonic() + Duration::from_secs(60);
     loop {
-        let sum = values(cluster, series)
-            .await
-            .into_iter()
-            .reduce(|a, b| a + b);
+        let sum = values(cluster, series).await.into_iter().reduce(|a, b| a + b);
         if sum == expected {
             return;
         }
-        assert!(
-            clock.monotonic() < deadline,
-            "{series} is {sum:?}, not {expected:?}"
-        );
+        assert!(clock.monotonic() < deadline, "{series} is {sum:?}, not {expected:?}");
         clock.sleep(Duration::from_millis(20)).await;
     }
 }
@@ -76,10 +70,7 @@ fn a_dead_node_shows_in_the_metrics_until_it_is_back() {
         cluster.kill(victim);
         for (series, sum) in [
             ("odeon_under_replicated_partitions", 4.0),
-            (
-                "odeon_topic_under_replicated_partitions{topic=\"orders\"}",
-                3.0,
-            ),
+            ("odeon_topic_under_replicated_partitions{topic=\"orders\"}", 3.0),
             ("odeon_under_min_isr_partitions", 1.0),
             ("odeon_controller_active", 1.0),
             ("odeon_unclean_leader_elections_total", 0.0),
@@ -156,12 +147,7 @@ fn lag_includes_partitions_that_the_coordinator_has_no_replica_of() {
         let labels = "{group=\"billing\",topic=\"orders\"}";
         let lag = format!("odeon_group_lag_records{labels}");
         expect(&cluster, &lag, 7.0).await;
-        expect(
-            &cluster,
-            &format!("odeon_group_committed_offsets{labels}"),
-            103.0,
-        )
-        .await;
+        expect(&cluster, &format!("odeon_group_committed_offsets{labels}"), 103.0).await;
 
         let other = cluster.ids().find(|id| *id != coordinator).unwrap();
         cluster.kill(other);
@@ -185,10 +171,7 @@ fn traffic_and_errors_are_counted_and_deleted_topics_and_groups_disappear() {
         client.produce(1, "orders", 0, batch).await.unwrap();
         client.fetch(1, "orders", 0, 0, 100).await.unwrap();
         client.fetch(1, "orders", 0, 50, 100).await.unwrap_err();
-        client
-            .create_topic(1, "orders", 1, 1, &[])
-            .await
-            .unwrap_err();
+        client.create_topic(1, "orders", 1, 1, &[]).await.unwrap_err();
         let group = "a\"} 1\nup{b=\"\\";
         commit(&cluster, group, ("orders", 0, 1)).await;
         let members = r#"odeon_group_members{group="a\"} 1\nup{b=\"\\"}"#;
@@ -199,10 +182,7 @@ fn traffic_and_errors_are_counted_and_deleted_topics_and_groups_disappear() {
             ("odeon_topic_fetched_bytes_total{topic=\"orders\"}", bytes),
             ("odeon_request_duration_seconds_count{api=\"Produce\"}", 1.0),
             ("odeon_requests_total{api=\"Produce\"}", 1.0),
-            (
-                "odeon_response_errors_total{api=\"Fetch\",code=\"OFFSET_OUT_OF_RANGE\"}",
-                1.0,
-            ),
+            ("odeon_response_errors_total{api=\"Fetch\",code=\"OFFSET_OUT_OF_RANGE\"}", 1.0),
             (
                 "odeon_response_errors_total{api=\"CreateTopics\",code=\"TOPIC_ALREADY_EXISTS\"}",
                 1.0,
@@ -213,10 +193,8 @@ fn traffic_and_errors_are_counted_and_deleted_topics_and_groups_disappear() {
             assert_eq!(values(&cluster, series).await, [value], "{series}");
         }
 
-        let request = DeleteGroupsRequest {
-            groups_names: vec![group.to_owned()],
-            ..Default::default()
-        };
+        let request =
+            DeleteGroupsRequest { groups_names: vec![group.to_owned()], ..Default::default() };
         client.call(1, 2, &request).await.unwrap();
         expect(&cluster, members, None).await;
         let request = DeleteTopicsRequest {
@@ -248,10 +226,7 @@ fn beyond_the_limits_the_busiest_topic_and_the_largest_lag_keep_their_series() {
         let text = scrape(&cluster, 1).await;
         let series = |name| text.lines().filter(move |line| line.starts_with(name));
         let records: Vec<_> = series("odeon_topic_produced_records_total").collect();
-        assert_eq!(
-            records,
-            ["odeon_topic_produced_records_total{topic=\"zz\"} 1"]
-        );
+        assert_eq!(records, ["odeon_topic_produced_records_total{topic=\"zz\"} 1"]);
         assert_eq!(series("odeon_group_lag_records").count(), 21);
         for line in [
             "odeon_group_lag_records{group=\"wide\",topic=\"(other)\"} 2",
@@ -278,9 +253,7 @@ fn a_scrape_sends_no_message_to_a_partition() {
         let orders = cluster.create_topic("orders", 1, 1).await;
         orders.produce(0, "a").await;
         commit(&cluster, "billing", ("orders", 0, 0)).await;
-        let root = cluster
-            .with_node(1, |node| node.supervisor().clone())
-            .unwrap();
+        let root = cluster.with_node(1, |node| node.supervisor().clone()).unwrap();
         let messages = async || {
             let tree = root.snapshot(100, Duration::from_secs(30)).await.unwrap();
             find(&tree, "orders-0").unwrap().messages

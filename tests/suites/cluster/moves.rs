@@ -33,10 +33,7 @@ async fn two_directories() -> (TestCluster, Arc<TestTopic>, ClusterClient) {
 
 /// The directories of a replica, which must be listed exactly once, and of its future replica.
 async fn places(client: &mut ClusterClient, node: NodeId) -> (String, Option<String>) {
-    let request = m::DescribeLogDirsRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let request = m::DescribeLogDirsRequest { topics: None, ..Default::default() };
     let answer = client.call(node, 4, &request).await.unwrap();
     let (mut place, mut future) = (Vec::new(), None);
     for dir in answer.results {
@@ -170,9 +167,7 @@ fn a_move_that_a_kill_interrupts_goes_on_after_the_restart() {
     threads(async {
         let (cluster, orders, mut client) = two_directories().await;
         for n in 0..100 {
-            orders
-                .produce(0, &format!("{n} {}", "x".repeat(10_000)))
-                .await;
+            orders.produce(0, &format!("{n} {}", "x".repeat(10_000))).await;
         }
         let node = orders.leader(0).await;
         let (from, _) = places(&mut client, node).await;
@@ -239,13 +234,7 @@ fn only_replicas_that_are_not_in_sync_are_throttled() {
         let rate = "follower.replication.throttled.rate";
         set(&mut client, (BROKER, ""), rate, "200000").await;
         let replicas = "follower.replication.throttled.replicas";
-        set(
-            &mut client,
-            (TOPIC, "orders"),
-            replicas,
-            &format!("0:{}", all[1]),
-        )
-        .await;
+        set(&mut client, (TOPIC, "orders"), replicas, &format!("0:{}", all[1])).await;
         all_have_heard(&cluster, "then").await;
         let to = [from, all[1]];
         let begun = cluster.clock().monotonic();

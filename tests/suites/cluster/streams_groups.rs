@@ -58,16 +58,9 @@ fn a_streams_member_keeps_its_epoch_and_tasks_when_the_coordinator_is_killed() {
             (joined.member_epoch, joined.active_tasks)
         );
         let member = Some(("a", joined.member_epoch));
-        client
-            .commit(second, "app", member, ("t", 0, 1))
-            .await
-            .unwrap();
-        let group = client
-            .call(second, 0, &streams::describe("app"))
-            .await
-            .unwrap()
-            .groups
-            .remove(0);
+        client.commit(second, "app", member, ("t", 0, 1)).await.unwrap();
+        let group =
+            client.call(second, 0, &streams::describe("app")).await.unwrap().groups.remove(0);
         assert_eq!(group.group_state, "Stable");
         assert_eq!(
             group.topology.unwrap().subtopologies.unwrap()[0].state_changelog_topics[0].partitions,

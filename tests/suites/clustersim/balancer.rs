@@ -61,13 +61,9 @@ async fn repair_time(builder: ClusterBuilder, configs: &[(&str, &str)]) -> Durat
     // A short copy can begin and end between two polls.
     let has_started =
         |image: &MetadataImage| is_moving(image) || !assignments(image).concat().contains(&lost);
-    until(&cluster, "the repair starts", has_started)
-        .await
-        .unwrap();
+    until(&cluster, "the repair starts", has_started).await.unwrap();
     let started_at = cluster.clock().monotonic();
-    until(&cluster, "the repair ends", |image| !is_moving(image))
-        .await
-        .unwrap();
+    until(&cluster, "the repair ends", |image| !is_moving(image)).await.unwrap();
     let took = cluster.clock().monotonic() - started_at;
     // The new replica must have every record.
     let leader = topic.leader(0).await;
@@ -99,9 +95,7 @@ fn a_repair_is_throttled_and_copies_only_the_local_tail_of_a_tiered_topic() {
         ("retention.ms", "-1"),
     ];
     let prepare = |builder: ClusterBuilder| {
-        let builder = builder
-            .tiered()
-            .set("remote.log.manager.task.interval.ms", "100");
+        let builder = builder.tiered().set("remote.log.manager.task.interval.ms", "100");
         builder.set("log.retention.check.interval.ms", "100")
     };
     let tiered = time(prepare, tiering);

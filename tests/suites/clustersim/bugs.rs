@@ -14,12 +14,8 @@ const SEEDS_TO_FIND: u64 = 200;
 type Symptom = &'static [&'static str];
 
 /// An in-sync replica lacks a record that was acknowledged or read.
-const COMMITTED_RECORD_LOST: Symptom = &[
-    "is in sync and has",
-    ", and is lost",
-    ", and was ",
-    "had read up to",
-];
+const COMMITTED_RECORD_LOST: Symptom =
+    &["is in sync and has", ", and is lost", ", and was ", "had read up to"];
 /// The ISR has a replica that lacks records, or a node that is no longer a replica.
 const STALE_ISR: Symptom = &["is in sync and has", ", and is lost", "] of ["];
 /// A power loss destroys bytes that a replica counted as synced.
@@ -27,11 +23,7 @@ const SYNCED_BYTES_LOST: Symptom = &["on its disk, and"];
 /// A key of a compacted topic has a value on one replica, although it was deleted.
 const DELETED_KEY_RETURNS: Symptom = &["is None, not Some", "\"), not None"];
 /// Committed metadata is missing on a controller, or is replaced.
-const METADATA_LOST: Symptom = &[
-    "is ready in term",
-    "shows something else at",
-    "in one epoch:",
-];
+const METADATA_LOST: Symptom = &["is ready in term", "shows something else at", "in one epoch:"];
 
 impl From<Bug> for Plant {
     fn from(bug: Bug) -> Self {
@@ -41,12 +33,7 @@ impl From<Bug> for Plant {
 
 /// Searches the seeds from `first` on.
 fn find(planted: impl Into<Plant>, suite: Suite, first: u64, symptom: Symptom) {
-    search(
-        planted.into(),
-        suite,
-        number("ODEON_SIM_FROM", first)..,
-        symptom,
-    );
+    search(planted.into(), suite, number("ODEON_SIM_FROM", first).., symptom);
 }
 
 /// Searches the seeds from `first` on that have the features which the bug needs, and lack those with a `!`.
@@ -54,9 +41,7 @@ fn find_in_swarm(planted: impl Into<Plant>, needs: &str, first: u64, symptom: Sy
     let seeds = (number("ODEON_SIM_FROM", first)..).filter(|seed| {
         let setup = Setup::new(*seed);
         let features = features::of(&setup, &setup.actions, &setup.faults);
-        needs
-            .split(' ')
-            .all(|name| features[name.trim_start_matches('!')] != name.starts_with('!'))
+        needs.split(' ').all(|name| features[name.trim_start_matches('!')] != name.starts_with('!'))
     });
     search(planted.into(), Suite::Swarm, seeds, symptom);
 }
@@ -90,12 +75,7 @@ fn a_watermark_that_counts_unsynced_followers_is_found() {
 
 #[test]
 fn truncating_to_the_high_watermark_is_found() {
-    find_in_swarm(
-        Bug::CutToWatermark,
-        "redundant Faults SuccessorFails",
-        0,
-        COMMITTED_RECORD_LOST,
-    );
+    find_in_swarm(Bug::CutToWatermark, "redundant Faults SuccessorFails", 0, COMMITTED_RECORD_LOST);
 }
 
 #[test]
@@ -111,12 +91,7 @@ fn an_isr_change_from_an_old_epoch_is_found() {
 
 #[test]
 fn acknowledging_before_the_sync_is_found() {
-    find_in_swarm(
-        Bug::EarlyAcknowledgement,
-        "redundant",
-        0,
-        &["would pass the leader's own log"],
-    );
+    find_in_swarm(Bug::EarlyAcknowledgement, "redundant", 0, &["would pass the leader's own log"]);
 }
 
 #[test]
@@ -155,23 +130,13 @@ fn a_leader_that_outlives_its_lease_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_coordinator_that_responds_before_the_commit_is_found() {
-    find_in_swarm(
-        Bug::EarlyCommit,
-        "groups redundant Faults LeaderCutOff",
-        0,
-        &["is committed,"],
-    );
+    find_in_swarm(Bug::EarlyCommit, "groups redundant Faults LeaderCutOff", 0, &["is committed,"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_restarted_leader_that_truncates_within_its_epoch_is_found() {
-    find_in_swarm(
-        Bug::RestartAfterCut,
-        "redundant Faults UnsyncedLeader",
-        0,
-        &["and ends at"],
-    );
+    find_in_swarm(Bug::RestartAfterCut, "redundant Faults UnsyncedLeader", 0, &["and ends at"]);
 }
 
 #[test]
@@ -183,12 +148,7 @@ fn a_new_process_in_its_predecessors_epochs_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_follower_whose_position_is_dropped_is_found() {
-    find_in_swarm(
-        Bug::UnheardReplica,
-        "Reassign slow-links",
-        0,
-        &["lacks replicas"],
-    );
+    find_in_swarm(Bug::UnheardReplica, "Reassign slow-links", 0, &["lacks replicas"]);
 }
 
 #[test]
@@ -211,45 +171,25 @@ fn a_partition_that_two_consumers_work_on_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_disk_that_does_not_sync_is_found() {
-    find_in_swarm(
-        Plant::IgnoredSyncs,
-        "journal=off Faults PowerLoss",
-        0,
-        SYNCED_BYTES_LOST,
-    );
+    find_in_swarm(Plant::IgnoredSyncs, "journal=off Faults PowerLoss", 0, SYNCED_BYTES_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovery_that_trusts_pages_whose_sync_failed_is_found() {
-    find_in_swarm(
-        Bug::TrustedPageCache,
-        "journal=off Faults FailedSync",
-        0,
-        SYNCED_BYTES_LOST,
-    );
+    find_in_swarm(Bug::TrustedPageCache, "journal=off Faults FailedSync", 0, SYNCED_BYTES_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_journal_that_is_not_synced_is_found() {
-    find_in_swarm(
-        Bug::UnsyncedJournal,
-        "journal=on Faults PowerLoss",
-        0,
-        SYNCED_BYTES_LOST,
-    );
+    find_in_swarm(Bug::UnsyncedJournal, "journal=on Faults PowerLoss", 0, SYNCED_BYTES_LOST);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_journal_file_that_is_reused_too_early_is_found() {
-    find_in_swarm(
-        Bug::EarlyJournalReuse,
-        "journal=on Faults PowerLoss",
-        0,
-        SYNCED_BYTES_LOST,
-    );
+    find_in_swarm(Bug::EarlyJournalReuse, "journal=on Faults PowerLoss", 0, SYNCED_BYTES_LOST);
 }
 
 #[test]
@@ -288,12 +228,7 @@ fn a_rolled_back_voter_that_votes_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_leader_with_a_hanging_disk_is_found() {
-    find_in_swarm(
-        Bug::HungDiskLeads,
-        "HungDisk redundant",
-        0,
-        &["hangs, and it still leads"],
-    );
+    find_in_swarm(Bug::HungDiskLeads, "HungDisk redundant", 0, &["hangs, and it still leads"]);
 }
 
 #[test]
@@ -310,128 +245,68 @@ fn removing_a_tombstone_that_a_replica_lacks_is_found() {
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn removing_a_segment_before_its_upload_is_found() {
-    find_in_swarm(
-        Bug::EarlyLocalDeletion,
-        "tiering redundant",
-        0,
-        &["before their upload"],
-    );
+    find_in_swarm(Bug::EarlyLocalDeletion, "tiering redundant", 0, &["before their upload"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn trusting_the_segments_of_another_history_is_found() {
-    find(
-        Bug::TrustedManifest,
-        Suite::Copies,
-        18,
-        &["another history's record"],
-    );
+    find(Bug::TrustedManifest, Suite::Copies, 18, &["another history's record"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_recovered_copy_that_writes_to_the_store_is_found() {
-    find(
-        Bug::RecoveredWriter,
-        Suite::Copies,
-        2,
-        &["before its take-over"],
-    );
+    find(Bug::RecoveredWriter, Suite::Copies, 2, &["before its take-over"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn an_outage_that_stops_total_retention_is_found() {
-    find(
-        Bug::OutageStopsRetention,
-        Suite::Copies,
-        2,
-        &["within total retention"],
-    );
+    find(Bug::OutageStopsRetention, Suite::Copies, 2, &["within total retention"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn confirming_an_acknowledgement_before_it_is_stored_is_found() {
-    find_in_swarm(
-        Bug::EarlyShareAcknowledgement,
-        "queue Faults",
-        0,
-        &["is delivered after its"],
-    );
+    find_in_swarm(Bug::EarlyShareAcknowledgement, "queue Faults", 0, &["is delivered after its"]);
 }
 
 #[test]
 fn a_copy_that_accepts_a_producers_batch_is_found() {
-    find(
-        Bug::UnfencedCopy,
-        Suite::Mirror,
-        0,
-        &["that its source lacks"],
-    );
+    find(Bug::UnfencedCopy, Suite::Mirror, 0, &["that its source lacks"]);
 }
 
 #[test]
 fn copying_records_before_their_schemas_is_found() {
-    find(
-        Bug::RecordsBeforeSchemas,
-        Suite::Mirror,
-        2,
-        &["before its schema"],
-    );
+    find(Bug::RecordsBeforeSchemas, Suite::Mirror, 2, &["before its schema"]);
 }
 
 #[test]
 fn copying_positions_before_their_records_is_found() {
-    find(
-        Bug::PositionsBeforeRecords,
-        Suite::Mirror,
-        0,
-        &["before its records"],
-    );
+    find(Bug::PositionsBeforeRecords, Suite::Mirror, 0, &["before its records"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_copy_that_applies_its_own_retention_is_found() {
-    find(
-        Bug::ExpiringCopy,
-        Suite::Standby,
-        12,
-        &["has expired records", "lacks offset"],
-    );
+    find(Bug::ExpiringCopy, Suite::Standby, 12, &["has expired records", "lacks offset"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_copy_that_is_compacted_ahead_of_its_source_is_found() {
-    find(
-        Bug::EagerCopyCompaction,
-        Suite::Standby,
-        3,
-        &["lacks offset"],
-    );
+    find(Bug::EagerCopyCompaction, Suite::Standby, 3, &["lacks offset"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_deleted_copy_that_loses_its_name_is_found() {
-    find(
-        Bug::UnreservedCopyName,
-        Suite::Standby,
-        0,
-        &["has replaced the copy"],
-    );
+    find(Bug::UnreservedCopyName, Suite::Standby, 0, &["has replaced the copy"]);
 }
 
 #[test]
 #[ignore = "slow without optimization: cargo xtask sim --bugs"]
 fn a_copy_of_a_deleted_promoted_topic_is_found() {
-    find(
-        Bug::ForgottenPromotion,
-        Suite::Standby,
-        0,
-        &["topic is back"],
-    );
+    find(Bug::ForgottenPromotion, Suite::Standby, 0, &["topic is back"]);
 }

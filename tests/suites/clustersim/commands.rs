@@ -50,11 +50,7 @@ impl Drop for Command {
 }
 
 fn client_config(cluster: &TestCluster) -> ClientConfig {
-    ClientConfig {
-        api_timeout: TIMEOUT,
-        request_timeout: TIMEOUT,
-        ..observer(cluster)
-    }
+    ClientConfig { api_timeout: TIMEOUT, request_timeout: TIMEOUT, ..observer(cluster) }
 }
 
 /// What `odeon cluster health` prints.

@@ -39,17 +39,11 @@ fn simulate<F>(
     F: Future<Output = ()> + Send + 'static,
 {
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
-    let mut builder = ClusterBuilder::new(nodes.into())
-        .simulated(&clock, &rng)
-        .tiered();
+    let mut builder = ClusterBuilder::new(nodes.into()).simulated(&clock, &rng).tiered();
     for (key, value) in node_settings {
         builder = builder.set(key, value);
     }
-    let always = [
-        (mirror::STATE, "copying"),
-        (mirror::SOURCE, SOURCE),
-        ("retention.ms", "-1"),
-    ];
+    let always = [(mirror::STATE, "copying"), (mirror::SOURCE, SOURCE), ("retention.ms", "-1")];
     let settings = [&always[..], settings].concat();
     sim::run(&clock, &rng, async move {
         let cluster = Box::pin(builder.start()).await;
@@ -63,19 +57,12 @@ fn probe(state: MirrorState) -> MirrorAppend {
 }
 
 fn after(end: Offset) -> MirrorAppend {
-    MirrorAppend {
-        expected_end: Some(end),
-        ..probe(MirrorState::Copying)
-    }
+    MirrorAppend { expected_end: Some(end), ..probe(MirrorState::Copying) }
 }
 
 /// A batch as the source has it.
 fn at(offset: Offset, values: &[&str]) -> Bytes {
-    batch_from(
-        BatchBuilder::new().base_offset(offset).leader_epoch(77),
-        1_000,
-        values,
-    )
+    batch_from(BatchBuilder::new().base_offset(offset).leader_epoch(77), 1_000, values)
 }
 
 fn moved(mut batch: PreparedBatch, offset: Offset) -> Bytes {
@@ -87,10 +74,8 @@ impl World {
     /// Sends a mirror's write until a leader responds. Returns the error and the log end.
     async fn write(&self, append: MirrorAppend, batches: &[Bytes]) -> (ErrorCode, Offset) {
         let mut request = produce_request(TOPIC, 0, batches.concat().into());
-        request.topic_data[0].partition_data[0].unknown_tagged_fields = vec![RawTaggedField {
-            tag: mirror::TAG,
-            value: append.encode().into(),
-        }];
+        request.topic_data[0].partition_data[0].unknown_tagged_fields =
+            vec![RawTaggedField { tag: mirror::TAG, value: append.encode().into() }];
         let mut client = self.cluster.client("copier");
         for _ in 0..1_000 {
             if let Ok(response) = client.call(self.topic.leader(0).await, 12, &request).await {
@@ -107,40 +92,29 @@ impl World {
 
     async fn produce(&self, batch: Bytes) -> Result<Offset, Trouble> {
         let leader = self.topic.leader(0).await;
-        self.cluster
-            .client("application")
-            .produce(leader, TOPIC, 0, batch)
-            .await
+        self.cluster.client("application").produce(leader, TOPIC, 0, batch).await
     }
 
     async fn set(&self, key: &str, value: &str) -> Result<(), Trouble> {
         let leader = self.topic.leader(0).await;
-        self.cluster
-            .client("operator")
-            .set_topic_config(leader, TOPIC, key, value)
-            .await
+        self.cluster.client("operator").set_topic_config(leader, TOPIC, key, value).await
     }
 
     fn log(&self, id: NodeId) -> Option<Log> {
         let partition = TopicPartition::new(TOPIC, 0);
-        self.cluster
-            .with_node(id, |node| node.handle().logs.get(&partition))?
+        self.cluster.with_node(id, |node| node.handle().logs.get(&partition))?
     }
 
     /// Waits until every running node's log is as `wanted`.
     async fn until_all(&self, what: &str, wanted: impl Fn(&Log) -> bool) {
         let holds = |id: &NodeId| self.log(*id).is_some_and(|log| wanted(&log));
-        self.cluster
-            .until(what, |_| self.cluster.running().iter().all(holds))
-            .await;
+        self.cluster.until(what, |_| self.cluster.running().iter().all(holds)).await;
     }
 
     async fn kill_and_restart_all(&self) {
         self.cluster.ids().for_each(|id| self.cluster.kill(id));
         futures_util::future::join_all(
-            self.cluster
-                .ids()
-                .map(|id| Box::pin(self.cluster.restart(id))),
+            self.cluster.ids().map(|id| Box::pin(self.cluster.restart(id))),
         )
         .await;
     }
@@ -156,41 +130,21 @@ fn batches_keep_their_offsets_and_bytes_on_every_replica_and_after_a_kill() {
     simulate(3, &[], &settings, |world| async move {
         let large = "x".repeat(3 << 20);
         let first = at(FAR, &["deleted", "a"]);
-        let batches = [
-            first.clone(),
-            at(FAR + 10, &[large.as_str()]),
-            at(2 * FAR, &["b"]),
-        ];
-        let append = MirrorAppend {
-            log_start: FAR + 1,
-            ..after(0)
-        };
+        let batches = [first.clone(), at(FAR + 10, &[large.as_str()]), at(2 * FAR, &["b"])];
+        let append = MirrorAppend { log_start: FAR + 1, ..after(0) };
         assert_eq!(world.write(append, &batches).await, (OK, 2 * FAR + 1));
         world.kill_and_restart_all().await;
         assert!(world.topic.fetch(0, FAR + 1).await == ["a", large.as_str(), "b"]);
         assert_eq!(
-            world
-                .write(after(2 * FAR + 1), &[at(3 * FAR, &["c"])])
-                .await,
+            world.write(after(2 * FAR + 1), &[at(3 * FAR, &["c"])]).await,
             (OK, 3 * FAR + 1)
         );
-        world
-            .until_all("it is replicated", |log| {
-                log.view().log_end() == 3 * FAR + 1
-            })
-            .await;
+        world.until_all("it is replicated", |log| log.view().log_end() == 3 * FAR + 1).await;
         for log in world.cluster.ids().map(|id| world.log(id).unwrap()) {
             assert!(log.is_whole() && log.lost_ranges().is_empty());
             assert_eq!(log.view().log_start(), FAR + 1);
-            let stored = log
-                .reader()
-                .read(FAR + 1, 1, Offset::MAX, true)
-                .unwrap()
-                .records;
-            assert_eq!(
-                (headers(&stored)[0].base_offset, &stored[16..]),
-                (FAR, &first[16..])
-            );
+            let stored = log.reader().read(FAR + 1, 1, Offset::MAX, true).unwrap().records;
+            assert_eq!((headers(&stored)[0].base_offset, &stored[16..]), (FAR, &first[16..]));
         }
     });
 }
@@ -201,10 +155,7 @@ fn a_write_with_another_end_state_or_source_changes_nothing() {
         assert_eq!(world.write(probe(MirrorState::Copying), &[]).await, (OK, 0));
         assert_eq!(world.write(after(0), &[at(0, &["a", "b"])]).await, (OK, 2));
         let next = [at(2, &["stale"])];
-        let repeated = MirrorAppend {
-            log_start: 1,
-            ..after(0)
-        };
+        let repeated = MirrorAppend { log_start: 1, ..after(0) };
         assert_eq!(world.write(repeated, &next).await, (mirror::WRONG_END, 2));
         let mut other = after(2);
         other.source.cluster_id = "other".to_owned();
@@ -213,11 +164,8 @@ fn a_write_with_another_end_state_or_source_changes_nothing() {
             assert_eq!(world.write(probe(state), &[]).await.0, mirror::WRONG_STATE);
             world.set(mirror::STATE, state.name()).await.unwrap();
             assert_eq!(world.write(after(2), &next).await.0, mirror::WRONG_STATE);
-            let expected = if state == MirrorState::Sealed {
-                (OK, 2)
-            } else {
-                (mirror::WRONG_STATE, -1)
-            };
+            let expected =
+                if state == MirrorState::Sealed { (OK, 2) } else { (mirror::WRONG_STATE, -1) };
             assert_eq!(world.write(probe(state), &[]).await, expected);
         }
         assert_eq!(world.topic.fetch(0, 0).await, ["a", "b"]);
@@ -230,15 +178,9 @@ fn a_write_without_batches_waits_until_the_log_is_committed() {
         let follower = world.topic.leader(0).await % 3 + 1;
         world.until_all("the replicas exist", |_| true).await;
         world.cluster.hang_disk(follower, Some("/data"));
-        let (batches, log) = (
-            [at(0, &["a"])],
-            world.log(world.topic.leader(0).await).unwrap(),
-        );
+        let (batches, log) = ([at(0, &["a"])], world.log(world.topic.leader(0).await).unwrap());
         let confirm = async {
-            world
-                .cluster
-                .until("it is written", |_| log.view().log_end() == 1)
-                .await;
+            world.cluster.until("it is written", |_| log.view().log_end() == 1).await;
             let uncommitted = world.write(probe(MirrorState::Copying), &[]).await;
             assert_eq!(uncommitted.0, ErrorCode::RequestTimedOut);
             world.cluster.hang_disk(follower, None);
@@ -252,17 +194,10 @@ fn a_write_without_batches_waits_until_the_log_is_committed() {
 #[test]
 fn producers_wait_for_the_promotion_and_resume_in_order() {
     simulate(1, &[], &[], |world| async move {
-        let append = MirrorAppend {
-            advance_to: 10,
-            log_start: 99,
-            ..after(0)
-        };
+        let append = MirrorAppend { advance_to: 10, log_start: 99, ..after(0) };
         assert_eq!(world.write(append, &[]).await, (OK, 10));
         assert_eq!(world.log(1).unwrap().view().durable_log_start(), 10);
-        let (first, second) = (
-            batch_of((7, 0, 0), &["first"]),
-            batch_of((7, 0, 1), &["second"]),
-        );
+        let (first, second) = (batch_of((7, 0, 0), &["first"]), batch_of((7, 0, 1), &["second"]));
         let waits = Err(Trouble::Code(ErrorCode::NotEnoughReplicas));
         for state in ["sealed", "promoted"] {
             assert_eq!(world.produce(batch(1, &["plain"])).await, waits);
@@ -282,29 +217,13 @@ fn producers_wait_for_the_promotion_and_resume_in_order() {
 fn local_markers_take_no_offset_and_end_no_copied_transaction() {
     simulate(1, &[], &[], |world| async move {
         let data = |producer_id| transactional((producer_id, 0, 0), "a");
-        let batches = [
-            moved(data(7), 0),
-            moved(marker(7, false), 1),
-            moved(data(8), 2),
-        ];
+        let batches = [moved(data(7), 0), moved(marker(7, false), 1), moved(data(8), 2)];
         assert_eq!(world.write(after(0), &batches).await, (OK, 3));
-        let route = world
-            .cluster
-            .with_node(1, |node| node.handle().routing.all())
-            .unwrap();
-        let route = route
-            .into_iter()
-            .find(|route| &*route.view.topic == TOPIC)
-            .unwrap();
+        let route = world.cluster.with_node(1, |node| node.handle().routing.all()).unwrap();
+        let route = route.into_iter().find(|route| &*route.view.topic == TOPIC).unwrap();
         assert_eq!(route.view.reader.aborted(0..3).unwrap()[0].producer_id, 7);
-        let guard = route
-            .view
-            .verification(data(9).header(), 2)
-            .unwrap()
-            .unwrap();
-        let origin = Origin::Marker {
-            transaction_version: 2,
-        };
+        let guard = route.view.verification(data(9).header(), 2).unwrap().unwrap();
+        let origin = Origin::Marker { transaction_version: 2 };
         let append = |batch, origin| route.leader.append(batch, Acks::All, origin);
         assert!(append(marker(9, false), origin).await.unwrap().is_ok());
         for (batch, origin) in [
@@ -321,41 +240,20 @@ fn local_markers_take_no_offset_and_end_no_copied_transaction() {
         world.set(mirror::STATE, "promoted").await.unwrap();
         let late = append(data(9), Origin::Verified(guard)).await.unwrap();
         assert!(late.is_err(), "its transaction has ended");
-        assert_eq!(
-            (route.view.last_stable_offset(), route.view.log_end_offset()),
-            (2, 3)
-        );
+        assert_eq!((route.view.last_stable_offset(), route.view.log_end_offset()), (2, 3));
     });
 }
 
 #[test]
 fn a_local_transaction_that_began_before_a_take_over_still_commits() {
     simulate(1, &[], &[], |world| async move {
-        let (id, _) = world
-            .cluster
-            .client("application")
-            .init_producer(1)
-            .await
-            .unwrap();
+        let (id, _) = world.cluster.client("application").init_producer(1).await.unwrap();
         let batches = [moved(transactional((id, 0, 0), "a"), 0)];
         assert_eq!(world.write(after(0), &batches).await, (OK, 1));
-        let routes = world
-            .cluster
-            .with_node(1, |node| node.handle().routing.all())
-            .unwrap();
-        let route = routes
-            .iter()
-            .find(|route| &*route.view.topic == TOPIC)
-            .unwrap();
-        let origin = Origin::Marker {
-            transaction_version: 0,
-        };
-        route
-            .leader
-            .append(marker(id, true), Acks::All, origin)
-            .await
-            .unwrap()
-            .unwrap();
+        let routes = world.cluster.with_node(1, |node| node.handle().routing.all()).unwrap();
+        let route = routes.iter().find(|route| &*route.view.topic == TOPIC).unwrap();
+        let origin = Origin::Marker { transaction_version: 0 };
+        route.leader.append(marker(id, true), Acks::All, origin).await.unwrap().unwrap();
         assert_eq!(route.view.last_stable_offset(), 2);
     });
 }
@@ -372,27 +270,14 @@ fn a_tiered_copy_with_gaps_is_read_from_the_store_after_a_kill() {
         ("odeon.remote.roll.ms", "700"),
     ];
     simulate(3, &nodes, &settings, |world| async move {
-        let append = MirrorAppend {
-            log_start: FAR + 1,
-            ..after(0)
-        };
-        let batches = [
-            at(FAR, &["deleted", "a"]),
-            at(FAR + 10, &["b"]),
-            at(2 * FAR, &["c"]),
-        ];
+        let append = MirrorAppend { log_start: FAR + 1, ..after(0) };
+        let batches = [at(FAR, &["deleted", "a"]), at(FAR + 10, &["b"]), at(2 * FAR, &["c"])];
         assert_eq!(world.write(append, &batches).await, (OK, 2 * FAR + 1));
-        world
-            .until_all("it is tiered", |log| {
-                log.view().local_start() == 2 * FAR + 1
-            })
-            .await;
+        world.until_all("it is tiered", |log| log.view().local_start() == 2 * FAR + 1).await;
         world.kill_and_restart_all().await;
         assert_eq!(world.topic.fetch(0, FAR + 1).await, ["a", "b", "c"]);
         assert_eq!(
-            world
-                .write(after(2 * FAR + 1), &[at(3 * FAR, &["d"])])
-                .await,
+            world.write(after(2 * FAR + 1), &[at(3 * FAR, &["d"])]).await,
             (OK, 3 * FAR + 1)
         );
         world
@@ -407,29 +292,18 @@ fn a_tiered_copy_with_gaps_is_read_from_the_store_after_a_kill() {
 #[test]
 fn changing_a_copy_needs_alter_on_the_cluster() {
     let nodes = [
-        (
-            "authorizer.class.name",
-            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        ),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
     ];
     simulate(1, &nodes, &[], |world| async move {
         let mut client = world.cluster.client("tenant");
         assert_eq!(
-            client
-                .call(1, 3, &deny_alter_on_the_cluster())
-                .await
-                .unwrap()
-                .results[0]
-                .error_code,
+            client.call(1, 3, &deny_alter_on_the_cluster()).await.unwrap().results[0].error_code,
             0
         );
         let denied = ErrorCode::ClusterAuthorizationFailed;
         assert_eq!(world.write(after(0), &[at(0, &["a"])]).await.0, denied);
-        assert_eq!(
-            world.set(mirror::STATE, "sealed").await,
-            Err(Trouble::Code(denied))
-        );
+        assert_eq!(world.set(mirror::STATE, "sealed").await, Err(Trouble::Code(denied)));
         assert_eq!(world.set(mirror::STATE, "copying").await, Ok(()));
         assert_eq!(world.set("retention.ms", "1000").await, Ok(()));
         let settings = [(mirror::STATE, "copying"), (mirror::SOURCE, SOURCE)];
@@ -438,27 +312,21 @@ fn changing_a_copy_needs_alter_on_the_cluster() {
             Err(Trouble::Code(denied))
         );
         let mut delete = m::DeleteRecordsRequest::default();
-        delete
-            .topics
-            .push(m::delete_records_request::DeleteRecordsTopic {
-                name: TOPIC.to_owned(),
-                partitions: vec![Default::default()],
-                ..Default::default()
-            });
+        delete.topics.push(m::delete_records_request::DeleteRecordsTopic {
+            name: TOPIC.to_owned(),
+            partitions: vec![Default::default()],
+            ..Default::default()
+        });
         let response = client.call(1, 2, &delete).await.unwrap();
         assert_eq!(response.topics[0].partitions[0].error_code, denied.code());
         let mut grow = m::CreatePartitionsRequest::default();
-        grow.topics
-            .push(m::create_partitions_request::CreatePartitionsTopic {
-                name: TOPIC.to_owned(),
-                count: 2,
-                assignments: None,
-                ..Default::default()
-            });
-        assert_eq!(
-            client.call(1, 3, &grow).await.unwrap().results[0].error_code,
-            denied.code()
-        );
+        grow.topics.push(m::create_partitions_request::CreatePartitionsTopic {
+            name: TOPIC.to_owned(),
+            count: 2,
+            assignments: None,
+            ..Default::default()
+        });
+        assert_eq!(client.call(1, 3, &grow).await.unwrap().results[0].error_code, denied.code());
     });
 }
 
@@ -473,8 +341,5 @@ fn deny_alter_on_the_cluster() -> m::CreateAclsRequest {
         permission_type: 2,
         ..Default::default()
     };
-    m::CreateAclsRequest {
-        creations: vec![creation],
-        ..Default::default()
-    }
+    m::CreateAclsRequest { creations: vec![creation], ..Default::default() }
 }

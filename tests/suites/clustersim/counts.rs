@@ -107,14 +107,8 @@ impl Counts {
                 .contains(&0);
             }
             Suite::Standby => {
-                return [
-                    self.faults,
-                    self.outages,
-                    self.copies,
-                    self.commits,
-                    self.compactions,
-                ]
-                .contains(&0);
+                return [self.faults, self.outages, self.copies, self.commits, self.compactions]
+                    .contains(&0);
             }
             Suite::Mirror => {
                 return [self.restarts, self.worker_faults, self.gave_up, self.copies].contains(&0);
@@ -197,9 +191,7 @@ impl<S: tracing::Subscriber> Layer<S> for Events {
             self.0.balancer_moves.fetch_add(1, Ordering::Relaxed);
         }
         if message.0.starts_with("the Balancer cancelled") {
-            self.0
-                .balancer_cancellations
-                .fetch_add(1, Ordering::Relaxed);
+            self.0.balancer_cancellations.fetch_add(1, Ordering::Relaxed);
         }
         if ["ISR change failed", "broker heartbeat failed"]
             .iter()

@@ -20,9 +20,7 @@ pub fn batch(
         let (key, value) = entry.split_once('=').unwrap();
         let padded = value.to_owned() + &" ".repeat(value_bytes.saturating_sub(value.len()));
         let value = (!value.is_empty()).then_some(padded.as_bytes());
-        builder
-            .push(timestamp_ms, Some(key.as_bytes()), value, &[])
-            .unwrap();
+        builder.push(timestamp_ms, Some(key.as_bytes()), value, &[]).unwrap();
     }
     builder.build().unwrap().into()
 }

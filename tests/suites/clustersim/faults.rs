@@ -96,9 +96,7 @@ async fn victim(world: &World) -> Option<NodeId> {
         _ => None,
     };
     let running = world.cluster.running();
-    special
-        .filter(|id| running.contains(id))
-        .or_else(|| world.rng.any(&running))
+    special.filter(|id| running.contains(id)).or_else(|| world.rng.any(&running))
 }
 
 async fn one(world: &World, fault: Fault) {
@@ -116,9 +114,7 @@ async fn one(world: &World, fault: Fault) {
     };
     world.known().counts.faults += 1;
     world.known().faults.push(fault);
-    world
-        .operator
-        .record(&format!("fault {fault:?} near node {id}"));
+    world.operator.record(&format!("fault {fault:?} near node {id}"));
     // After the short time, the node returns before its session expires.
     let downtime_ms = rng.one_of(&[30, 4_000, 4_000]);
     match fault {
@@ -159,9 +155,9 @@ async fn one(world: &World, fault: Fault) {
         }
         Fault::FailedSync => disks::failed_sync(world, id).await,
         Fault::NoSpace => disks::full(world, id).await,
-        Fault::ClockJump => cluster
-            .node_clock(id)
-            .shift_wall_ms(rng.below(7_200_000) as i64 - 3_600_000),
+        Fault::ClockJump => {
+            cluster.node_clock(id).shift_wall_ms(rng.below(7_200_000) as i64 - 3_600_000)
+        }
         Fault::DirectoryMove => storage::move_between_directories(world, id).await,
         Fault::StoreErrors => store::fail(world),
         Fault::PausedUpload => store::pause(world, id).await,
@@ -172,10 +168,7 @@ async fn one(world: &World, fault: Fault) {
 fn cut_links(world: &World, id: NodeId) {
     let cluster = &world.cluster;
     let others: Vec<NodeId> = cluster.ids().filter(|other| *other != id).collect();
-    let silent = LinkFault {
-        cut: Some(Cut::Silent),
-        ..LinkFault::default()
-    };
+    let silent = LinkFault { cut: Some(Cut::Silent), ..LinkFault::default() };
     let cut = match world.rng.below(2) {
         0 => Cut::Known,
         _ => Cut::Silent,
@@ -187,10 +180,7 @@ fn cut_links(world: &World, id: NodeId) {
         }
         1 => {
             // Only the data connections stall or break, so heartbeats and Raft continue.
-            let fault = LinkFault {
-                cut: Some(cut),
-                ..LinkFault::default()
-            };
+            let fault = LinkFault { cut: Some(cut), ..LinkFault::default() };
             for other in others {
                 cluster.network().set_data_fault(id, other, fault);
             }
@@ -204,10 +194,7 @@ fn cut_links(world: &World, id: NodeId) {
         3 => {
             // The node loses its followers, but not the controller.
             let controller = cluster.controller();
-            for other in others
-                .into_iter()
-                .filter(|other| Some(*other) != controller)
-            {
+            for other in others.into_iter().filter(|other| Some(*other) != controller) {
                 cluster.network().cut(id, other, cut);
             }
             heal_later(world, 6_000);
@@ -252,10 +239,7 @@ fn heal_later(world: &World, within_ms: u64) {
 
 /// Kills an actor. Half of the time, it is the actor of a replica.
 async fn actor(world: &World, id: NodeId) {
-    let Some(supervisor) = world
-        .cluster
-        .with_node(id, |node| node.supervisor().clone())
-    else {
+    let Some(supervisor) = world.cluster.with_node(id, |node| node.supervisor().clone()) else {
         return;
     };
     if world.rng.below(3) == 0 {
@@ -271,10 +255,7 @@ async fn actor(world: &World, id: NodeId) {
     let mut all = Vec::new();
     paths(&tree, "", &mut all);
     let places = world.all_places();
-    let names: Vec<String> = places
-        .iter()
-        .map(|(name, n)| format!("/{name}-{n}"))
-        .collect();
+    let names: Vec<String> = places.iter().map(|(name, n)| format!("/{name}-{n}")).collect();
     if world.rng.below(2) == 0 {
         all.retain(|path| names.iter().any(|name| path.ends_with(name)));
     }

@@ -56,20 +56,16 @@ pub fn of(setup: &Setup, actions: &[Action], faults: &[Fault]) -> Features {
             "damage=lost-segment",
             has_damage && setup.aims_at_segment && setup.damage == Damage::DeleteFile,
         ),
-        (
-            "damage=rollback",
-            has_damage && setup.damage == Damage::RollBackAll,
-        ),
+        ("damage=rollback", has_damage && setup.damage == Damage::RollBackAll),
         ("stale-majority", has_damage && setup.has_stale_majority),
         ("tiering", has(TIERED)),
     ];
     let mut all = Features::from(fixed.map(|(name, is_on)| (name.to_owned(), is_on)));
-    all.extend([1, 2, 3].map(|count| {
-        (
-            format!("replicas-{count}"),
-            plain().any(|topic| topic.replicas == count),
-        )
-    }));
+    all.extend(
+        [1, 2, 3].map(|count| {
+            (format!("replicas-{count}"), plain().any(|topic| topic.replicas == count))
+        }),
+    );
     all.extend(MODES.map(|mode| (format!("balancer={mode}"), mode == setup.balancer_mode)));
     all.extend(Round::ALL.map(|one| (format!("{one:?}"), setup.rounds.contains(&one))));
     all.extend(Action::ALL.map(|one| (format!("{one:?}"), actions.contains(&one))));

@@ -80,8 +80,7 @@ pub struct Commit {
 impl Known {
     /// Notes a violation, unless another one or a panic came first.
     pub fn wrong(&mut self, what: String) {
-        self.wrong
-            .get_or_insert_with(|| odeon_tests::panics::seen().unwrap_or(what));
+        self.wrong.get_or_insert_with(|| odeon_tests::panics::seen().unwrap_or(what));
     }
 
     /// Forgets a partition's records, because it is new or was allowed to lose them.
@@ -93,9 +92,7 @@ impl Known {
     }
 
     pub fn may_have_lost(&self, place: &Place) -> bool {
-        self.histories
-            .get(place)
-            .is_some_and(|(_, epoch)| *epoch > 0)
+        self.histories.get(place).is_some_and(|(_, epoch)| *epoch > 0)
     }
 
     /// Somebody was told, or saw, that this record lies here.

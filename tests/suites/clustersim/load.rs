@@ -22,10 +22,8 @@ pub const MEMBERS: usize = 2;
 
 /// Starts the clients.
 pub fn start(world: &World) -> Vec<Working> {
-    let mut clients = vec![
-        spawn(records::produce(world.clone())),
-        spawn(records::consume(world.clone())),
-    ];
+    let mut clients =
+        vec![spawn(records::produce(world.clone())), spawn(records::consume(world.clone()))];
     if world.setup.has_groups {
         clients.push(spawn(commit(world.clone())));
         for number in 0..MEMBERS {
@@ -62,9 +60,7 @@ async fn commit(world: World) {
         let before = world.known().commits.get(&key).copied().unwrap_or_default();
         if world.rng.below(2) == 0 {
             let epoch = world.leads(coordinator, &home);
-            let found = client
-                .committed(coordinator, &group, &place.0, place.1)
-                .await;
+            let found = client.committed(coordinator, &group, &place.0, place.1).await;
             let is_it = epoch.is_some() && world.leads(coordinator, &home) == epoch;
             if let Ok(found) = found {
                 let mut known = world.known();
@@ -74,9 +70,7 @@ async fn commit(world: World) {
         }
         let offset = before.tried + 1;
         world.known().commits.entry(key.clone()).or_default().tried = offset;
-        let committed = client
-            .commit(coordinator, &group, None, (&place.0, place.1, offset))
-            .await;
+        let committed = client.commit(coordinator, &group, None, (&place.0, place.1, offset)).await;
         if committed.is_ok() {
             world.promise(coordinator, &home);
             let mut known = world.known();

@@ -47,9 +47,7 @@ async fn losses(cluster: &TestCluster) -> Vec<&'static str> {
     pass(cluster, 3).await;
     let problems = Box::pin(commands::health(cluster)).await.unwrap().problems;
     let kinds = problems.iter().map(|one| one.kind.name());
-    kinds
-        .filter(|kind| ["data_loss", "replica_conflict"].contains(kind))
-        .collect()
+    kinds.filter(|kind| ["data_loss", "replica_conflict"].contains(kind)).collect()
 }
 
 /// The messages of health.
@@ -60,14 +58,8 @@ async fn problems(cluster: &TestCluster) -> String {
 
 /// The last line of node 2's reports of other replicas, which pins format 14.
 fn stored(cluster: &TestCluster) -> Option<String> {
-    let bytes = cluster
-        .disk(2)
-        .read(Path::new("/data/t-0/odeon-peer-losses"))
-        .ok()?;
-    String::from_utf8_lossy(&bytes)
-        .lines()
-        .last()
-        .map(str::to_owned)
+    let bytes = cluster.disk(2).read(Path::new("/data/t-0/odeon-peer-losses")).ok()?;
+    String::from_utf8_lossy(&bytes).lines().last().map(str::to_owned)
 }
 
 #[test]
@@ -82,10 +74,7 @@ fn a_reassignment_that_keeps_the_old_leader_keeps_its_acks_1_records() {
 
 fn write_with_acks_1_during(line: &'static str) {
     scenario(move |cluster| async move {
-        let slow = LinkFault {
-            delay: Duration::from_millis(30),
-            ..LinkFault::default()
-        };
+        let slow = LinkFault { delay: Duration::from_millis(30), ..LinkFault::default() };
         cluster.set_fault(2, 3, slow);
         cluster.set_fault(1, 2, slow);
         let command = spawn(Command::start(&cluster, line));
@@ -107,27 +96,14 @@ fn a_decommission_waits_for_a_copy_from_a_replaced_move() {
     scenario(|cluster| async move {
         cluster.stop(4).await;
         for target in [[1, 4], [2, 4]] {
-            cluster
-                .client("admin")
-                .reassign(1, "t", 0, &target)
-                .await
-                .unwrap();
+            cluster.client("admin").reassign(1, "t", 0, &target).await.unwrap();
             pass(&cluster, 2).await;
         }
-        let partition = || {
-            cluster
-                .newest_image()
-                .unwrap()
-                .partition("t", 0)
-                .unwrap()
-                .clone()
-        };
+        let partition = || cluster.newest_image().unwrap().partition("t", 0).unwrap().clone();
         assert!(
             partition().adding_replicas.contains(&1) && partition().removing_replicas.contains(&1)
         );
-        let error = Command::start(&cluster, "node decommission 1")
-            .await
-            .unwrap_err();
+        let error = Command::start(&cluster, "node decommission 1").await.unwrap_err();
         assert!(error.contains("cannot proceed"), "{error}");
         Box::pin(cluster.restart(4)).await;
         run(&cluster, "node decommission 1").await;
@@ -223,17 +199,11 @@ fn a_leader_that_cannot_write_is_reported_until_it_is_reassigned() {
         });
         for _ in 0..4 {
             let (mut client, batch) = (cluster.client("writer"), batch_of((-1, -1, -1), &["a"]));
-            client
-                .produce_for_leader(2, "t", 0, batch)
-                .await
-                .unwrap_err();
+            client.produce_for_leader(2, "t", 0, batch).await.unwrap_err();
             pass(&cluster, 10).await;
         }
         let text = problems(&cluster).await;
-        assert!(
-            text.contains("Node 2 cannot write producers' records"),
-            "{text}"
-        );
+        assert!(text.contains("Node 2 cannot write producers' records"), "{text}");
         run(&cluster, "partition reassign t:0 --replicas 3").await;
         cluster.topic("t").produce(0, "second").await;
         assert_eq!(problems(&cluster).await, "");
@@ -256,15 +226,7 @@ fn an_idle_follower_on_a_failed_directory_stays_out_of_the_isr_until_its_restart
         pass(&cluster, 3).await;
         assert!(directory.is_offline());
         drop(directory);
-        let isr = || {
-            cluster
-                .newest_image()
-                .unwrap()
-                .partition("t", 0)
-                .unwrap()
-                .isr
-                .clone()
-        };
+        let isr = || cluster.newest_image().unwrap().partition("t", 0).unwrap().isr.clone();
         assert_eq!(isr(), [2]);
         cluster.stop(3).await;
         Box::pin(cluster.restart(3)).await;

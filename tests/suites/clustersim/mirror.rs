@@ -72,12 +72,7 @@ pub async fn run(clock: SimClock, rng: Arc<Rng>, history: History) -> Counts {
     for (topic, partitions) in [(ORDERS.0, 1), (PAYMENTS[0].0, 2), (POSITIONS.0, 1)] {
         source.create_topic(topic, partitions, -1).await;
     }
-    let world = World {
-        pair: Pair { source, target },
-        clock,
-        rng,
-        ledger: Arc::default(),
-    };
+    let world = World { pair: Pair { source, target }, clock, rng, ledger: Arc::default() };
     tokio::select! {
         biased;
         () = world.monitor() => {}
@@ -219,11 +214,7 @@ impl World {
             orders.produce(0, "another history").await;
         }
         let is_stopped = || async {
-            let mut images = self
-                .pair
-                .target
-                .ids()
-                .filter_map(|id| self.pair.target.image(id));
+            let mut images = self.pair.target.ids().filter_map(|id| self.pair.target.image(id));
             let topic = ConfigResource::topic(ORDERS.0);
             images.any(|image| image.config_value(&topic, ERROR).is_some())
         };
@@ -233,10 +224,7 @@ impl World {
 
     /// Starts the command, and kills or freezes it soon after one of its changes of a state. Returns a frozen one.
     async fn interrupt(&self, command: HandOver) -> Option<Process> {
-        let resources = [
-            ConfigResource::group(GROUP),
-            ConfigResource::topic(ORDERS.0),
-        ];
+        let resources = [ConfigResource::group(GROUP), ConfigResource::topic(ORDERS.0)];
         let resource = &resources[self.rng.below(2) as usize];
         let is_late = self.one_in(3);
         let process = self.pair.start(command);

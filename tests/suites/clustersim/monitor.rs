@@ -88,12 +88,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
     let term = role.term;
     let mut known = world.known();
     let now = world.clock.monotonic();
-    let role = quorum::Role {
-        id,
-        term,
-        is_ready: role.ready,
-        applied: image.position().index,
-    };
+    let role = quorum::Role { id, term, is_ready: role.ready, applied: image.position().index };
     quorum::check(&mut known, seen, role, now, world.setup.quorum_lease());
     leaders::check(&mut known, seen, life, led);
     if term > seen.term {
@@ -109,11 +104,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
     for topic in image.topics() {
         for (index, partition) in &topic.partitions {
             let key = (topic.id, *index);
-            let now = (
-                partition.partition_epoch,
-                partition.leader,
-                partition.isr.clone(),
-            );
+            let now = (partition.partition_epoch, partition.leader, partition.isr.clone());
             match seen.partitions.get(&key) {
                 Some(before) if before.0 > now.0 => {}
                 Some(before) if before.0 == now.0 && *before != now => {
@@ -130,9 +121,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
 /// A node that gave up is a process that ended: somebody starts it again.
 fn restart_the_ended(world: &World) {
     for id in world.cluster.running() {
-        let ended = world
-            .cluster
-            .with_node(id, |node| node.supervisor().slot().get().is_none());
+        let ended = world.cluster.with_node(id, |node| node.supervisor().slot().get().is_none());
         if ended == Some(true) && !world.cluster.is_stopping(id) {
             world.cluster.note(|| format!("node {id} gave up"));
             world.known().counts.gave_up += 1;

@@ -16,10 +16,8 @@ use super::random::Choose;
 use super::topics::{Setting, Topic, conflicts};
 
 const BALANCER_RATE: &str = "odeon.balancer.bytes.per.second";
-const RATES: [&str; 2] = [
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
-];
+const RATES: [&str; 2] =
+    ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 /// Rates in bytes per second at which a copy never ends, takes seconds, and is not delayed.
 pub const THROTTLES: [&str; 3] = ["100", "4000", "50000000"];
 pub const MODES: [&str; 3] = ["off", "repair", "balance"];
@@ -90,9 +88,7 @@ pub struct Intent {
 impl Intent {
     /// Whether a topic may have had a setting at any time.
     pub fn ever(&self, topic: &str, setting: Setting) -> bool {
-        self.settings
-            .iter()
-            .any(|one| one.0 == topic && one.1 == setting)
+        self.settings.iter().any(|one| one.0 == topic && one.1 == setting)
     }
 }
 
@@ -110,9 +106,7 @@ impl Operator {
     pub fn new(cluster: &TestCluster, rng: &Arc<Rng>, topics: Vec<Topic>, has_store: bool) -> Self {
         let mut intent = Intent::default();
         for topic in &topics {
-            intent
-                .settings
-                .extend(topic.configs.iter().map(|one| (topic.name, *one)));
+            intent.settings.extend(topic.configs.iter().map(|one| (topic.name, *one)));
             intent.factors.insert((topic.name, topic.replicas));
         }
         Self {
@@ -187,29 +181,21 @@ impl Operator {
         let node = rng.one_of(&self.brokers());
         let line = match action {
             Action::ConfigureTopic => self.configure(&topic)?,
-            Action::ConfigureBalancer if rng.one_in(2) => format!(
-                "cluster config set odeon.balancer.mode={}",
-                rng.one_of(&MODES)
-            ),
-            Action::ConfigureBalancer => format!(
-                "cluster config set {BALANCER_RATE}={}",
-                rng.one_of(&THROTTLES)
-            ),
+            Action::ConfigureBalancer if rng.one_in(2) => {
+                format!("cluster config set odeon.balancer.mode={}", rng.one_of(&MODES))
+            }
+            Action::ConfigureBalancer => {
+                format!("cluster config set {BALANCER_RATE}={}", rng.one_of(&THROTTLES))
+            }
             Action::AddPartitions => {
                 let topic = image
                     .topic(rng.any(&plain)?.name)
                     .filter(|topic| topic.partition_count() < 3)?;
-                format!(
-                    "topic alter {} --partitions {}",
-                    topic.name,
-                    topic.partition_count() + 1
-                )
+                format!("topic alter {} --partitions {}", topic.name, topic.partition_count() + 1)
             }
             Action::DeleteRecords => return self.delete_records(&image, rng.any(&plain)?).await,
             Action::RecreateTopic => {
-                let topic = rng
-                    .any(&plain)
-                    .filter(|topic| topic.name != self.topics[0].name)?;
+                let topic = rng.any(&plain).filter(|topic| topic.name != self.topics[0].name)?;
                 self.delete(topic).await.ok()?;
                 creation(topic)
             }
@@ -219,10 +205,9 @@ impl Operator {
                 let _ = self.run(&self.reassign(&image, &topic)?).await;
                 return None;
             }
-            Action::Throttle => format!(
-                "partition reassignments --throttle {}",
-                rng.one_of(&THROTTLES)
-            ),
+            Action::Throttle => {
+                format!("partition reassignments --throttle {}", rng.one_of(&THROTTLES))
+            }
             Action::Cancel => "partition cancel".to_owned(),
             Action::Elect => "partition elect".to_owned(),
             Action::Rebalance => {
@@ -255,10 +240,8 @@ impl Operator {
     }
 
     fn configure(&self, topic: &Topic) -> Option<String> {
-        let (setting, mut intent) = (
-            self.rng.one_of(&topic.choices(self.has_store)),
-            self.intent(),
-        );
+        let (setting, mut intent) =
+            (self.rng.one_of(&topic.choices(self.has_store)), self.intent());
         if intent
             .settings
             .iter()
@@ -267,10 +250,7 @@ impl Operator {
             return None;
         }
         intent.settings.insert((topic.name, setting));
-        Some(format!(
-            "topic alter {} --set {}={}",
-            topic.name, setting.0, setting.1
-        ))
+        Some(format!("topic alter {} --set {}={}", topic.name, setting.0, setting.1))
     }
 
     /// The nodes that may get replicas.
@@ -281,9 +261,7 @@ impl Operator {
     }
 
     fn reassign(&self, image: &MetadataImage, topic: &Topic) -> Option<String> {
-        let index = self
-            .rng
-            .below(image.topic(topic.name)?.partition_count() as u64);
+        let index = self.rng.below(image.topic(topic.name)?.partition_count() as u64);
         let nodes = self.rng.shuffled(self.targets());
         let count = match self.rng.one_in(3) {
             true => topic.random_replicas(nodes.len(), &self.rng),
@@ -301,35 +279,23 @@ impl Operator {
         let (name, found) = (topic.name, image.topic(topic.name)?);
         let index = self.rng.below(found.partition_count() as u64) as i32;
         let leader = Some(found.partition(index)?.leader).filter(|id| *id > 0)?;
-        let end = self
-            .cluster
-            .log(leader, name, index)?
-            .view()
-            .high_watermark();
+        let end = self.cluster.log(leader, name, index)?.view().high_watermark();
         let offset = self.rng.below(end as u64 + 1) as i64;
         {
             let mut intent = self.intent();
-            let before = intent
-                .deleted_before
-                .entry((name.to_owned(), index))
-                .or_default();
+            let before = intent.deleted_before.entry((name.to_owned(), index)).or_default();
             *before = offset.max(*before);
         }
-        self.run(&format!(
-            "topic delete-records {name}:{index} --before {offset} --execute"
-        ))
-        .await
-        .ok()?;
-        self.intent()
-            .confirmed_starts
-            .insert((found.id, index), offset);
+        self.run(&format!("topic delete-records {name}:{index} --before {offset} --execute"))
+            .await
+            .ok()?;
+        self.intent().confirmed_starts.insert((found.id, index), offset);
         Some(())
     }
 
     pub async fn delete(&self, topic: &Topic) -> Result<(), String> {
         self.intent().deleted_topics.insert(topic.name);
-        self.run(&format!("topic delete {} --if-exists", topic.name))
-            .await
+        self.run(&format!("topic delete {} --if-exists", topic.name)).await
     }
 
     /// Empties one node of the cluster. The next time, stops it unless it is a voter, and unregisters it.
@@ -345,29 +311,16 @@ impl Operator {
             spawn(async move { cluster.stop(node).await }).await.ok()?;
             return self.run(&format!("node decommission {node}")).await.ok();
         }
-        if self
-            .topics
-            .iter()
-            .any(|topic| topic.replicas >= self.brokers().len())
-        {
+        if self.topics.iter().any(|topic| topic.replicas >= self.brokers().len()) {
             return None;
         }
         let node = *self.intent().leaving.get_or_insert(node);
         self.intent().excluded.remove(&node);
-        let epoch = || {
-            Some(
-                self.cluster
-                    .newest_image()?
-                    .broker(node)
-                    .filter(|one| !one.fenced)?
-                    .epoch,
-            )
-        };
+        let epoch =
+            || Some(self.cluster.newest_image()?.broker(node).filter(|one| !one.fenced)?.epoch);
         let before = epoch();
         let throttle = self.rng.one_of(&["", "--throttle 20000"]);
-        self.run(&format!("node decommission {node} {throttle}"))
-            .await
-            .ok()?;
+        self.run(&format!("node decommission {node} {throttle}")).await.ok()?;
         // A node that is down is unregistered instead, and returns as a new one.
         if before.is_some() && before == epoch() {
             self.intent().decommissioned.insert(node);
@@ -381,27 +334,16 @@ impl Operator {
             return;
         };
         for id in self.cluster.running_brokers() {
-            if image
-                .config_value(&ConfigResource::broker(id), RATES[0])
-                .is_some()
-            {
+            if image.config_value(&ConfigResource::broker(id), RATES[0]).is_some() {
                 let _ = self
-                    .run(&format!(
-                        "cluster config unset --node {id} {}",
-                        RATES.join(" ")
-                    ))
+                    .run(&format!("cluster config unset --node {id} {}", RATES.join(" ")))
                     .await;
             }
         }
         let rate = image.config_value(&ConfigResource::default_broker(), BALANCER_RATE);
         let is_moving = !odeon_actors::balancer_moves::recorded(&image).is_empty();
         if is_moving && rate.is_none_or(|rate| **rate != *THROTTLES[2]) {
-            let _ = self
-                .run(&format!(
-                    "cluster config set {BALANCER_RATE}={}",
-                    THROTTLES[2]
-                ))
-                .await;
+            let _ = self.run(&format!("cluster config set {BALANCER_RATE}={}", THROTTLES[2])).await;
         }
     }
 
@@ -432,20 +374,8 @@ impl Operator {
 }
 
 fn creation(topic: &Topic) -> String {
-    let configs = Vec::from_iter(
-        topic
-            .configs
-            .iter()
-            .map(|(key, value)| format!("-c {key}={value}")),
-    );
-    let Topic {
-        name,
-        partitions,
-        replicas,
-        ..
-    } = topic;
-    format!(
-        "topic create {name} -p {partitions} -r {replicas} {}",
-        configs.join(" ")
-    )
+    let configs =
+        Vec::from_iter(topic.configs.iter().map(|(key, value)| format!("-c {key}={value}")));
+    let Topic { name, partitions, replicas, .. } = topic;
+    format!("topic create {name} -p {partitions} -r {replicas} {}", configs.join(" "))
 }

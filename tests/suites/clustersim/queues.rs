@@ -104,17 +104,10 @@ async fn is_drained(world: &World) -> Result<(), String> {
         .find_coordinator(world.operator.brokers()[0], GROUP)
         .await
         .map_err(|error| format!("{error:?}"))?;
-    let response = client
-        .call(coordinator, 1, &request)
-        .await
-        .map_err(|error| format!("{error:?}"))?;
-    let partitions = response.groups[0]
-        .topics
-        .iter()
-        .flat_map(|topic| &topic.partitions);
-    match partitions
-        .filter(|one| one.error_code == 0 && one.lag == 0)
-        .count()
+    let response =
+        client.call(coordinator, 1, &request).await.map_err(|error| format!("{error:?}"))?;
+    let partitions = response.groups[0].topics.iter().flat_map(|topic| &topic.partitions);
+    match partitions.filter(|one| one.error_code == 0 && one.lag == 0).count()
         == PARTITIONS as usize
     {
         true => Ok(()),

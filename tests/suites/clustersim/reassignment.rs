@@ -32,10 +32,7 @@ async fn produce(
     let (mut acknowledged, mut leader) = (Vec::new(), 1);
     while !stop.load(Ordering::Relaxed) {
         let value = format!("{name}-{}", acknowledged.len());
-        match client
-            .produce(leader, TOPIC, 0, batch(1_000, &[&value]))
-            .await
-        {
+        match client.produce(leader, TOPIC, 0, batch(1_000, &[&value])).await {
             Ok(offset) => acknowledged.push((offset, value)),
             Err(_) => leader = cluster.leader_of(TOPIC, 0).map_or(leader, |(id, _)| id),
         }
@@ -48,20 +45,12 @@ async fn produce(
 async fn scenario(clock: SimClock, rng: Arc<Rng>, pause_ms: u64) -> Vec<(i64, String)> {
     let builder = ClusterBuilder::new(3).simulated(&clock, &rng);
     let cluster = builder.latency(Duration::from_millis(5)).start().await;
-    let configs = [
-        ("odeon.acks.durability", "page-cache"),
-        ("min.insync.replicas", "1"),
-    ];
+    let configs = [("odeon.acks.durability", "page-cache"), ("min.insync.replicas", "1")];
     let topic = cluster.create_topic_with(TOPIC, 1, 1, &configs).await;
     let stop = Arc::new(AtomicBool::new(false));
     let producers: Vec<_> = (0..PRODUCERS)
         .map(|number| {
-            spawn(produce(
-                cluster.clone(),
-                format!("producer-{number}"),
-                pause_ms,
-                stop.clone(),
-            ))
+            spawn(produce(cluster.clone(), format!("producer-{number}"), pause_ms, stop.clone()))
         })
         .collect();
     let mut admin = cluster.client("admin");
@@ -79,10 +68,7 @@ async fn scenario(clock: SimClock, rng: Arc<Rng>, pause_ms: u64) -> Vec<(i64, St
     for producer in producers {
         acknowledged.extend(producer.await.unwrap());
     }
-    assert!(
-        acknowledged.len() > REASSIGNMENTS * PRODUCERS,
-        "too few records"
-    );
+    assert!(acknowledged.len() > REASSIGNMENTS * PRODUCERS, "too few records");
     let log = topic.fetch(0, 0).await;
     acknowledged.retain(|(offset, value)| log.get(*offset as usize) != Some(value));
     acknowledged
@@ -90,11 +76,7 @@ async fn scenario(clock: SimClock, rng: Arc<Rng>, pause_ms: u64) -> Vec<(i64, St
 
 fn lost_records(seed: u64) -> Vec<(i64, String)> {
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(seed)));
-    sim::run(
-        &clock,
-        &rng,
-        Box::pin(scenario(clock.clone(), rng.clone(), seed)),
-    )
+    sim::run(&clock, &rng, Box::pin(scenario(clock.clone(), rng.clone(), seed)))
 }
 
 #[test]

@@ -120,11 +120,7 @@ pub async fn run(world: World) -> Result<(), String> {
     if setup.has_groups {
         groups::check(world).await?;
     }
-    if world
-        .all_places()
-        .iter()
-        .any(|place| world.is_compacted(place))
-    {
+    if world.all_places().iter().any(|place| world.is_compacted(place)) {
         for id in world.cluster.ids() {
             world.cluster.node_clock(id).shift_wall_ms(TOMBSTONES_MS);
         }

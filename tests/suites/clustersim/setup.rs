@@ -20,10 +20,7 @@ pub const SETTINGS: &[Setting] = &[
     ("min.insync.replicas", "2"),
     ("offsets.topic.num.partitions", "2"),
     ("transaction.state.log.num.partitions", "2"),
-    (
-        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-        "1000",
-    ),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000"),
     ("log.flush.offset.checkpoint.interval.ms", "3000"),
     ("log.index.interval.bytes", "300"),
     ("log.cleaner.backoff.ms", "700"),
@@ -160,15 +157,10 @@ impl Setup {
         };
         setup.has_groups |= setup.has_limits;
         setup.actions.extend(setup.spare.map(|_| Action::AddNode));
-        setup
-            .actions
-            .extend(vec![Action::Reassign; rng.below(4) as usize]);
-        let mut rounds = [
-            &Round::ALL[..],
-            &[Round::Faults; 5],
-            &[Round::Calm, Round::Damage, Round::Damage],
-        ]
-        .concat();
+        setup.actions.extend(vec![Action::Reassign; rng.below(4) as usize]);
+        let mut rounds =
+            [&Round::ALL[..], &[Round::Faults; 5], &[Round::Calm, Round::Damage, Round::Damage]]
+                .concat();
         rounds.retain(|round| round.is_possible(&setup));
         setup.rounds = vec![rng.one_of(&rounds), rng.one_of(&rounds)];
         if setup.rounds.contains(&Round::Damage) {
@@ -187,10 +179,9 @@ impl Setup {
             setup.damage = Damage::random(&rng);
         }
         setup.has_stale_majority = rng.one_in(4);
-        setup.aims_at_segment = matches!(
-            setup.damage,
-            Damage::FlipBit | Damage::Truncate | Damage::DeleteFile
-        ) && rng.one_in(3);
+        setup.aims_at_segment =
+            matches!(setup.damage, Damage::FlipBit | Damage::Truncate | Damage::DeleteFile)
+                && rng.one_in(3);
         setup
     }
 
@@ -225,23 +216,13 @@ impl Setup {
             if !bank.configs.contains(&TIERED) && rng.one_in(2) {
                 bank.configs.push(COMPACTED);
             }
-            topics.extend([
-                bank,
-                topic(TRANSACTIONS_TOPIC, OFFSETS_PARTITIONS, strict, false),
-            ]);
+            topics.extend([bank, topic(TRANSACTIONS_TOPIC, OFFSETS_PARTITIONS, strict, false)]);
         }
         if self.has_queue {
             let mut letters = topic(queues::DEAD_LETTERS, 1, strict, false);
-            letters
-                .configs
-                .retain(|(key, _)| *key != "internal.segment.bytes");
-            letters
-                .configs
-                .push(("errors.deadletterqueue.group.enable", "true"));
-            topics.extend([
-                letters,
-                topic(queues::TOPIC, queues::PARTITIONS, strict, false),
-            ]);
+            letters.configs.retain(|(key, _)| *key != "internal.segment.bytes");
+            letters.configs.push(("errors.deadletterqueue.group.enable", "true"));
+            topics.extend([letters, topic(queues::TOPIC, queues::PARTITIONS, strict, false)]);
         }
         topics
     }
@@ -265,24 +246,12 @@ impl Setup {
             .set("odeon.balancer.mode", self.balancer_mode)
             .set("odeon.balancer.bytes.per.second", self.balancer_rate)
             .set("replica.lag.time.max.ms", &self.lag_ms.to_string())
-            .set(
-                "controller.quorum.election.timeout.ms",
-                &self.election_ms.to_string(),
-            )
-            .set(
-                "odeon.election.wait.ms",
-                if self.has_short_wait { "500" } else { "30000" },
-            );
+            .set("controller.quorum.election.timeout.ms", &self.election_ms.to_string())
+            .set("odeon.election.wait.ms", if self.has_short_wait { "500" } else { "30000" });
         let optional = [
             (!self.has_journal, ("odeon.log.journal.bytes", "0")),
-            (
-                self.has_short_retention,
-                ("log.cleaner.delete.retention.ms", "300"),
-            ),
-            (
-                self.rounds.contains(&Round::HungDisk),
-                ("odeon.log.dir.io.timeout.ms", "3000"),
-            ),
+            (self.has_short_retention, ("log.cleaner.delete.retention.ms", "300")),
+            (self.rounds.contains(&Round::HungDisk), ("odeon.log.dir.io.timeout.ms", "3000")),
             // One pass takes two seconds.
             (
                 self.rounds.contains(&Round::Damage),

@@ -27,10 +27,7 @@ fn seeds(suite: Suite) -> std::ops::Range<u64> {
 /// Writes the history to a file, if one was recorded.
 fn write_history(suite: Suite, seed: u64, history: &[String]) {
     if !history.is_empty() {
-        let file = format!(
-            "{}/cluster-{suite:?}-{seed}.txt",
-            env!("CARGO_TARGET_TMPDIR")
-        );
+        let file = format!("{}/cluster-{suite:?}-{seed}.txt", env!("CARGO_TARGET_TMPDIR"));
         #[expect(clippy::disallowed_methods, reason = "a real file")]
         std::fs::write(&file, history.join("\n")).unwrap();
         println!("the history is in {file}");
@@ -143,10 +140,7 @@ fn the_same_seed_gives_the_same_history_of_a_whole_cluster() {
     let seed = number("ODEON_SIM_FROM", 7);
     // Which events the log's macros pass on depends on the process's other threads.
     let done = |history: Vec<String>| -> Vec<String> {
-        let is_log = |line: &String| {
-            line.trim_start_matches(char::is_numeric)
-                .starts_with(" log ")
-        };
+        let is_log = |line: &String| line.trim_start_matches(char::is_numeric).starts_with(" log ");
         history.into_iter().filter(|line| !is_log(line)).collect()
     };
     let one = done(run(seed, true, None, Suite::Swarm).history);

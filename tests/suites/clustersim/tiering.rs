@@ -53,20 +53,10 @@ impl Tiered {
     async fn start(builder: ClusterBuilder, copies: i16) -> Self {
         let builder = NODE_SETTINGS
             .iter()
-            .fold(builder.tiered(), |builder, (key, value)| {
-                builder.set(key, value)
-            });
+            .fold(builder.tiered(), |builder, (key, value)| builder.set(key, value));
         let cluster = builder.start().await;
-        let topic = Arc::new(
-            cluster
-                .create_topic_with(TOPIC, 1, copies, &TOPIC_SETTINGS)
-                .await,
-        );
-        Self {
-            bucket: cluster.store(1).client(),
-            cluster,
-            topic,
-        }
+        let topic = Arc::new(cluster.create_topic_with(TOPIC, 1, copies, &TOPIC_SETTINGS).await);
+        Self { bucket: cluster.store(1).client(), cluster, topic }
     }
 
     async fn sleep(&self, ms: u64) {
@@ -74,25 +64,17 @@ impl Tiered {
     }
 
     fn log(&self, id: NodeId) -> Option<Log> {
-        self.cluster.with_node(id, |node| {
-            node.handle().logs.get(&TopicPartition::new(TOPIC, 0))
-        })?
+        self.cluster.with_node(id, |node| node.handle().logs.get(&TopicPartition::new(TOPIC, 0)))?
     }
 
     fn set_store_faults(&self, faults: StoreFaults) {
-        self.cluster
-            .ids()
-            .for_each(|id| self.cluster.store(id).set_faults(faults));
+        self.cluster.ids().for_each(|id| self.cluster.store(id).set_faults(faults));
     }
 
     fn manifest(&self) -> Manifest {
         let objects = self.bucket.objects();
-        let newest = objects
-            .iter()
-            .rfind(|(key, _)| key.contains("/0/manifest/"));
-        newest
-            .map(|(_, bytes)| Manifest::decode(bytes).unwrap())
-            .unwrap_or_default()
+        let newest = objects.iter().rfind(|(key, _)| key.contains("/0/manifest/"));
+        newest.map(|(_, bytes)| Manifest::decode(bytes).unwrap()).unwrap_or_default()
     }
 
     /// Returns the names of the segments' objects that the manifest lists, and of those in the bucket.
@@ -101,15 +83,8 @@ impl Tiered {
         let listed =
             segments.flat_map(|one| ["log", "meta"].map(|kind| format!("{}.{kind}", one.name())));
         let objects = self.bucket.objects();
-        let names = objects
-            .keys()
-            .filter_map(|key| Some(key.split_once("/0/")?.1.to_owned()));
-        (
-            listed.collect(),
-            names
-                .filter(|name| !name.starts_with("manifest/"))
-                .collect(),
-        )
+        let names = objects.keys().filter_map(|key| Some(key.split_once("/0/")?.1.to_owned()));
+        (listed.collect(), names.filter(|name| !name.starts_with("manifest/")).collect())
     }
 
     async fn until(&self, what: &str, holds: impl Fn() -> bool) {
@@ -119,10 +94,7 @@ impl Tiered {
             }
             self.sleep(50).await;
         }
-        let logs = self
-            .cluster
-            .ids()
-            .map(|id| self.log(id).map(|log| format!("{:?}", log.view())));
+        let logs = self.cluster.ids().map(|id| self.log(id).map(|log| format!("{:?}", log.view())));
         let (logs, (listed, stored)) = (logs.collect::<Vec<_>>(), self.objects());
         let (end, unlisted) = (self.manifest().tiered_end(), &stored - &listed);
         panic!("timed out until {what}: tiered end {end:?}, unlisted {unlisted:?}, logs {logs:?}");
@@ -135,19 +107,13 @@ impl Tiered {
             let mut all = image.topics().flat_map(|topic| topic.partitions.values());
             all.all(|one| one.has_leader() && one.isr.len() == one.replicas.len())
         };
-        self.until("all are in sync", || {
-            self.cluster.running().into_iter().all(is_in_sync)
-        })
-        .await;
+        self.until("all are in sync", || self.cluster.running().into_iter().all(is_in_sync)).await;
     }
 
     async fn until_disks_are_free(&self) {
-        let is_free = |id| {
-            self.log(id)
-                .is_none_or(|log| log.reader().size_bytes() == 0 && log.is_whole())
-        };
-        self.until("all disks are free", || self.cluster.ids().all(is_free))
-            .await;
+        let is_free =
+            |id| self.log(id).is_none_or(|log| log.reader().size_bytes() == 0 && log.is_whole());
+        self.until("all disks are free", || self.cluster.ids().all(is_free)).await;
     }
 
     /// Reads the whole log as a `read_committed` consumer does, and checks that no offset is skipped.
@@ -169,10 +135,8 @@ impl Tiered {
                 error = found.error_code;
                 self.sleep(50).await;
             }
-            let (set, mut aborted) = (
-                found.records.unwrap_or_default(),
-                found.aborted_transactions.unwrap_or_default(),
-            );
+            let (set, mut aborted) =
+                (found.records.unwrap_or_default(), found.aborted_transactions.unwrap_or_default());
             // Every batch has one record.
             for (header, (offset, _, value)) in
                 records::headers(&set).into_iter().zip(records::read(&set))

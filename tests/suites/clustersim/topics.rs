@@ -52,14 +52,7 @@ impl Topic {
             true => vec![("internal.segment.bytes", "6000"), COMPACTED],
             false => vec![("internal.segment.bytes", "1200")],
         };
-        let mut topic = Self {
-            name,
-            partitions,
-            replicas: 0,
-            safety,
-            is_plain,
-            configs,
-        };
+        let mut topic = Self { name, partitions, replicas: 0, safety, is_plain, configs };
         topic.replicas = topic.random_replicas(nodes, rng);
         for setting in rng.shuffled(topic.choices(has_store)) {
             let is_excluded = |other: &Setting| other.0 == setting.0 || conflicts(*other, setting);
@@ -84,20 +77,10 @@ impl Topic {
             choices.extend([(MIN_ISR, "1"), (MIN_ISR, "3")]);
         }
         if self.safety == Safety::Lossy {
-            choices.extend([
-                UNCLEAN,
-                (UNCLEAN.0, "false"),
-                PAGE_CACHE,
-                (PAGE_CACHE.0, "fsync"),
-            ]);
+            choices.extend([UNCLEAN, (UNCLEAN.0, "false"), PAGE_CACHE, (PAGE_CACHE.0, "fsync")]);
         }
         if self.is_plain {
-            choices.extend([
-                COMPACTED,
-                (COMPACTED.0, "delete"),
-                RETENTION,
-                (RETENTION.0, "-1"),
-            ]);
+            choices.extend([COMPACTED, (COMPACTED.0, "delete"), RETENTION, (RETENTION.0, "-1")]);
         }
         if has_store {
             choices.push(TIERED);
@@ -107,12 +90,7 @@ impl Topic {
 
     pub async fn create(&self, cluster: &TestCluster) {
         cluster
-            .create_topic_with(
-                self.name,
-                self.partitions,
-                self.replicas as i16,
-                &self.configs,
-            )
+            .create_topic_with(self.name, self.partitions, self.replicas as i16, &self.configs)
             .await;
     }
 }

@@ -41,24 +41,11 @@ pub struct World {
 
 impl World {
     pub fn new(setup: Setup, clock: &SimClock, rng: &Arc<Rng>, history: &History) -> Self {
-        let builder = setup
-            .builder()
-            .simulated(clock, rng)
-            .watched(history.clone());
-        let cluster = if setup.has_store {
-            builder.tiered()
-        } else {
-            builder
-        }
-        .build();
+        let builder = setup.builder().simulated(clock, rng).watched(history.clone());
+        let cluster = if setup.has_store { builder.tiered() } else { builder }.build();
         for id in cluster.ids() {
             for directory in setup.log_dirs.split(',') {
-                cluster.set_volume(
-                    id,
-                    directory,
-                    rng.one_of(&[256 << 20, 1 << 30]),
-                    rng.below(50),
-                );
+                cluster.set_volume(id, directory, rng.one_of(&[256 << 20, 1 << 30]), rng.below(50));
             }
         }
         let operator = Operator::new(&cluster, rng, setup.topics.clone(), setup.has_store);
@@ -83,20 +70,13 @@ impl World {
         for started in join_all(Vec::from_iter(boots)).await {
             started.map_err(|error| error.to_string())??;
         }
-        let creations = Vec::from_iter(
-            self.setup
-                .topics
-                .iter()
-                .map(|topic| topic.create(&self.cluster)),
-        );
+        let creations =
+            Vec::from_iter(self.setup.topics.iter().map(|topic| topic.create(&self.cluster)));
         join_all(creations).await;
         let names =
             Vec::from_iter((0..self.setup.idle_topics).map(|number| format!("idle-{number}")));
-        let creations = Vec::from_iter(
-            names
-                .iter()
-                .map(|name| self.cluster.create_topic(name, 1, 3)),
-        );
+        let creations =
+            Vec::from_iter(names.iter().map(|name| self.cluster.create_topic(name, 1, 3)));
         join_all(creations).await;
         Ok(())
     }
@@ -106,9 +86,7 @@ impl World {
         self.cluster.heal();
         for from in self.cluster.ids() {
             for to in self.cluster.ids().filter(|to| *to != from) {
-                self.cluster
-                    .network()
-                    .set_bandwidth(from, to, self.setup.bandwidth);
+                self.cluster.network().set_bandwidth(from, to, self.setup.bandwidth);
             }
         }
     }
@@ -187,9 +165,7 @@ impl World {
 
     /// The term in which a node acts as a partition's leader.
     pub fn term(&self, id: NodeId, place: &Place) -> Option<Term> {
-        let routes = self
-            .cluster
-            .with_node(id, |node| node.handle().routing.all())?;
+        let routes = self.cluster.with_node(id, |node| node.handle().routing.all())?;
         let mut views = routes.iter().map(|route| &route.view);
         let view = views.find(|view| *view.topic == *place.0 && view.partition == place.1)?;
         Some((view.topic_id, view.leader_epoch))
@@ -245,17 +221,13 @@ impl World {
     /// The partitions that groups consume. They exist throughout the run.
     pub fn group_places(&self) -> Vec<Place> {
         let topic = &self.setup.topics[0];
-        (0..topic.partitions)
-            .map(|index| (topic.name.to_owned(), index))
-            .collect()
+        (0..topic.partitions).map(|index| (topic.name.to_owned(), index)).collect()
     }
 
     fn places_of(&self, is_selected: fn(&Topic) -> bool) -> Vec<Place> {
         let (image, mut places) = (self.image(), Vec::new());
         for topic in self.setup.topics.iter().filter(|topic| is_selected(topic)) {
-            let count = image
-                .topic(topic.name)
-                .map_or(0, |found| found.partition_count());
+            let count = image.topic(topic.name).map_or(0, |found| found.partition_count());
             places.extend((0..count).map(|index| (topic.name.to_owned(), index)));
         }
         places

@@ -70,9 +70,8 @@ impl Actor for Bookkeeper {
         _: ActorRef<SinkMessage>,
         _: Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
-        let ledger = pg::get_members(&GROUP.to_owned())
-            .pop()
-            .ok_or("no ledger is connected yet")?;
+        let ledger =
+            pg::get_members(&GROUP.to_owned()).pop().ok_or("no ledger is connected yet")?;
         assert!(!ledger.get_id().is_local());
         Ok(ledger.into())
     }
@@ -115,25 +114,13 @@ async fn node_server(port: u16, name: &str) -> ActorRef<NodeServerMessage> {
         None,
         None,
     );
-    Actor::spawn(
-        None,
-        server.with_listen_addr(Ipv4Addr::LOCALHOST.into()),
-        (),
-    )
-    .await
-    .unwrap()
-    .0
+    Actor::spawn(None, server.with_listen_addr(Ipv4Addr::LOCALHOST.into()), ()).await.unwrap().0
 }
 
 /// Starts one of this file's ignored tests in a process of its own.
 fn process(test: &str) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([
-        &format!("connect::actors::{test}"),
-        "--exact",
-        "--ignored",
-        "--nocapture",
-    ]);
+    command.args([&format!("connect::actors::{test}"), "--exact", "--ignored", "--nocapture"]);
     command
 }
 
@@ -156,44 +143,23 @@ async fn ledger_process() {
 async fn bookkeeper_process() {
     let port: u16 = std::env::var("LEDGER_PORT").map_or(0, |port| port.parse().unwrap());
     let server = node_server(0, "bookkeeper").await;
-    client_connect(&server, (Ipv4Addr::LOCALHOST, port))
-        .await
-        .unwrap();
+    client_connect(&server, (Ipv4Addr::LOCALHOST, port)).await.unwrap();
     let (balances, mut received) = tokio::sync::mpsc::unbounded_channel();
-    let bookkeeper = Bookkeeper {
-        balances,
-        has_crashed: Default::default(),
-    };
+    let bookkeeper = Bookkeeper { balances, has_crashed: Default::default() };
     let bench =
         Bench::start(Node::builder().plugin(Plugin::sink_actor("Bookkeeper", bookkeeper))).await;
     bench.produce("t", &["rent", "crash", "food"]).await;
-    bench
-        .api
-        .put(
-            "books",
-            json!({"connector.class": "Bookkeeper", "topics": "t"}),
-        )
-        .await;
+    bench.api.put("books", json!({"connector.class": "Bookkeeper", "topics": "t"})).await;
     let details = bench
         .api
-        .until("books", |details| {
-            details["lag"] == 0 && details["tasks"][0]["state"] == "RUNNING"
-        })
+        .until("books", |details| details["lag"] == 0 && details["tasks"][0]["state"] == "RUNNING")
         .await;
     assert!(
-        details["tasks"][0]["last_error"]
-            .as_str()
-            .unwrap()
-            .contains("the bookkeeper crashed"),
+        details["tasks"][0]["last_error"].as_str().unwrap().contains("the bookkeeper crashed"),
         "{details}"
     );
     assert!(task_actor(&bench.node, "books-0").await.restarts >= 1);
-    assert_eq!(
-        std::iter::from_fn(|| received.try_recv().ok())
-            .last()
-            .unwrap(),
-        "rent,crash,food"
-    );
+    assert_eq!(std::iter::from_fn(|| received.try_recv().ok()).last().unwrap(), "rent,crash,food");
     bench.node.stop().await;
 }
 
@@ -207,18 +173,10 @@ fn a_bare_actor_is_restarted_and_talks_to_an_actor_in_another_process() {
     let port = std::iter::from_fn(|| ledger.next_line(odeon_launcher::READY_LIMIT).ok())
         .find_map(|line| Some(line.split_once("ready ")?.1.to_owned()))
         .unwrap();
-    let output = process("bookkeeper_process")
-        .env("LEDGER_PORT", port)
-        .output()
-        .unwrap();
-    let (printed, errors) = (
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr),
-    );
-    assert!(
-        output.status.success() && printed.contains("1 passed"),
-        "{printed}{errors}"
-    );
+    let output = process("bookkeeper_process").env("LEDGER_PORT", port).output().unwrap();
+    let (printed, errors) =
+        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && printed.contains("1 passed"), "{printed}{errors}");
 }
 
 /// An actix source that counts, and panics after every fifth number.
@@ -253,25 +211,18 @@ impl actix::Handler<SourceMessage> for ActixCounter {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_actix_actor_runs_as_a_source_and_resumes_after_each_panic() {
     let plugin = Plugin::actix_source("ActixCounter", |_: NoKeys, task| {
-        let next = task
-            .position(&json!({}))
-            .map_or(0, |at| at["next"].as_u64().unwrap());
+        let next = task.position(&json!({})).map_or(0, |at| at["next"].as_u64().unwrap());
         Ok(ActixCounter { next, polls: 0 })
     });
     let bench = Bench::start(Node::builder().plugin(plugin)).await;
     bench
         .api
-        .put(
-            "c",
-            json!({"connector.class": "ActixCounter", "errors.retry.delay.max.ms": 25}),
-        )
+        .put("c", json!({"connector.class": "ActixCounter", "errors.retry.delay.max.ms": 25}))
         .await;
     assert_counts(&bench.client, "numbers", 60).await;
     bench
         .api
-        .until_task("c", |task| {
-            task["last_error"] == "the connector panicked: five are enough"
-        })
+        .until_task("c", |task| task["last_error"] == "the connector panicked: five are enough")
         .await;
     bench.node.stop().await;
 }

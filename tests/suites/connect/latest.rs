@@ -34,12 +34,7 @@ async fn a_failure_before_the_first_flush_skips_no_record() {
     bench.api.put("down", config).await;
     let [first, again] = until(async || {
         bench.produce("in", &["new"]).await;
-        OFFERED
-            .lock()
-            .unwrap()
-            .first_chunk::<2>()
-            .copied()
-            .ok_or("no restart yet")
+        OFFERED.lock().unwrap().first_chunk::<2>().copied().ok_or("no restart yet")
     })
     .await;
     assert!(first > 0);

@@ -23,10 +23,7 @@ impl Process {
         let mut command = Command::new(program);
         command.args(arguments).arg("--json").current_dir(dir);
         let child = odeon_launcher::Process::start(&mut command, &dir.join("log")).unwrap();
-        Self {
-            ready: child.ready().unwrap(),
-            child,
-        }
+        Self { ready: child.ready().unwrap(), child }
     }
 
     fn address(&self, which: &str) -> &str {
@@ -93,16 +90,11 @@ const READER: &[&str] = &[
 #[tokio::test(flavor = "multi_thread")]
 async fn text_flows_from_a_file_through_a_topic_into_a_file_and_resumes_after_a_kill() {
     let dir = TempDir::new().unwrap();
-    let (input, output) = (
-        dir.path().join("odeon-files/in.txt"),
-        dir.path().join("odeon-files/out.txt"),
-    );
+    let (input, output) =
+        (dir.path().join("odeon-files/in.txt"), dir.path().join("odeon-files/out.txt"));
     append(&input, "Grüße\nПривет\n");
     let node = Process::start(dir.path(), NODE);
-    assert_eq!(
-        node.connector(READER),
-        "created connector reader\n1 task is running\n"
-    );
+    assert_eq!(node.connector(READER), "created connector reader\n1 task is running\n");
     let sink = dir.path().join("sink.properties");
     append(
         &sink,
@@ -116,78 +108,42 @@ async fn text_flows_from_a_file_through_a_topic_into_a_file_and_resumes_after_a_
     until_file_is(output.clone(), "Grüße\nПривет\n").await;
     let described = until(async || {
         let described = node.connector(&["describe", "writer"]);
-        if described.contains("lag     0\n") {
-            Ok(described)
-        } else {
-            Err(described)
-        }
+        if described.contains("lag     0\n") { Ok(described) } else { Err(described) }
     })
     .await;
-    assert!(
-        described.contains("[hidden]") && !described.contains(" pw"),
-        "{described}"
-    );
+    assert!(described.contains("[hidden]") && !described.contains(" pw"), "{described}");
 
     drop(node);
     append(&input, "你好\n");
     let node = Process::start(dir.path(), NODE);
     until_file_is(output.clone(), "Grüße\nПривет\n你好\n").await;
 
-    assert_eq!(
-        node.try_connector(&["reset-offsets", "reader", "--execute"])
-            .0,
-        1
-    );
+    assert_eq!(node.try_connector(&["reset-offsets", "reader", "--execute"]).0, 1);
     node.connector(&["stop", "reader"]);
-    assert!(
-        node.connector(&["reset-offsets", "reader"])
-            .contains("Nothing was changed")
-    );
-    assert!(
-        node.connector(&["offsets", "reader"])
-            .contains(r#"{"position":28}"#)
-    );
+    assert!(node.connector(&["reset-offsets", "reader"]).contains("Nothing was changed"));
+    assert!(node.connector(&["offsets", "reader"]).contains(r#"{"position":28}"#));
     node.connector(&["reset-offsets", "reader", "--execute"]);
     node.connector(&["resume", "reader"]);
     until_file_is(output, &"Grüße\nПривет\n你好\n".repeat(2)).await;
 
-    let (code, printed) = node.try_connector(&[
-        "update",
-        "reader",
-        "--set",
-        "file=../odeon-data/meta.properties",
-    ]);
-    assert!(
-        code == 2 && printed.contains("odeon.connect.file.dirs"),
-        "{printed}"
-    );
-    assert!(
-        node.connector(&["plugins", "FileStreamSink"])
-            .contains("\nfile (string")
-    );
+    let (code, printed) =
+        node.try_connector(&["update", "reader", "--set", "file=../odeon-data/meta.properties"]);
+    assert!(code == 2 && printed.contains("odeon.connect.file.dirs"), "{printed}");
+    assert!(node.connector(&["plugins", "FileStreamSink"]).contains("\nfile (string"));
     node.connector(&["delete", "reader"]);
     let listed = node.connector(&["list"]);
-    assert!(
-        listed.contains("writer") && !listed.contains("reader"),
-        "{listed}"
-    );
+    assert!(listed.contains("writer") && !listed.contains("reader"), "{listed}");
 }
 
 #[test]
 fn nodes_on_one_machine_get_different_rest_ports_and_an_ephemeral_one_gets_none() {
     let dirs = [TempDir::new().unwrap(), TempDir::new().unwrap()];
     let start = |(dir, port): (&TempDir, u16)| {
-        Process::start(
-            dir.path(),
-            &["--listen", &format!("127.0.0.1:{port}"), "--console", "off"],
-        )
+        Process::start(dir.path(), &["--listen", &format!("127.0.0.1:{port}"), "--console", "off"])
     };
     let nodes: Vec<_> = dirs.iter().zip(free_port_pairs::<2>()).map(start).collect();
     assert_ne!(nodes[0].address("connect"), nodes[1].address("connect"));
-    assert_eq!(
-        Process::start(dirs[0].path(), &["--ephemeral"]).ready["connect"],
-        Value::Null
-    );
+    assert_eq!(Process::start(dirs[0].path(), &["--ephemeral"]).ready["connect"], Value::Null);
     let requested = Process::start(dirs[0].path(), &["--ephemeral", "--connect", "127.0.0.1:0"]);
     assert_eq!(requested.connector(&["list", "--json"]), "{}\n");
 }
@@ -195,10 +151,7 @@ fn nodes_on_one_machine_get_different_rest_ports_and_an_ephemeral_one_gets_none(
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_worker_that_wakes_after_its_task_has_moved_writes_nothing() {
     let dir = TempDir::new().unwrap();
-    let node = Process::start(
-        dir.path(),
-        &["--ephemeral", "--set", "odeon.connect.enable=false"],
-    );
+    let node = Process::start(dir.path(), &["--ephemeral", "--set", "odeon.connect.enable=false"]);
     let properties = format!(
         "bootstrap.servers={}\nlisteners=http://127.0.0.1:0\nvalue.converter=StringConverter\n",
         node.address("bootstrap")
@@ -223,45 +176,26 @@ async fn a_frozen_worker_that_wakes_after_its_task_has_moved_writes_nothing() {
     until(async || {
         let workers: Value =
             serde_json::from_str(&successor.connector(&["workers", "--json"])).unwrap();
-        if workers.as_array().unwrap().len() == 2 {
-            Ok(())
-        } else {
-            Err(workers)
-        }
+        if workers.as_array().unwrap().len() == 2 { Ok(()) } else { Err(workers) }
     })
     .await;
     append(&input, "3\n");
     assert_counts(&client, "lines", 4).await;
     let mut uncommitted = client.consumer(ConsumerConfig::default());
     uncommitted.assign([(TopicPartition::new("lines", 0), Start::At(0))]);
-    assert_eq!(
-        values(&uncommitted.poll(TIMEOUT).await.unwrap()),
-        ["0", "1", "2", "3"]
-    );
+    assert_eq!(values(&uncommitted.poll(TIMEOUT).await.unwrap()), ["0", "1", "2", "3"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_custom_sink_example_joins_a_stock_node_and_gets_its_tasks() {
     let dir = TempDir::new().unwrap();
     let node = Process::start(dir.path(), &["--ephemeral", "--connect", "127.0.0.1:0"]);
-    let arguments = [
-        "connect",
-        "--bootstrap",
-        node.address("bootstrap"),
-        "--listen",
-        "off",
-    ];
+    let arguments = ["connect", "--bootstrap", node.address("bootstrap"), "--listen", "off"];
     let worker = Process::start_program(&example("custom_sink"), dir.path(), &arguments);
     let client = Client::connect(node.address("bootstrap")).await.unwrap();
     let producer = client.producer(Default::default()).unwrap();
-    producer
-        .send(Record::to("greetings").value("hello"))
-        .await
-        .unwrap();
-    assert!(
-        node.connector(&["plugins", "Shout"])
-            .contains("Text to print after each value.")
-    );
+    producer.send(Record::to("greetings").value("hello")).await.unwrap();
+    assert!(node.connector(&["plugins", "Shout"]).contains("Text to print after each value."));
     node.connector(&[
         "create",
         "shout",
@@ -282,25 +216,15 @@ fn log_levels_are_shown_and_changed_through_the_rest_api() {
         let headers =
             format!("Host: {address}\r\nConnection: close\r\nContent-Type: application/json");
         let start = format!("{method} /admin/loggers{route} HTTP/1.1");
-        write!(
-            stream,
-            "{start}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        )
-        .unwrap();
+        write!(stream, "{start}\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+            .unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        (
-            head[9..12].to_owned(),
-            serde_json::from_str::<Value>(body).unwrap(),
-        )
+        (head[9..12].to_owned(), serde_json::from_str::<Value>(body).unwrap())
     };
     let debug = r#"{"level": "DEBUG"}"#;
-    assert_eq!(
-        send("GET", "", "").1["odeon_log"],
-        json!({"level": "INFO", "last_modified": null})
-    );
+    assert_eq!(send("GET", "", "").1["odeon_log"], json!({"level": "INFO", "last_modified": null}));
     assert_eq!(send("PUT", "/odeon_log", debug).1, json!(["odeon_log"]));
     assert_eq!(send("GET", "/odeon_log", "").1["level"], "DEBUG");
     assert_eq!(send("GET", "/nothing", "").0, "404");

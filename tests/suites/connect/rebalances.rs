@@ -56,32 +56,12 @@ async fn idle_partitions_are_revoked_before_a_forced_rejoin() {
             .await;
     let admin = bench.client.admin();
     let create = async |name| {
-        let topic = NewTopic {
-            partitions: Some(2),
-            ..NewTopic::named(name)
-        };
-        admin
-            .create_topics(&[topic], false)
-            .await
-            .unwrap()
-            .remove(0)
-            .1
-            .unwrap();
+        let topic = NewTopic { partitions: Some(2), ..NewTopic::named(name) };
+        admin.create_topics(&[topic], false).await.unwrap().remove(0).1.unwrap();
     };
-    let mut next = async || {
-        tokio::time::timeout(TIMEOUT, received.recv())
-            .await
-            .unwrap()
-            .unwrap()
-    };
+    let mut next = async || tokio::time::timeout(TIMEOUT, received.recv()).await.unwrap().unwrap();
     create("a").await;
-    bench
-        .api
-        .put(
-            "sink",
-            json!({"connector.class": "Observer", "topics": "a,b"}),
-        )
-        .await;
+    bench.api.put("sink", json!({"connector.class": "Observer", "topics": "a,b"})).await;
     assert_eq!(next().await, "assigned a-0 a-1");
     // The task notices the missing topic long before the group's leader does, and forces a rejoin.
     create("b").await;

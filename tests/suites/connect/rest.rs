@@ -18,14 +18,8 @@ async fn a_node_has_no_topic_and_no_port_before_its_first_connector() {
     let plugins = bench.api.get("/connector-plugins").await.to_string();
     assert!(plugins.contains("FileStreamSourceConnector") && !plugins.contains("JsonConverter"));
     for class in ["Nothing", "FileStreamSource"] {
-        let response = bench
-            .api
-            .send(
-                "PUT",
-                "/connectors/a/config",
-                json!({"connector.class": class}),
-            )
-            .await;
+        let response =
+            bench.api.send("PUT", "/connectors/a/config", json!({"connector.class": class})).await;
         assert_eq!(response.status, 400);
     }
     assert_eq!(topics(&bench.client).await, [""; 0]);
@@ -46,13 +40,9 @@ async fn a_connector_goes_through_its_whole_lifecycle() {
         (201, &json!([{"connector": "a b/c", "task": 0}]))
     );
     assert_eq!(status("POST", "/connectors", create).await, 409);
-    let (name, at) = ("a%20b%2Fc", |rest: &str| {
-        format!("/connectors/a%20b%2Fc{rest}")
-    });
+    let (name, at) = ("a%20b%2Fc", |rest: &str| format!("/connectors/a%20b%2Fc{rest}"));
     assert_eq!(api.get(&at("/config")).await["db.password"], "pw");
-    let details = api
-        .until(name, |details| details["tasks"][0]["state"] == "PAUSED")
-        .await;
+    let details = api.until(name, |details| details["tasks"][0]["state"] == "PAUSED").await;
     assert_eq!(details["config"]["db.password"], "[hidden]");
 
     assert_eq!(status("PUT", &at("/resume"), none()).await, 202);
@@ -73,19 +63,13 @@ async fn a_connector_goes_through_its_whole_lifecycle() {
     assert_eq!(api.get(&at("/status")).await["tasks"], json!([]));
     assert_eq!(status("PUT", &at("/resume"), none()).await, 202);
     let third = values(&consume(&bench.client, "t", 3).await).remove(2);
-    assert_eq!(
-        serde_json::from_str::<Value>(&third).unwrap()["payload"],
-        "二"
-    );
+    assert_eq!(serde_json::from_str::<Value>(&third).unwrap()["payload"], "二");
     assert_eq!(status("PUT", &at("/stop"), none()).await, 204);
     assert_eq!(status("DELETE", &at("/offsets"), none()).await, 200);
     assert_eq!(api.get(&at("/offsets")).await, json!({"offsets": []}));
 
     assert_eq!(status("PUT", &at("/topics/reset"), none()).await, 202);
-    assert_eq!(
-        api.get(&at("/topics")).await,
-        json!({"a b/c": {"topics": []}})
-    );
+    assert_eq!(api.get(&at("/topics")).await, json!({"a b/c": {"topics": []}}));
     assert_eq!(status("POST", &at("/tasks/7/restart"), none()).await, 404);
     assert_eq!(status("DELETE", &at(""), none()).await, 204);
     assert_eq!(status("DELETE", &at(""), none()).await, 404);
@@ -98,11 +82,7 @@ async fn a_sinks_offsets_can_be_moved_and_reset_once_it_is_stopped() {
     let bench = Bench::start(Node::builder()).await;
     let api = &bench.api;
     bench.produce("t", &["a", "b"]).await;
-    api.put(
-        "s",
-        json!({"connector.class": "FileStreamSink", "topics": "t", "file": "out"}),
-    )
-    .await;
+    api.put("s", json!({"connector.class": "FileStreamSink", "topics": "t", "file": "out"})).await;
     let partition = json!({"kafka_topic": "t", "kafka_partition": 0});
     let changes = [
         ("PATCH", json!({"kafka_offset": 1}), "a\nb\nb\n"),
@@ -130,22 +110,10 @@ async fn the_same_configuration_writes_nothing_and_a_new_converter_restarts_the_
     bench.api.put("c", config).await;
     let patch =
         json!({"value.converter": "JsonConverter", "value.converter.schemas.enable": false});
-    assert_eq!(
-        bench
-            .api
-            .send("PATCH", "/connectors/c/config", patch)
-            .await
-            .status,
-        200
-    );
+    assert_eq!(bench.api.send("PATCH", "/connectors/c/config", patch).await.status, 200);
     let numbers = until(async || {
         let numbers = values(&consume(&bench.client, "c-0", before).await);
-        numbers
-            .last()
-            .unwrap()
-            .starts_with('"')
-            .then_some(numbers)
-            .ok_or("no JSON yet")
+        numbers.last().unwrap().starts_with('"').then_some(numbers).ok_or("no JSON yet")
     })
     .await;
     assert!(
@@ -163,11 +131,7 @@ async fn the_same_configuration_writes_nothing_and_a_new_converter_restarts_the_
             .count()
     };
     assert_eq!((count("config/c"), count("assignment/c/0")), (2, 2));
-    assert!(
-        !control
-            .iter()
-            .any(|record| text(record.key.as_ref()).starts_with("heartbeat/"))
-    );
+    assert!(!control.iter().any(|record| text(record.key.as_ref()).starts_with("heartbeat/")));
     bench.node.stop().await;
 }
 
@@ -177,11 +141,7 @@ async fn validation_reports_each_key_with_its_documentation() {
     let config = json!({"name": "n", "file": "/etc/passwd", "topic": "t"});
     let body = bench
         .api
-        .send(
-            "PUT",
-            "/connector-plugins/FileStreamSource/config/validate",
-            config,
-        )
+        .send("PUT", "/connector-plugins/FileStreamSource/config/validate", config)
         .await
         .body;
     assert_eq!(body["error_count"], 1);
@@ -192,10 +152,7 @@ async fn validation_reports_each_key_with_its_documentation() {
         .find(|one| one["value"]["name"] == "file")
         .unwrap();
     assert!(
-        file["value"]["errors"][0]
-            .as_str()
-            .unwrap()
-            .contains("odeon.connect.file.dirs"),
+        file["value"]["errors"][0].as_str().unwrap().contains("odeon.connect.file.dirs"),
         "{file}"
     );
     assert_ne!(file["definition"]["documentation"], "");
@@ -204,10 +161,8 @@ async fn validation_reports_each_key_with_its_documentation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_nodes_worker_rejects_the_settings_of_another_cluster() {
-    let started = Node::builder()
-        .set("odeon.connect.bootstrap.servers", "127.0.0.1:1")
-        .start()
-        .await;
+    let started =
+        Node::builder().set("odeon.connect.bootstrap.servers", "127.0.0.1:1").start().await;
     assert!(
         started
             .unwrap_err()
@@ -218,18 +173,15 @@ async fn a_nodes_worker_rejects_the_settings_of_another_cluster() {
 
 /// Sends raw HTTP, and returns the status.
 async fn http(bench: &Bench, head: &str, body: &str) -> u16 {
-    let mut stream = tokio::net::TcpStream::connect(bench.node.connect_rest().unwrap())
-        .await
-        .unwrap();
+    let mut stream =
+        tokio::net::TcpStream::connect(bench.node.connect_rest().unwrap()).await.unwrap();
     let length = if head.contains("content-length") {
         String::new()
     } else {
         format!("content-length: {}\r\n", body.len())
     };
-    let request = format!(
-        "{}\r\nconnection: close\r\n{length}\r\n{body}",
-        head.replace('\n', "\r\n")
-    );
+    let request =
+        format!("{}\r\nconnection: close\r\n{length}\r\n{body}", head.replace('\n', "\r\n"));
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut start = [0; 12];
     stream.read_exact(&mut start).await.unwrap();
@@ -241,33 +193,13 @@ async fn requests_that_a_web_page_could_send_and_oversized_ones_are_rejected() {
     let bench = Bench::start(Node::builder().connect_rest(0)).await;
     let post = "POST /connectors HTTP/1.1\nhost: localhost\ncontent-type:";
     for (head, body, status) in [
-        (
-            "GET /connectors HTTP/1.1\nhost: 127.0.0.1:8083".to_owned(),
-            "",
-            200,
-        ),
-        (
-            "GET /connectors HTTP/1.1\nhost: site.example".to_owned(),
-            "",
-            403,
-        ),
-        (
-            "POST /connectors/a/restart HTTP/1.1\nhost: localhost\norigin: null".to_owned(),
-            "",
-            403,
-        ),
+        ("GET /connectors HTTP/1.1\nhost: 127.0.0.1:8083".to_owned(), "", 200),
+        ("GET /connectors HTTP/1.1\nhost: site.example".to_owned(), "", 403),
+        ("POST /connectors/a/restart HTTP/1.1\nhost: localhost\norigin: null".to_owned(), "", 403),
         (format!("{post} text/plain"), "{}", 415),
         (format!("{post} application/json; charset=utf-8"), "{", 400),
-        (
-            format!("{post} application/json"),
-            &"[".repeat(100_000),
-            400,
-        ),
-        (
-            format!("{post} application/json\ncontent-length: 524289"),
-            "",
-            413,
-        ),
+        (format!("{post} application/json"), &"[".repeat(100_000), 400),
+        (format!("{post} application/json\ncontent-length: 524289"), "", 413),
     ] {
         assert_eq!(http(&bench, &head, body).await, status, "{head}");
     }
@@ -276,43 +208,20 @@ async fn requests_that_a_web_page_could_send_and_oversized_ones_are_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_are_checked_and_required_beyond_loopback() {
-    let open = Node::builder()
-        .set("odeon.connect.listeners", "http://0.0.0.0:0")
-        .start()
-        .await;
-    assert!(
-        open.unwrap_err()
-            .to_string()
-            .contains("odeon.connect.rest.credentials.file")
-    );
+    let open = Node::builder().set("odeon.connect.listeners", "http://0.0.0.0:0").start().await;
+    assert!(open.unwrap_err().to_string().contains("odeon.connect.rest.credentials.file"));
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "ops:pw\n").unwrap();
-    let builder = Node::builder().connect_rest(0).set(
-        "odeon.connect.rest.credentials.file",
-        file.path().to_str().unwrap(),
-    );
-    let exposed = (Node::builder().set("odeon.connect.listeners", "http://0.0.0.0:0")).set(
-        "odeon.connect.rest.credentials.file",
-        file.path().to_str().unwrap(),
-    );
-    assert!(
-        exposed
-            .start()
-            .await
-            .unwrap_err()
-            .to_string()
-            .contains("needs TLS")
-    );
+    let builder = Node::builder()
+        .connect_rest(0)
+        .set("odeon.connect.rest.credentials.file", file.path().to_str().unwrap());
+    let exposed = (Node::builder().set("odeon.connect.listeners", "http://0.0.0.0:0"))
+        .set("odeon.connect.rest.credentials.file", file.path().to_str().unwrap());
+    assert!(exposed.start().await.unwrap_err().to_string().contains("needs TLS"));
     let bench = Bench::start(builder).await;
     let get = "GET /connectors HTTP/1.1\nhost: connect.example";
     assert_eq!(http(&bench, get, "").await, 401);
-    assert_eq!(
-        http(&bench, &format!("{get}\nauthorization: Basic b3BzOng="), "").await,
-        401
-    );
-    assert_eq!(
-        http(&bench, &format!("{get}\nauthorization: Basic b3BzOnB3"), "").await,
-        200
-    );
+    assert_eq!(http(&bench, &format!("{get}\nauthorization: Basic b3BzOng="), "").await, 401);
+    assert_eq!(http(&bench, &format!("{get}\nauthorization: Basic b3BzOnB3"), "").await, 200);
     bench.node.stop().await;
 }

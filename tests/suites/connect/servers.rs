@@ -18,11 +18,8 @@ impl Source for Remote {
     type Config = Self;
 
     async fn check(config: Self, task: &TaskContext) -> Vec<ConfigError> {
-        let message = format!(
-            "{} cannot log in with {}",
-            task.connector(),
-            config.password.expose()
-        );
+        let message =
+            format!("{} cannot log in with {}", task.connector(), config.password.expose());
         let errors =
             (!SERVER_IS_UP.load(Ordering::SeqCst)).then(|| ConfigError::new("password", message));
         errors.into_iter().collect()
@@ -47,30 +44,17 @@ async fn only_a_new_or_changed_configuration_needs_its_server() {
     let config = json!({"connector.class": "Remote", "password": "first-secret"});
     let rejected = put(config.clone()).await;
     assert_eq!(rejected.status, 400);
-    assert!(
-        rejected.body["message"]
-            .as_str()
-            .unwrap()
-            .contains("a cannot log in with [hidden]")
-    );
+    assert!(rejected.body["message"].as_str().unwrap().contains("a cannot log in with [hidden]"));
 
     SERVER_IS_UP.store(true, Ordering::SeqCst);
     assert_eq!(put(config.clone()).await.status, 201);
-    let details = bench
-        .api
-        .until("a", |details| !details["tasks"][0]["progress"].is_null())
-        .await;
+    let details = bench.api.until("a", |details| !details["tasks"][0]["progress"].is_null()).await;
     assert_eq!(details["tasks"][0]["progress"], "snapshot of orders");
     assert_eq!(details["tasks"][0]["problems"][0], "users is left out");
 
     SERVER_IS_UP.store(false, Ordering::SeqCst);
     assert_eq!(put(config).await.status, 200);
-    bench
-        .api
-        .until("a", |details| {
-            details["tasks"][0]["counts"] == json!({"zero dates": 2})
-        })
-        .await;
+    bench.api.until("a", |details| details["tasks"][0]["counts"] == json!({"zero dates": 2})).await;
     let mut changed = json!({"connector.class": "Remote", "password": "second-secret"});
     assert_eq!(put(changed.clone()).await.status, 400);
     changed["odeon.validate.connection"] = json!(false);

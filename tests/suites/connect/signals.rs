@@ -45,57 +45,32 @@ impl Source for Echo {
 async fn each_signal_takes_effect_once_across_failures_and_stops() {
     let builder = Node::builder().plugin(counter());
     let bench = Bench::start(builder.plugin(Plugin::source::<Echo>())).await;
-    let (api, producer) = (
-        &bench.api,
-        bench.client.producer(Default::default()).unwrap(),
-    );
+    let (api, producer) = (&bench.api, bench.client.producer(Default::default()).unwrap());
     let post = async |value: Value| api.send("POST", "/connectors/e/signals", value).await;
     let produce = async |key: &'static str, value: &'static str| {
-        producer
-            .send(Record::to("signals").key(key).value(value))
-            .await
-            .unwrap();
+        producer.send(Record::to("signals").key(key).value(value)).await.unwrap();
     };
     produce("other", "9").await;
     produce("mine", "1").await;
-    api.put(
-        "e",
-        json!({"connector.class": "Echo", "password": "hunter2"}),
-    )
-    .await;
+    api.put("e", json!({"connector.class": "Echo", "password": "hunter2"})).await;
     consume(&bench.client, "echo", 1).await;
     assert_eq!(post(json!(2)).await.body["state"], "accepted");
     let rejected = post(json!(0)).await;
-    assert_eq!(
-        rejected.body["message"],
-        "Connector e rejected the signal: no table for [hidden]"
-    );
+    assert_eq!(rejected.body["message"], "Connector e rejected the signal: no table for [hidden]");
     assert_eq!(post(json!("x".repeat(70_000))).await.status, 413);
-    api.until_task("e", |task| task["counts"]["rejected signals"] == 1)
-        .await;
+    api.until_task("e", |task| task["counts"]["rejected signals"] == 1).await;
 
     api.send("PUT", "/connectors/e/stop", Value::Null).await;
-    api.until("e", |details| details["tasks"] == json!([]))
-        .await;
+    api.until("e", |details| details["tasks"] == json!([])).await;
     let queued = post(json!(3)).await;
     assert_eq!(queued.status, 202);
     api.send("PUT", "/connectors/e/resume", Value::Null).await;
-    api.until("e", |details| details["signals"][2]["state"] == "accepted")
-        .await;
+    api.until("e", |details| details["signals"][2]["state"] == "accepted").await;
     produce("mine", "4").await;
-    assert_eq!(
-        values(&consume(&bench.client, "echo", 4).await),
-        ["1", "2", "3", "4"]
-    );
+    assert_eq!(values(&consume(&bench.client, "echo", 4).await), ["1", "2", "3", "4"]);
 
     // Later versions must still read these.
-    let topic_id = bench
-        .client
-        .topic("signals", false)
-        .await
-        .unwrap()
-        .id
-        .to_string();
+    let topic_id = bench.client.topic("signals", false).await.unwrap().id.to_string();
     let stored = json!([
         {"partition": {"odeon.signals": "rest"}, "offset": {"id": queued.body["id"]}},
         {

@@ -37,8 +37,7 @@ impl Sink for Slow {
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> odeon_connect::Result<()> {
-        self.pending
-            .extend(records.iter().map(|record| record.original().offset));
+        self.pending.extend(records.iter().map(|record| record.original().offset));
         if !self.buffers {
             self.write().await;
         }

@@ -47,32 +47,18 @@ impl Source for Unruly {
 
 pub(super) async fn task_actor(node: &Node, name: &str) -> SupervisionNode {
     let mut at = node.supervisor().tree(100, TIMEOUT).await.unwrap();
-    for step in [
-        "Edge",
-        "Connect",
-        "Tasks",
-        &format!("ConnectorWorker {name}"),
-    ] {
-        at = at
-            .children
-            .into_iter()
-            .find(|child| *child.name == *step)
-            .expect(step);
+    for step in ["Edge", "Connect", "Tasks", &format!("ConnectorWorker {name}")] {
+        at = at.children.into_iter().find(|child| *child.name == *step).expect(step);
     }
     at
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connectors_that_panic_block_spin_or_hang_fail_alone_and_say_why() {
-    let bench = Bench::start(
-        Node::builder()
-            .plugin(counter())
-            .plugin(Plugin::source::<Unruly>()),
-    )
-    .await;
+    let bench =
+        Bench::start(Node::builder().plugin(counter()).plugin(Plugin::source::<Unruly>())).await;
     let api = &bench.api;
-    api.put("healthy", json!({"connector.class": "Counter"}))
-        .await;
+    api.put("healthy", json!({"connector.class": "Counter"})).await;
     let config = |fault: &str| {
         // Printing a backtrace can take seconds, and must not count as a blocked call.
         let timeout_ms = if fault == "panic" { 60_000 } else { 500 };
@@ -82,11 +68,7 @@ async fn connectors_that_panic_block_spin_or_hang_fail_alone_and_say_why() {
         })
     };
     let cases = [
-        (
-            "panic",
-            "in poll (gave up after 10 crashes in a row)",
-            false,
-        ),
+        ("panic", "in poll (gave up after 10 crashes in a row)", false),
         ("block", "the connector has blocked 3 threads", false),
         ("spin", "the connector has blocked 3 threads", false),
         ("hang", "poll did not return within 500 ms", true),
@@ -98,20 +80,13 @@ async fn connectors_that_panic_block_spin_or_hang_fail_alone_and_say_why() {
     for (fault, trace, is_retrying) in cases {
         let is_final = |task: &Value| {
             task["retrying"] == is_retrying
-                && task["trace"]
-                    .as_str()
-                    .is_some_and(|text| text.contains(trace))
+                && task["trace"].as_str().is_some_and(|text| text.contains(trace))
         };
         assert_eq!(api.until_task(fault, is_final).await["state"], "FAILED");
     }
-    let rejected = api
-        .send("PUT", "/connectors/v/config", config("validate"))
-        .await;
+    let rejected = api.send("PUT", "/connectors/v/config", config("validate")).await;
     assert!(
-        rejected.body["message"]
-            .as_str()
-            .unwrap()
-            .contains("panicked while it validated"),
+        rejected.body["message"].as_str().unwrap().contains("panicked while it validated"),
         "{}",
         rejected.body
     );
@@ -126,18 +101,13 @@ async fn connectors_that_panic_block_spin_or_hang_fail_alone_and_say_why() {
 
     RELEASED.store(true, Ordering::Relaxed);
     let restarted = api
-        .send(
-            "POST",
-            "/connectors/panic/restart?includeTasks=true&onlyFailed=true",
-            Value::Null,
-        )
+        .send("POST", "/connectors/panic/restart?includeTasks=true&onlyFailed=true", Value::Null)
         .await;
     assert_eq!(
         (restarted.status, &restarted.body["tasks"][0]["state"]),
         (202, &json!("RESTARTING"))
     );
-    api.until_task("panic", |task| task["state"] == "RUNNING")
-        .await;
+    api.until_task("panic", |task| task["state"] == "RUNNING").await;
     bench.node.stop().await;
 }
 
@@ -180,10 +150,7 @@ async fn a_sink_that_cannot_write_stays_failed_commits_nothing_and_resumes_by_it
             json!({"connector.class": "Outage", "topics": "t", "errors.retry.delay.max.ms": 100}),
         )
         .await;
-    bench
-        .api
-        .until_task("s", |task| task["state"] == "FAILED")
-        .await;
+    bench.api.until_task("s", |task| task["state"] == "FAILED").await;
     let is_retried = |details: &Value| {
         let task = &details["tasks"][0];
         assert_eq!(
@@ -196,9 +163,7 @@ async fn a_sink_that_cannot_write_stays_failed_commits_nothing_and_resumes_by_it
     IS_DOWN.store(false, Ordering::Relaxed);
     let details = bench
         .api
-        .until("s", |details| {
-            details["lag"] == 0 && details["tasks"][0]["state"] == "RUNNING"
-        })
+        .until("s", |details| details["lag"] == 0 && details["tasks"][0]["state"] == "RUNNING")
         .await;
     assert_eq!(details["tasks"][0]["last_error"], "connection refused");
     bench.node.stop().await;
@@ -207,10 +172,7 @@ async fn a_sink_that_cannot_write_stays_failed_commits_nothing_and_resumes_by_it
 #[tokio::test(flavor = "multi_thread")]
 async fn killing_any_of_connects_actors_loses_and_repeats_nothing() {
     let bench = Bench::start(Node::builder().plugin(counter())).await;
-    bench
-        .api
-        .put("c", json!({"connector.class": "Counter"}))
-        .await;
+    bench.api.put("c", json!({"connector.class": "Counter"})).await;
     let mut written = assert_counts(&bench.client, "c-0", 2).await;
     for actor in ["/Tasks/ConnectorWorker c-0", "/Membership", "/Tasks", ""] {
         let path = format!("Edge/Connect{actor}");

@@ -6,10 +6,7 @@ const CONTROL: &str = "odeon-connect-connect-cluster";
 
 async fn start() -> Bench {
     let bench = Bench::start(Node::builder().plugin(counter())).await;
-    bench
-        .api
-        .put("c", json!({"connector.class": "Counter"}))
-        .await;
+    bench.api.put("c", json!({"connector.class": "Counter"})).await;
     assert_counts(&bench.client, "c-0", 1).await;
     bench
 }
@@ -17,14 +14,8 @@ async fn start() -> Bench {
 /// Writes a value that is not JSON, and returns how an error names the record.
 async fn damage(bench: &Bench, topic: &str, key: &str) -> String {
     let producer = bench.client.producer(Default::default()).unwrap();
-    let written = producer
-        .send(Record::to(topic).key(key.to_owned()).value("{"))
-        .await
-        .unwrap();
-    format!(
-        "offset {} of {topic}-{} is unreadable",
-        written.offset, written.partition
-    )
+    let written = producer.send(Record::to(topic).key(key.to_owned()).value("{")).await.unwrap();
+    format!("offset {} of {topic}-{} is unreadable", written.offset, written.partition)
 }
 
 async fn until_failed(api: &Api, name: &str, record: &str) {
@@ -38,9 +29,7 @@ async fn until_failed(api: &Api, name: &str, record: &str) {
 }
 
 async fn change(api: &Api, method: &str, route: &str, body: Value) {
-    let response = api
-        .send(method, &format!("/connectors/c/{route}"), body)
-        .await;
+    let response = api.send(method, &format!("/connectors/c/{route}"), body).await;
     assert!(response.status < 300, "{route}: {}", response.body);
 }
 
@@ -53,17 +42,11 @@ async fn an_unreadable_position_fails_only_its_connector_until_it_is_altered_or_
     let altered = json!([{"partition": {"task": 0}, "offset": {"next": 1_000_000}}]);
     for (method, offsets) in [("PATCH", altered), ("DELETE", json!([]))] {
         change(api, "PUT", "stop", Value::Null).await;
-        api.until("c", |details| details["tasks"] == json!([]))
-            .await;
+        api.until("c", |details| details["tasks"] == json!([])).await;
         let record = damage(&bench, "connect-offsets", r#"["c",{"task":0}]"#).await;
         change(api, "PUT", "resume", Value::Null).await;
         until_failed(api, "c", &record).await;
-        assert_eq!(
-            api.send("GET", "/connectors/c/offsets", Value::Null)
-                .await
-                .status,
-            500
-        );
+        assert_eq!(api.send("GET", "/connectors/c/offsets", Value::Null).await.status, 500);
 
         change(api, "PUT", "stop", Value::Null).await;
         change(api, method, "offsets", json!({"offsets": offsets})).await;
@@ -78,10 +61,8 @@ async fn only_an_unreadable_configuration_or_target_needs_an_operator() {
     let bench = start().await;
     let api = &bench.api;
     let config = api.get("/connectors/c/config").await;
-    for (key, route, body) in [
-        ("config/c", "config", config),
-        ("target/c", "resume", Value::Null),
-    ] {
+    for (key, route, body) in [("config/c", "config", config), ("target/c", "resume", Value::Null)]
+    {
         let record = damage(&bench, CONTROL, key).await;
         until_failed(api, "c", &record).await;
         for method in ["GET", "PATCH"] {
@@ -108,10 +89,7 @@ async fn a_connector_without_a_readable_configuration_exists_and_keeps_its_targe
         until_failed(api, name, &record).await;
     }
     let metrics = api.0.task_metrics();
-    assert_eq!(
-        metrics.iter().filter(|task| task.state == "FAILED").count(),
-        2
-    );
+    assert_eq!(metrics.iter().filter(|task| task.state == "FAILED").count(), 2);
     let config = json!({"connector.class": "Counter"});
     let new = json!({"name": "stopped", "config": config});
     for (method, path, body, status) in [

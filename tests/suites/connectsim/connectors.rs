@@ -92,11 +92,7 @@ impl Context {
 
 pub fn plugins(world: &Arc<World>, worker: &str, mode: watch::Receiver<Mode>) -> Vec<Plugin> {
     let (world, worker) = (Arc::clone(world), worker.to_owned());
-    let context = Context {
-        world,
-        worker,
-        mode,
-    };
+    let context = Context { world, worker, mode };
     vec![
         Plugin::source_actor("Numbers", Numbers(context.clone())).max_tasks(4),
         Plugin::sink_actor("Store", Store(context)),
@@ -125,8 +121,7 @@ impl Actor for Numbers {
         let inputs =
             (0..INPUTS).filter(|input| input % u64::from(task.count()) == u64::from(task.index()));
         let next = |input| {
-            task.position(&json!({"input": input}))
-                .map_or(0, |at| at["next"].as_u64().unwrap())
+            task.position(&json!({"input": input})).map_or(0, |at| at["next"].as_u64().unwrap())
         };
         Ok(inputs.map(|input| (input, next(input))).collect())
     }
@@ -196,10 +191,8 @@ impl Actor for Store {
                 reply.send(Ok(()));
             }
             SinkMessage::Flush(offsets, reply) => {
-                let flushed: Offsets = offsets
-                    .into_iter()
-                    .filter(|_| world.rng.below(3) > 0)
-                    .collect();
+                let flushed: Offsets =
+                    offsets.into_iter().filter(|_| world.rng.below(3) > 0).collect();
                 for input in flushed.keys().map(|partition| partition.partition) {
                     let numbers = buffers.remove(&input).unwrap_or_default();
                     world
@@ -212,9 +205,7 @@ impl Actor for Store {
             }
             SinkMessage::Revoked(partitions, reply) => {
                 buffers.retain(|input, _| {
-                    partitions
-                        .iter()
-                        .all(|partition| partition.partition != *input)
+                    partitions.iter().all(|partition| partition.partition != *input)
                 });
                 reply.send(Ok(()));
             }

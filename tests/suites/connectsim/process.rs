@@ -28,9 +28,7 @@ impl Process {
         };
         let properties = [("group.id", "sim"), ("value.converter", "StringConverter")];
         let config = WorkerConfig::new(
-            &properties
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .into(),
+            &properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
             &[],
         )
         .unwrap();

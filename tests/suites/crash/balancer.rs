@@ -44,10 +44,7 @@ fn until(bootstrap: &str, what: &str, holds: impl Fn(&[Value]) -> bool) -> Vec<V
     let begun = Instant::now();
     let check = || {
         std::thread::sleep(INTERVAL);
-        let (status, nodes) = (
-            says(bootstrap, &["cluster", "balancer"])?,
-            nodes(bootstrap)?,
-        );
+        let (status, nodes) = (says(bootstrap, &["cluster", "balancer"])?, nodes(bootstrap)?);
         let is_idle = status["moves"] == serde_json::json!([]) && status["planned"] == 0;
         let state = format!("{status} {nodes:?}");
         (is_idle && holds(&nodes)).then_some(nodes).ok_or(state)
@@ -55,28 +52,16 @@ fn until(bootstrap: &str, what: &str, holds: impl Fn(&[Value]) -> bool) -> Vec<V
     let nodes =
         odeon_launcher::poll(TIMEOUT, check).unwrap_or_else(|state| panic!("{what}: {state}"));
     let counts = Vec::from_iter((1..=6).map(|id| replicas(&nodes, id)));
-    eprintln!(
-        "{what} after {:?}; replicas by node: {counts:?}",
-        begun.elapsed()
-    );
+    eprintln!("{what} after {:?}; replicas by node: {counts:?}", begun.elapsed());
     nodes
 }
 
 /// The used and the total bytes of a node's disk.
 fn space(node: &NodeProcess) -> (u64, u64) {
-    let output = Command::new("stat")
-        .args(["-f", "-c", "%a %b %S"])
-        .arg(node.data())
-        .output();
+    let output = Command::new("stat").args(["-f", "-c", "%a %b %S"]).arg(node.data()).output();
     let text = String::from_utf8(output.unwrap().stdout).unwrap();
-    let numbers = Vec::from_iter(
-        text.split_whitespace()
-            .map(|one| one.parse::<u64>().unwrap()),
-    );
-    (
-        (numbers[1] - numbers[0]) * numbers[2],
-        numbers[1] * numbers[2],
-    )
+    let numbers = Vec::from_iter(text.split_whitespace().map(|one| one.parse::<u64>().unwrap()));
+    ((numbers[1] - numbers[0]) * numbers[2], numbers[1] * numbers[2])
 }
 
 fn used_percent(node: &NodeProcess) -> u64 {
@@ -87,10 +72,7 @@ fn used_percent(node: &NodeProcess) -> u64 {
 #[test]
 #[ignore = "needs root, and installs librdkafka for Python: cargo xtask balancer"]
 fn five_nodes_replace_a_lost_one_fill_a_new_one_and_relieve_a_disk_without_loss() {
-    let surroundings = Surroundings {
-        network: false,
-        volume: Volume::Small(128),
-    };
+    let surroundings = Surroundings { network: false, volume: Volume::Small(128) };
     let mut cluster =
         ClusterProcess::start_in(surroundings, 5, &SETTINGS).expect("mounting needs root");
     let shape = Shape {
@@ -109,9 +91,7 @@ fn five_nodes_replace_a_lost_one_fill_a_new_one_and_relieve_a_disk_without_loss(
     let all = total(&until(&bootstrap, "the cluster is settled", |_| true));
 
     // The active controller's node is lost, so the Balancer moves too.
-    let lost = cluster.says(&["cluster", "status"])["quorum"]["leader"]
-        .as_i64()
-        .unwrap() as i32;
+    let lost = cluster.says(&["cluster", "status"])["quorum"]["leader"].as_i64().unwrap() as i32;
     cluster.node(lost).kill();
     until(&bootstrap, "the lost node is replaced", |nodes| {
         replicas(nodes, lost) == 0 && total(nodes) == all
@@ -119,33 +99,21 @@ fn five_nodes_replace_a_lost_one_fill_a_new_one_and_relieve_a_disk_without_loss(
 
     let mut joined = NodeProcess::prepare_broker(6, cluster.nodes());
     joined.start_again();
-    until(&bootstrap, "the new node has its share", |nodes| {
-        replicas(nodes, 6) >= all / 5
-    });
+    until(&bootstrap, "the new node has its share", |nodes| replicas(nodes, 6) >= all / 5);
 
     let full = &*cluster.node(lost % 5 + 1);
     let (used, capacity) = space(full);
-    fs::write(
-        full.data().join(".ballast"),
-        vec![0; (capacity * 82 / 100 - used) as usize],
-    )
-    .unwrap();
+    fs::write(full.data().join(".ballast"), vec![0; (capacity * 82 / 100 - used) as usize])
+        .unwrap();
     let is_relieved =
         |nodes: &[Value]| replicas(nodes, full.id()) < all / 5 && used_percent(full) < 80;
     until(&bootstrap, "the full disk is relieved", is_relieved);
-    eprintln!(
-        "the disk of node {} is {} % full",
-        full.id(),
-        used_percent(full)
-    );
+    eprintln!("the disk of node {} is {} % full", full.id(), used_percent(full));
 
     let is_at_rest = || {
         let before = cluster.says(&["topic", "describe", "kills"]);
         let moves = || {
-            cluster
-                .nodes()
-                .iter()
-                .map(|node| node.log().matches("the Balancer started").count())
+            cluster.nodes().iter().map(|node| node.log().matches("the Balancer started").count())
         };
         let started: usize = moves().sum();
         std::thread::sleep(INTERVAL * 10);
@@ -157,9 +125,7 @@ fn five_nodes_replace_a_lost_one_fill_a_new_one_and_relieve_a_disk_without_loss(
         (moves().sum::<usize>() == started && lists(&before) == lists(&after)).then_some(started)
     };
     // The other nodes may still even out what the relief gave them.
-    let started = (0..3)
-        .find_map(|_| is_at_rest())
-        .expect("replicas keep moving");
+    let started = (0..3).find_map(|_| is_at_rest()).expect("replicas keep moving");
     assert_eq!(is_at_rest(), Some(started), "replicas move again");
     assert_eq!(total(&nodes(&bootstrap).unwrap()), all);
     eprintln!("{started} moves: {}", load.finish());

@@ -24,10 +24,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("log.flush.offset.checkpoint.interval.ms", "700"),
 ];
 
-const ALL: Surroundings = Surroundings {
-    network: true,
-    volume: Volume::Small(96),
-};
+const ALL: Surroundings = Surroundings { network: true, volume: Volume::Small(96) };
 
 /// What is done to a node, or to all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,10 +80,7 @@ struct Chaos {
 #[test]
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
-    let (rounds, seed) = (
-        number("ODEON_CHAOS_ROUNDS", 4),
-        number("ODEON_CHAOS_SEED", 1),
-    );
+    let (rounds, seed) = (number("ODEON_CHAOS_ROUNDS", 4), number("ODEON_CHAOS_SEED", 1));
     let wanted = match number("ODEON_CHAOS_ALL", 0) {
         0 => Surroundings::SHARED,
         _ => ALL,
@@ -117,12 +111,7 @@ fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
         }
         None => Load::start(&cluster.bootstrap(), shape),
     };
-    let mut chaos = Chaos {
-        cluster,
-        surroundings,
-        rng,
-        tally: Tally::default(),
-    };
+    let mut chaos = Chaos { cluster, surroundings, rng, tally: Tally::default() };
     let mut acked = 0;
     while chaos.tally.rounds < rounds {
         acked_beyond(&mut load, acked, || chaos.revive());
@@ -153,10 +142,7 @@ fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
     }
     let report = load.finish();
     let tally = &chaos.tally;
-    eprintln!(
-        "{tally:?} in {:?}, seed {seed}, left out {left_out:?}: {report}",
-        begun.elapsed()
-    );
+    eprintln!("{tally:?} in {:?}, seed {seed}, left out {left_out:?}: {report}", begun.elapsed());
     for node in chaos.cluster.nodes() {
         let (id, log) = (node.id(), node.log());
         assert!(!log.contains("panicked"), "node {id} panicked");
@@ -169,9 +155,8 @@ impl Chaos {
         if rounds < 20 && self.surroundings == Surroundings::SHARED {
             return [Kill, Pause, Stop, Blackout][(self.tally.rounds % 4) as usize];
         }
-        let all = [
-            Kill, Kill, Pause, Stop, Blackout, CutOff, CutOff, Mute, Apart, Full, Full, Storm,
-        ];
+        let all =
+            [Kill, Kill, Pause, Stop, Blackout, CutOff, CutOff, Mute, Apart, Full, Full, Storm];
         self.draw(&all)
     }
 

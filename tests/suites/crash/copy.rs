@@ -23,10 +23,8 @@ use tokio::time::sleep;
 
 use super::number;
 
-const SETTINGS: &[(&str, &str)] = &[
-    ("min.insync.replicas", "2"),
-    ("transaction.state.log.num.partitions", "4"),
-];
+const SETTINGS: &[(&str, &str)] =
+    &[("min.insync.replicas", "2"), ("transaction.state.log.num.partitions", "4")];
 const PARTITIONS: i32 = 4;
 const SOURCE: &str = "source";
 const COPIES: [(&str, GroupProtocol); 3] = [
@@ -88,18 +86,10 @@ fn a_copy_has_each_record_once_whoever_dies() {
         let copiers: Vec<JoinHandle<()>> = (0..COPIERS).map(copier).collect();
         (name, work, copiers)
     });
-    let committed = || {
-        copies
-            .each_ref()
-            .map(|(_, work, _)| work.committed.load(Ordering::Relaxed))
-    };
+    let committed = || copies.each_ref().map(|(_, work, _)| work.committed.load(Ordering::Relaxed));
     let until_more = |than: [u64; 3]| {
         let since = Instant::now();
-        while committed()
-            .iter()
-            .zip(than)
-            .any(|(now, than)| *now < than + 3)
-        {
+        while committed().iter().zip(than).any(|(now, than)| *now < than + 3) {
             let is_well = since.elapsed() < LIMIT
                 && copies
                     .iter()
@@ -138,10 +128,7 @@ fn a_copy_has_each_record_once_whoever_dies() {
             for copier in copiers {
                 copier.await.expect("a copier ends in order");
             }
-            println!(
-                "{work:?} in {:?}, seed {seed}: {records} records",
-                begun.elapsed()
-            );
+            println!("{work:?} in {:?}, seed {seed}: {records} records", begun.elapsed());
         }
         for (topic, _) in COPIES {
             check_topic(&client, topic, records).await;
@@ -170,10 +157,7 @@ async fn prepare(bootstrap: &str) -> Client {
 
 /// Writes numbers to each partition, from 0 on; how many.
 async fn write(client: Client, is_written: Arc<AtomicBool>) -> i64 {
-    let config = ProducerConfig {
-        delivery_timeout: LIMIT,
-        ..Default::default()
-    };
+    let config = ProducerConfig { delivery_timeout: LIMIT, ..Default::default() };
     let producer = client.producer(config).expect("it is valid");
     let mut number = 0;
     while !is_written.load(Ordering::Relaxed) {
@@ -260,9 +244,7 @@ impl Copier {
             transaction.enqueue(copy).await?;
         }
         let group = consumer.group_metadata()?;
-        transaction
-            .send_offsets(&group, consumer.positions())
-            .await?;
+        transaction.send_offsets(&group, consumer.positions()).await?;
         transaction.commit().await?;
         Ok(true)
     }
@@ -306,10 +288,7 @@ async fn give_away(client: &Client) {
             });
         }
     }
-    admin
-        .reassign_partitions(&placements)
-        .await
-        .expect("they may lead");
+    admin.reassign_partitions(&placements).await.expect("they may lead");
     let all = placements.into_iter().map(|one| (one.topic, one.partition));
     let elected = admin.elect_preferred(&all.collect::<Vec<_>>()).await;
     elected.expect("the controller answers");
@@ -345,12 +324,7 @@ async fn check_topic(client: &Client, topic: &str, records: i64) {
             for record in records.expect("it can be read") {
                 let value = record.value.unwrap_or_default();
                 let value = String::from_utf8_lossy(&value);
-                assert_eq!(
-                    value,
-                    next.to_string(),
-                    "{partition} at offset {}",
-                    record.offset
-                );
+                assert_eq!(value, next.to_string(), "{partition} at offset {}", record.offset);
                 next += 1;
             }
         }

@@ -15,10 +15,7 @@ const TOPIC: &str = "cut";
 const LIMIT: Duration = Duration::from_secs(60);
 
 async fn write(client: &Client, numbers: Range<i64>) {
-    let config = ProducerConfig {
-        delivery_timeout: LIMIT,
-        ..Default::default()
-    };
+    let config = ProducerConfig { delivery_timeout: LIMIT, ..Default::default() };
     let producer = client.producer(config).expect("it is valid");
     for number in numbers {
         let record = Record::to(TOPIC).value(number.to_string());
@@ -56,18 +53,11 @@ fn a_consumer_reads_what_is_written_where_the_log_was_cut() {
         let client = client.expect("the nodes serve");
         let topic = NewTopic {
             assignment: vec![(0, vec![2, 3])],
-            configs: vec![(
-                "unclean.leader.election.enable".to_owned(),
-                "true".to_owned(),
-            )],
+            configs: vec![("unclean.leader.election.enable".to_owned(), "true".to_owned())],
             ..NewTopic::named(TOPIC)
         };
         let created = client.admin().create_topics(&[topic], false).await;
-        created
-            .expect("an answer")
-            .remove(0)
-            .1
-            .expect("it is created");
+        created.expect("an answer").remove(0).1.expect("it is created");
         let mut consumer = client.consumer(ConsumerConfig::default());
         let partition = TopicPartition::new(TOPIC, 0);
         consumer.assign([(partition, Start::Find(OffsetSpec::Earliest))]);

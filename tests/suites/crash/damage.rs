@@ -32,15 +32,9 @@ impl Text {
     fn new(bootstrap: String) -> Self {
         let manual = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs"));
         let manual = Backup::take(&RealDisk, manual).unwrap();
-        let pages = manual
-            .files()
-            .filter_map(|(_, bytes)| str::from_utf8(bytes).ok());
+        let pages = manual.files().filter_map(|(_, bytes)| str::from_utf8(bytes).ok());
         let lines = pages.flat_map(str::lines).filter(|line| !line.is_empty());
-        Self {
-            bootstrap,
-            lines: lines.map(str::to_owned).collect(),
-            sent: Vec::new(),
-        }
+        Self { bootstrap, lines: lines.map(str::to_owned).collect(), sent: Vec::new() }
     }
 
     fn kcat(&self, arguments: &str) -> Command {
@@ -96,15 +90,8 @@ fn snapshot(node: &NodeProcess) -> Backup {
 fn segments(node: &NodeProcess, partition: usize) -> Option<Vec<u8>> {
     let directory = node.data().join(format!("{TOPIC}-{partition}"));
     let copy = Backup::take(&RealDisk, &directory).ok()?;
-    let segments = copy
-        .files()
-        .filter(|(path, _)| path.extension() == Some("log".as_ref()));
-    Some(
-        segments
-            .map(|(_, bytes)| bytes)
-            .collect::<Vec<_>>()
-            .concat(),
-    )
+    let segments = copy.files().filter(|(path, _)| path.extension() == Some("log".as_ref()));
+    Some(segments.map(|(_, bytes)| bytes).collect::<Vec<_>>().concat())
 }
 
 fn until_repaired(cluster: &ClusterProcess) {
@@ -113,10 +100,7 @@ fn until_repaired(cluster: &ClusterProcess) {
         loop {
             let replicas = cluster.nodes().iter().map(|node| segments(node, partition));
             let replicas: Vec<_> = replicas.collect();
-            if replicas
-                .iter()
-                .all(|bytes| bytes.is_some() && *bytes == replicas[0])
-            {
+            if replicas.iter().all(|bytes| bytes.is_some() && *bytes == replicas[0]) {
                 break;
             }
             assert!(
@@ -146,13 +130,7 @@ fn damage_to_one_node_at_a_time_loses_no_acknowledged_record() {
     let mut cluster = ClusterProcess::start_with_defaults(3);
     let partitions = format!("--partitions={PARTITIONS}");
     cluster.until_healthy();
-    cluster.says(&[
-        "topic",
-        "create",
-        TOPIC,
-        &partitions,
-        "--config=internal.segment.bytes=30000",
-    ]);
+    cluster.says(&["topic", "create", TOPIC, &partitions, "--config=internal.segment.bytes=30000"]);
     let mut text = Text::new(cluster.bootstrap());
     finish(text.send());
     for round in 1..=number("ODEON_DAMAGE_ROUNDS", 30) {
@@ -189,8 +167,5 @@ fn damage_to_one_node_at_a_time_loses_no_acknowledged_record() {
     for node in cluster.nodes() {
         assert!(!node.log().contains("panicked"), "{}", node.log());
     }
-    eprintln!(
-        "read back all {} lines; the replicas are identical",
-        text.sent.len()
-    );
+    eprintln!("read back all {} lines; the replicas are identical", text.sent.len());
 }

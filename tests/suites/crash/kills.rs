@@ -30,10 +30,7 @@ struct Tally {
 #[test]
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
 fn sigkill_under_load_loses_and_doubles_nothing_that_was_acknowledged() {
-    let (kills, seed) = (
-        number("ODEON_CRASH_KILLS", 4),
-        number("ODEON_CRASH_SEED", 1),
-    );
+    let (kills, seed) = (number("ODEON_CRASH_KILLS", 4), number("ODEON_CRASH_SEED", 1));
     let (rng, begun) = (Rng::from_seed(seed), Instant::now());
     let mut node = NodeProcess::start(SETTINGS);
     // In a long run the reader shall see nearly all before it goes; and what it takes to count the
@@ -68,11 +65,7 @@ fn sigkill_under_load_loses_and_doubles_nothing_that_was_acknowledged() {
             tally.in_flight += u64::from(torn > torn_before);
         }
         if tally.kills.is_multiple_of(25) {
-            eprintln!(
-                "{tally:?} after {:?}: {}",
-                begun.elapsed(),
-                load.ask("status")
-            );
+            eprintln!("{tally:?} after {:?}: {}", begun.elapsed(), load.ask("status"));
         }
     }
     let waiting = Instant::now();
@@ -127,10 +120,7 @@ fn active_segment(node: &NodeProcess, index: u32) -> PathBuf {
 /// The start and the bytes of the last batch of a segment, and the offset behind it.
 fn last_batch(bytes: &[u8]) -> (usize, Bytes, i64) {
     let batches = split_batches(Bytes::copy_from_slice(bytes));
-    let (header, batch) = batches
-        .map(|batch| batch.expect("whole batches"))
-        .last()
-        .expect("one");
+    let (header, batch) = batches.map(|batch| batch.expect("whole batches")).last().expect("one");
     (bytes.len() - batch.len(), batch, header.last_offset() + 1)
 }
 
@@ -139,11 +129,7 @@ fn last_batch(bytes: &[u8]) -> (usize, Bytes, i64) {
 fn a_node_that_loses_or_doubles_acknowledged_records_is_found_out() {
     // A journal would restore the batch that this test removes.
     let mut node = NodeProcess::start(&[SETTINGS, &[("odeon.log.journal.bytes", "0")]].concat());
-    let shape = Shape {
-        partitions: 3,
-        retention_bytes: 10_000_000,
-        ..Shape::ONE_NODE
-    };
+    let shape = Shape { partitions: 3, retention_bytes: 10_000_000, ..Shape::ONE_NODE };
     let mut load = Load::start(&node.address().to_string(), shape);
     while load.count("acked") < 600 {
         sleep(Duration::from_millis(20));
@@ -169,10 +155,7 @@ fn a_node_that_loses_or_doubles_acknowledged_records_is_found_out() {
         let mut texts = faults.iter().filter_map(|fault| fault.as_str());
         texts.any(|text| text.starts_with(partition) && text.contains(what))
     };
-    assert!(
-        found("0/", "was acknowledged, the end is there"),
-        "{report}"
-    );
+    assert!(found("0/", "was acknowledged, the end is there"), "{report}");
     assert!(found("1/", "is there twice"), "{report}");
     assert!(!found("2/", ""), "{report}");
 }

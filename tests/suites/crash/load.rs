@@ -79,19 +79,13 @@ impl Load {
     pub(super) fn script(name: &str, shape: &Value) -> Self {
         let scripts = concat!(env!("CARGO_MANIFEST_DIR"), "/suites/crash");
         let mut command = Command::new(python());
-        command
-            .arg(Path::new(scripts).join(name))
-            .arg(shape.to_string());
+        command.arg(Path::new(scripts).join(name)).arg(shape.to_string());
         command.env("PYTHONDONTWRITEBYTECODE", "1");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("Python runs");
         let commands = child.stdin.take().expect("it is piped");
         let answers = BufReader::new(child.stdout.take().expect("it is piped"));
-        let mut load = Self {
-            _child: child.into(),
-            commands,
-            answers,
-        };
+        let mut load = Self { _child: child.into(), commands, answers };
         load.ask("status");
         load
     }
@@ -116,9 +110,7 @@ impl Load {
 
     /// A count of the load's.
     pub(super) fn count(&mut self, name: &str) -> u64 {
-        self.ask("status")[name]
-            .as_u64()
-            .expect("counts are numbers")
+        self.ask("status")[name].as_u64().expect("counts are numbers")
     }
 }
 
@@ -131,9 +123,7 @@ fn python() -> &'static Path {
         if std::fs::read_to_string(&done).is_ok_and(|made| made == CLIENT) {
             return python;
         }
-        run(Command::new("python3")
-            .args(["-m", "venv", "--clear"])
-            .arg(&home));
+        run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&home));
         run(Command::new(&python).args(["-m", "pip", "install", "--quiet", CLIENT]));
         std::fs::write(done, CLIENT).expect("the target directory is writable");
         python
@@ -142,8 +132,5 @@ fn python() -> &'static Path {
 
 fn run(command: &mut Command) {
     let status = command.status();
-    assert!(
-        status.as_ref().is_ok_and(|status| status.success()),
-        "{command:?}: {status:?}"
-    );
+    assert!(status.as_ref().is_ok_and(|status| status.success()), "{command:?}: {status:?}");
 }

@@ -114,13 +114,8 @@ impl Run {
         let log = self.manager().create(&partition(index), id, config());
         let log = log.map_err(|error| format!("log: {error}"))?;
         log.set_config(config());
-        let lease = Lease {
-            leader_epoch: self.epoch,
-            incarnation: 0,
-        };
-        let writer = log
-            .take_lease(lease)
-            .map_err(|error| format!("log: {error}"))?;
+        let lease = Lease { leader_epoch: self.epoch, incarnation: 0 };
+        let writer = log.take_lease(lease).map_err(|error| format!("log: {error}"))?;
         self.open.insert(index, Open { log, writer });
         Ok(())
     }
@@ -133,9 +128,7 @@ impl Run {
             self.stamp += 1;
             let mut builder = BatchBuilder::new().producer(42, 0, known.end as i32);
             for _ in 0..count {
-                builder
-                    .push(self.stamp, None, Some(b"value"), &[])
-                    .expect("small");
+                builder.push(self.stamp, None, Some(b"value"), &[]).expect("small");
             }
             let bytes = Bytes::from(builder.build().expect("not empty"));
             let batch = PreparedBatch::from_trusted(bytes).expect("well-formed");
@@ -156,16 +149,9 @@ impl Run {
         let flushed = log.view().flushed();
         let size = log.reader().size_bytes() as i64;
         let retention_bytes = size * self.rng.below(4) as i64 / 3;
-        log.set_config(LogConfig {
-            retention_bytes,
-            ..config()
-        });
-        let done = writer
-            .apply_retention(0, Duration::ZERO, flushed)
-            .expect("the disk works");
-        writer
-            .run_deletions(Duration::ZERO)
-            .expect("the disk works");
+        log.set_config(LogConfig { retention_bytes, ..config() });
+        let done = writer.apply_retention(0, Duration::ZERO, flushed).expect("the disk works");
+        writer.run_deletions(Duration::ZERO).expect("the disk works");
         log.set_config(config());
         known.start = done.log_start;
     }
@@ -174,9 +160,7 @@ impl Run {
         self.open.remove(&index);
         let known = self.known.remove(&index).expect("it is led");
         self.gone.push(known.id);
-        self.manager()
-            .delete(&partition(index))
-            .expect("the disk works");
+        self.manager().delete(&partition(index)).expect("the disk works");
         if self.rng.below(2) == 0 {
             self.manager().run_deletions();
         }
@@ -192,9 +176,7 @@ impl Run {
             0..=9 => self.append(index)?,
             10..=15 => {
                 if let Some(job) = open.writer.sync_job().expect("the disk works") {
-                    open.writer
-                        .complete_sync(job.run())
-                        .expect("the disk works");
+                    open.writer.complete_sync(job.run()).expect("the disk works");
                 }
             }
             16 => drop(open.writer.roll().expect("the disk works")),
@@ -205,10 +187,7 @@ impl Run {
                 let span = (flushed - known.start).max(0) as u64;
                 let offset = known.start + self.rng.below(span + 1) as i64;
                 if offset <= flushed {
-                    known.start = open
-                        .writer
-                        .delete_records(offset, flushed)
-                        .expect("in range");
+                    known.start = open.writer.delete_records(offset, flushed).expect("in range");
                 }
             }
             20 => self.delete_partition(index),
@@ -237,12 +216,8 @@ impl Run {
         }
         self.manager = None;
         self.disk.power_cut(self.rng.next_u64());
-        let manager = self
-            .open_manager()
-            .map_err(|error| format!("log: {error}"))?;
-        let summary = manager
-            .load_all()
-            .map_err(|error| format!("log: {error}"))?;
+        let manager = self.open_manager().map_err(|error| format!("log: {error}"))?;
+        let summary = manager.load_all().map_err(|error| format!("log: {error}"))?;
         if let Some((partition, error)) = summary.failed.first() {
             return Err(format!("log: {partition}: {error}"));
         }
@@ -260,19 +235,12 @@ impl Run {
             };
             match log {
                 Some(log) => {
-                    known
-                        .check(&log)
-                        .map_err(|what| format!("{what} in partition {index}"))?;
+                    known.check(&log).map_err(|what| format!("{what} in partition {index}"))?;
                     let (start, end) = (log.view().log_start(), log.view().log_end());
                     let _ = write!(self.history, "{index}:{start}-{end} ");
                 }
                 None if known.acked > 0 => return Err(format!("log: partition {index} is lost")),
-                None => {
-                    *known = Known {
-                        id: known.id,
-                        ..Known::default()
-                    }
-                }
+                None => *known = Known { id: known.id, ..Known::default() },
             }
             self.lead(index)?;
         }
@@ -302,12 +270,7 @@ impl Known {
         if self.acked == 0 && start == end {
             // Before the first sync any file may outlive any other, an empty one too.
             let id = self.id;
-            *self = Self {
-                id,
-                start,
-                end,
-                ..Self::default()
-            };
+            *self = Self { id, start, end, ..Self::default() };
             return Ok(());
         }
         if end < self.acked || end > self.end {
@@ -321,10 +284,7 @@ impl Known {
             return Err(format!("log: starts at {start}, not at {}", self.start));
         }
         if start < self.checkpointed_start {
-            return Err(format!(
-                "checkpoint: starts at {start}, not {}",
-                self.checkpointed_start
-            ));
+            return Err(format!("checkpoint: starts at {start}, not {}", self.checkpointed_start));
         }
         let from = self.start.max(start).min(end);
         let found = read_from(log, from).map_err(|error| format!("log: {error}"))?;
@@ -349,11 +309,7 @@ fn read_from(log: &Log, mut offset: i64) -> Result<Vec<Batch>, Box<dyn std::erro
         for batch in split_batches(read.records) {
             let (header, bytes) = batch?;
             check_crc(&bytes)?;
-            found.push((
-                header.base_offset,
-                header.record_count,
-                header.base_timestamp,
-            ));
+            found.push((header.base_offset, header.record_count, header.base_timestamp));
         }
         offset = read.next_offset;
     }

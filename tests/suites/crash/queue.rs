@@ -60,11 +60,7 @@ fn log(mut file: &File, records: &[AcquiredRecord], time: u64) -> Vec<Outcome> {
     for acquired in records {
         let job: u64 = acquired.record.json().unwrap();
         let outcome = outcome(job, acquired.delivery_count);
-        bytes.extend_from_slice(
-            [job, outcome as u64, time]
-                .map(u64::to_le_bytes)
-                .as_flattened(),
-        );
+        bytes.extend_from_slice([job, outcome as u64, time].map(u64::to_le_bytes).as_flattened());
         outcomes.push(outcome);
     }
     file.write_all(&bytes).unwrap();
@@ -72,12 +68,8 @@ fn log(mut file: &File, records: &[AcquiredRecord], time: u64) -> Vec<Outcome> {
 }
 
 fn logs(directory: &Path, kind: &str) -> Vec<PathBuf> {
-    let paths = fs::read_dir(directory)
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    paths
-        .filter(|path| path.extension().is_some_and(|extension| extension == kind))
-        .collect()
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.extension().is_some_and(|extension| extension == kind)).collect()
 }
 
 fn entries(directory: &Path, kind: &str) -> Vec<Entry> {
@@ -85,13 +77,7 @@ fn entries(directory: &Path, kind: &str) -> Vec<Entry> {
     for path in logs(directory, kind) {
         let bytes = fs::read(path).unwrap();
         let words = bytes.as_chunks::<8>().0;
-        entries.extend(
-            words
-                .as_chunks::<3>()
-                .0
-                .iter()
-                .map(|entry| entry.map(u64::from_le_bytes)),
-        );
+        entries.extend(words.as_chunks::<3>().0.iter().map(|entry| entry.map(u64::from_le_bytes)));
     }
     entries
 }
@@ -108,13 +94,9 @@ impl Worker for Logger {
 #[tokio::test]
 #[ignore = "the worker process of the test below"]
 async fn worker() {
-    let client = Client::connect(&std::env::var("ODEON_QUEUES_BOOTSTRAP").unwrap())
-        .await
-        .unwrap();
-    let (config, id) = (
-        QueueConfig::new("workers", ["jobs"]),
-        format!("{}-{}", std::process::id(), now()),
-    );
+    let client = Client::connect(&std::env::var("ODEON_QUEUES_BOOTSTRAP").unwrap()).await.unwrap();
+    let (config, id) =
+        (QueueConfig::new("workers", ["jobs"]), format!("{}-{}", std::process::id(), now()));
     let [delivered, confirmed] = ["delivered", "confirmed"]
         .map(|kind| Arc::new(File::create(format!("{id}.{kind}")).unwrap()));
     if number("ODEON_QUEUES_WORKER", 0) == 0 {
@@ -142,25 +124,16 @@ async fn worker() {
 fn start_worker(directory: &Path, bootstrap: &str, index: usize) -> Process {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
-        .args([
-            "--ignored",
-            "--nocapture",
-            "--exact",
-            "crash::queue::worker",
-        ])
+        .args(["--ignored", "--nocapture", "--exact", "crash::queue::worker"])
         .current_dir(directory);
-    command
-        .env("ODEON_QUEUES_BOOTSTRAP", bootstrap)
-        .env("ODEON_QUEUES_WORKER", index.to_string());
+    command.env("ODEON_QUEUES_BOOTSTRAP", bootstrap).env("ODEON_QUEUES_WORKER", index.to_string());
     Process::start(&mut command, &directory.join("workers.log")).unwrap()
 }
 
 async fn produce(client: Client, jobs: Range<u64>) {
     let (producer, mut deliveries) = (client.producer(Default::default()).unwrap(), Vec::new());
     for job in jobs {
-        let record = Record::to("jobs")
-            .partition((job % PARTITIONS) as i32)
-            .value(job.to_string());
+        let record = Record::to("jobs").partition((job % PARTITIONS) as i32).value(job.to_string());
         deliveries.push(producer.enqueue(record).await.unwrap());
     }
     for delivery in deliveries {
@@ -171,10 +144,7 @@ async fn produce(client: Client, jobs: Range<u64>) {
 fn until(what: &str, interval_ms: u64, condition: impl Fn() -> bool) {
     let started = Instant::now();
     while !condition() {
-        assert!(
-            started.elapsed() < Duration::from_secs(180),
-            "timed out waiting until {what}"
-        );
+        assert!(started.elapsed() < Duration::from_secs(180), "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(interval_ms));
     }
 }
@@ -182,18 +152,11 @@ fn until(what: &str, interval_ms: u64, condition: impl Fn() -> bool) {
 #[test]
 #[ignore = "takes minutes: cargo xtask queues kills"]
 fn every_job_is_accepted_or_dead_lettered_through_kills() {
-    let (jobs, kills) = (
-        number("ODEON_QUEUES_JOBS", 20_000),
-        number("ODEON_QUEUES_KILLS", 4),
-    );
-    let (rng, runtime) = (
-        Rng::from_seed(number("ODEON_QUEUES_SEED", 1)),
-        tokio::runtime::Runtime::new().unwrap(),
-    );
-    let (mut cluster, directory) = (
-        ClusterProcess::start(3, SETTINGS),
-        tempfile::tempdir().unwrap().keep(),
-    );
+    let (jobs, kills) = (number("ODEON_QUEUES_JOBS", 20_000), number("ODEON_QUEUES_KILLS", 4));
+    let (rng, runtime) =
+        (Rng::from_seed(number("ODEON_QUEUES_SEED", 1)), tokio::runtime::Runtime::new().unwrap());
+    let (mut cluster, directory) =
+        (ClusterProcess::start(3, SETTINGS), tempfile::tempdir().unwrap().keep());
     println!("the workers' logs are in {}", directory.display());
     for line in SET_UP {
         cluster.says(&line.split_whitespace().collect::<Vec<_>>());
@@ -202,25 +165,20 @@ fn every_job_is_accepted_or_dead_lettered_through_kills() {
     let client = runtime.block_on(Client::connect(&bootstrap)).unwrap();
     let mut workers = [0, 1, 2, 3].map(|index| start_worker(&directory, &bootstrap, index));
     let deliveries = || {
-        let sizes = logs(&directory, "delivered")
-            .into_iter()
-            .map(|path| fs::metadata(path).unwrap().len());
+        let sizes =
+            logs(&directory, "delivered").into_iter().map(|path| fs::metadata(path).unwrap().len());
         sizes.sum::<u64>() / size_of::<Entry>() as u64
     };
     for kill in 0..kills {
         let target = deliveries() + 1 + rng.below(jobs / kills / 2 + 1);
-        let producing = runtime.spawn(produce(
-            client.clone(),
-            jobs * kill / kills..jobs * (kill + 1) / kills,
-        ));
+        let producing =
+            runtime.spawn(produce(client.clone(), jobs * kill / kills..jobs * (kill + 1) / kills));
         until("jobs are delivered", 10, || deliveries() >= target);
         if kill % 2 == 0 {
             cluster.node(1 + rng.below(3) as i32).kill();
         } else {
             let index = rng.below(4) as usize;
-            workers[index]
-                .stop("KILL", Duration::from_secs(30))
-                .unwrap();
+            workers[index].stop("KILL", Duration::from_secs(30)).unwrap();
             workers[index] = start_worker(&directory, &bootstrap, index);
         }
         runtime.block_on(producing).unwrap();
@@ -230,11 +188,7 @@ fn every_job_is_accepted_or_dead_lettered_through_kills() {
     let lag = || {
         let status = runtime.block_on(client.admin().group_status("workers"));
         let lags = status.unwrap().share_lags.unwrap();
-        if lags.len() as u64 == PARTITIONS {
-            lags.into_values().sum::<u64>()
-        } else {
-            jobs
-        }
+        if lags.len() as u64 == PARTITIONS { lags.into_values().sum::<u64>() } else { jobs }
     };
     while let before @ 1.. = lag() {
         until("the lag falls", 500, || lag() < before);
@@ -242,24 +196,15 @@ fn every_job_is_accepted_or_dead_lettered_through_kills() {
     for worker in &mut workers {
         worker.stop("KILL", Duration::from_secs(30)).unwrap();
     }
-    check(
-        &directory,
-        jobs as usize,
-        &runtime.block_on(dead_letters(&client)),
-    );
+    check(&directory, jobs as usize, &runtime.block_on(dead_letters(&client)));
     fs::remove_dir_all(&directory).unwrap();
 }
 
 async fn dead_letters(client: &Client) -> Vec<usize> {
-    let (mut consumer, partition) = (
-        client.consumer(Default::default()),
-        TopicPartition::new("dlq.jobs", 0),
-    );
+    let (mut consumer, partition) =
+        (client.consumer(Default::default()), TopicPartition::new("dlq.jobs", 0));
     consumer.assign([(partition.clone(), Start::At(0))]);
-    let (end, mut jobs) = (
-        consumer.end_offsets().await.unwrap()[&partition],
-        Vec::new(),
-    );
+    let (end, mut jobs) = (consumer.end_offsets().await.unwrap()[&partition], Vec::new());
     while consumer.position(&partition) < Some(end) {
         let letters = consumer.poll(Duration::from_secs(1)).await.unwrap();
         jobs.extend(letters.iter().map(|letter| letter.json::<usize>().unwrap()));
@@ -277,32 +222,17 @@ fn check(directory: &Path, jobs: usize, dead_letters: &[usize]) {
     let deliveries = entries(directory, "delivered");
     for &[job, outcome, time] in &deliveries {
         let late = time.saturating_sub(confirmed_at[job as usize]);
-        assert!(
-            late == 0,
-            "job {job} was delivered {late} µs after its acceptance was confirmed"
-        );
+        assert!(late == 0, "job {job} was delivered {late} µs after its acceptance was confirmed");
         is_finished[job as usize] |= outcome == Outcome::Accept as u64;
     }
     for &job in dead_letters {
         is_finished[job] = true;
     }
-    assert_eq!(
-        is_finished.iter().position(|is_finished| !is_finished),
-        None,
-        "a job was lost"
-    );
-    let confirmed = confirmed_at
-        .iter()
-        .filter(|time| **time != u64::MAX)
-        .count();
-    assert!(
-        confirmed > jobs / 4,
-        "only {confirmed} acceptances were confirmed"
-    );
-    let valid = dead_letters
-        .iter()
-        .filter(|job| outcome(**job as u64, 2) == Outcome::Accept)
-        .count();
+    assert_eq!(is_finished.iter().position(|is_finished| !is_finished), None, "a job was lost");
+    let confirmed = confirmed_at.iter().filter(|time| **time != u64::MAX).count();
+    assert!(confirmed > jobs / 4, "only {confirmed} acceptances were confirmed");
+    let valid =
+        dead_letters.iter().filter(|job| outcome(**job as u64, 2) == Outcome::Accept).count();
     let (deliveries, letters) = (deliveries.len(), dead_letters.len());
     println!(
         "{jobs} jobs, {deliveries} deliveries, {confirmed} confirmed, {letters} dead letters ({valid} valid)"

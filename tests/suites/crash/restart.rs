@@ -34,20 +34,14 @@ async fn die(node: &mut NodeProcess) -> RawConnection {
 }
 
 async fn describe(connection: &mut RawConnection, name: &str) -> MetadataResponseTopic {
-    let request = MetadataRequest {
-        allow_auto_topic_creation: false,
-        ..metadata_request(name)
-    };
+    let request = MetadataRequest { allow_auto_topic_creation: false, ..metadata_request(name) };
     connection.call(12, &request).await.topics.remove(0)
 }
 
 async fn epochs(connection: &mut RawConnection, name: &str) -> Vec<i32> {
     let mut partitions = describe(connection, name).await.partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
-    partitions
-        .iter()
-        .map(|partition| partition.leader_epoch)
-        .collect()
+    partitions.iter().map(|partition| partition.leader_epoch).collect()
 }
 
 async fn set_config(connection: &mut RawConnection, topic: &str, name: &str, value: &str) {
@@ -62,10 +56,8 @@ async fn set_config(connection: &mut RawConnection, topic: &str, name: &str, val
         configs: vec![config],
         ..Default::default()
     };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![resource],
-        ..Default::default()
-    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let answer = connection.call(1, &request).await;
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
@@ -77,18 +69,8 @@ async fn config(connection: &mut RawConnection, topic: &str, name: &str) -> Opti
         configuration_keys: Some(vec![name.to_owned()]),
         ..Default::default()
     };
-    let request = DescribeConfigsRequest {
-        resources: vec![resource],
-        ..Default::default()
-    };
-    connection
-        .call(4, &request)
-        .await
-        .results
-        .remove(0)
-        .configs
-        .remove(0)
-        .value
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    connection.call(4, &request).await.results.remove(0).configs.remove(0).value
 }
 
 async fn commit(connection: &mut RawConnection, topic: &str, offset: i64) {
@@ -136,10 +118,7 @@ async fn end_offset(connection: &mut RawConnection, topic: &str) -> i64 {
 }
 
 async fn producer_id(connection: &mut RawConnection) -> i64 {
-    let request = InitProducerIdRequest {
-        transactional_id: None,
-        ..Default::default()
-    };
+    let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let answer = connection.call(4, &request).await;
     assert_eq!(answer.error_code, 0, "{answer:?}");
     answer.producer_id
@@ -189,20 +168,12 @@ async fn records_and_commits_that_were_acknowledged_survive_a_kill_right_after()
         until_led(&mut connection, "orders").await;
         let sent = batch_of((4_000, 0, round as i32 * 2), &["a", "b"]);
         let done = produce(&mut connection, "orders", 0, sent.clone()).await;
-        assert_eq!(
-            (done.error_code, done.base_offset),
-            (0, round * 2),
-            "{done:?}"
-        );
+        assert_eq!((done.error_code, done.base_offset), (0, round * 2), "{done:?}");
         connection = die(&mut node).await;
         assert_eq!(end_offset(&mut connection, "orders").await, round * 2 + 2);
         // Sent again, as a client does that did not see the answer.
         let again = produce(&mut connection, "orders", 0, sent).await;
-        assert_eq!(
-            (again.error_code, again.base_offset),
-            (0, round * 2),
-            "{again:?}"
-        );
+        assert_eq!((again.error_code, again.base_offset), (0, round * 2), "{again:?}");
         find_coordinator(&mut connection, "readers").await;
         commit(&mut connection, "orders", round + 1).await;
         connection = die(&mut node).await;
@@ -227,10 +198,7 @@ async fn every_start_raises_the_leader_epochs() {
         let mut connection = connect(&node).await;
         until_led(&mut connection, "orders").await;
         let after = epochs(&mut connection, "orders").await;
-        let raised = before
-            .iter()
-            .zip(&after)
-            .all(|(before, after)| after > before);
+        let raised = before.iter().zip(&after).all(|(before, after)| after > before);
         assert!(raised && after.len() == 3, "{before:?}, then {after:?}");
         before = after;
     }
@@ -249,10 +217,7 @@ async fn a_clean_stop_waits_for_no_handover_and_the_next_start_recovers_nothing(
         let (status, _) = node.stop(signal);
         assert_eq!(status.code(), Some(0), "{signal}\n{}", node.log());
         let log = node.log();
-        assert!(
-            !log.contains("stopping before partition leadership"),
-            "{log}"
-        );
+        assert!(!log.contains("stopping before partition leadership"), "{log}");
         let logged = node.log().len();
         node.start_again();
         let log = node.log_since(logged);
@@ -269,10 +234,7 @@ async fn a_clean_stop_waits_for_no_handover_and_the_next_start_recovers_nothing(
 fn a_second_node_is_refused_and_the_first_goes_on() {
     let mut node = NodeProcess::start(&[]);
     let said = |output: std::process::Output| {
-        assert!(
-            !output.status.success() && output.status.code().is_some(),
-            "{output:?}"
-        );
+        assert!(!output.status.success() && output.status.code().is_some(), "{output:?}");
         assert!(output.stdout.is_empty(), "{output:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
@@ -283,10 +245,7 @@ fn a_second_node_is_refused_and_the_first_goes_on() {
     let directory = said(node.rival(false, &[]));
     let data = node.data().display().to_string();
     assert!(directory.contains(&data), "{directory}");
-    assert!(
-        !directory.contains("panicked") && directory.lines().count() < 5,
-        "{directory}"
-    );
+    assert!(!directory.contains("panicked") && directory.lines().count() < 5, "{directory}");
     eprintln!("{port}{directory}");
     assert!(node.stop("TERM").0.success());
     node.start_again();

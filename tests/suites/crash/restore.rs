@@ -21,14 +21,7 @@ fn start_minio(home: &Path, address: &str) -> Process {
     let servers = std::env::var_os("ODEON_SERVERS_DIR").expect("run by `cargo xtask restore`");
     std::fs::create_dir_all(home.join("data").join(BUCKET)).unwrap();
     let mut minio = Command::new(PathBuf::from(servers).join("minio/bin/minio"));
-    minio.args([
-        "server",
-        "data",
-        "--certs-dir",
-        "certs",
-        "--address",
-        address,
-    ]);
+    minio.args(["server", "data", "--certs-dir", "certs", "--address", address]);
     minio.envs([("MINIO_ROOT_USER", KEY), ("MINIO_ROOT_PASSWORD", SECRET)]);
     minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
     Process::start(minio.current_dir(home), &home.join("log")).unwrap()
@@ -37,11 +30,7 @@ fn start_minio(home: &Path, address: &str) -> Process {
 /// A new node must not start with settings that the store rejects.
 fn check_wrong_settings(cluster: &ClusterProcess, home: &Path) {
     let data = home.join("rejected");
-    for key in [
-        "s3.bucket.name",
-        "aws.access.key.id",
-        "aws.secret.access.key",
-    ] {
+    for key in ["s3.bucket.name", "aws.access.key.id", "aws.secret.access.key"] {
         let key = format!("rsm.config.storage.{key}");
         let settings = [(&*key, "wrong"), ("log.dirs", data.to_str().unwrap())];
         let error = String::from_utf8(cluster.nodes()[0].rival(false, &settings).stderr).unwrap();
@@ -52,14 +41,8 @@ fn check_wrong_settings(cluster: &ClusterProcess, home: &Path) {
 #[test]
 #[ignore = "needs MinIO and Python; run by `cargo xtask restore`"]
 fn tiered_records_survive_kills_and_the_loss_of_all_disks() {
-    let (home, address) = (
-        tempfile::tempdir().unwrap(),
-        format!("127.0.0.1:{}", free_port()),
-    );
-    let (mut minio, url) = (
-        start_minio(home.path(), &address),
-        format!("http://{address}"),
-    );
+    let (home, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port()));
+    let (mut minio, url) = (start_minio(home.path(), &address), format!("http://{address}"));
     let settings = [
         ("remote.log.storage.system.enable", "true"),
         ("rsm.config.key.prefix", "cluster/"),
@@ -94,10 +77,7 @@ fn tiered_records_survive_kills_and_the_loss_of_all_disks() {
         } else {
             cluster.node(1 + rng.below(3) as i32).kill();
         }
-        println!(
-            "kill {kill}, store up: {is_store_up}, {}",
-            load.ask("progress")
-        );
+        println!("kill {kill}, store up: {is_store_up}, {}", load.ask("progress"));
         cluster.start_all();
         // Otherwise the next node is killed and restarted during the outage.
         if !is_store_up && (kill % 3 != 0 || rng.below(2) == 0) {

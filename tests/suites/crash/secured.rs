@@ -17,10 +17,7 @@ use tempfile::TempDir;
 
 /// The harness calls the client listener PLAINTEXT, whatever its protocol. Stores are in a node's working directory.
 pub(super) const SETTINGS: &[(&str, &str)] = &[
-    (
-        "listener.security.protocol.map",
-        "PLAINTEXT:SASL_SSL,CONTROLLER:SSL",
-    ),
+    ("listener.security.protocol.map", "PLAINTEXT:SASL_SSL,CONTROLLER:SSL"),
     ("inter.broker.listener.name", "PLAINTEXT"),
     ("ssl.keystore.location", "keystore.pem"),
     ("ssl.truststore.location", "truststore.pem"),
@@ -33,10 +30,7 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
         "SCRAM-SHA-256=[name=admin,password=admin-secret],SCRAM-SHA-256=[name=load,password=load-secret]",
     ),
     ("odeon.cluster.secret", "known to the nodes of a test only"),
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:admin"),
 ];
 const VALID: Range<i64> = 1_600_000_000..4_700_000_000;
@@ -70,10 +64,7 @@ impl Secured {
     }
 
     fn both(&self) -> String {
-        self.authorities
-            .iter()
-            .map(Authority::certificate)
-            .collect()
+        self.authorities.iter().map(Authority::certificate).collect()
     }
 
     /// Gives the user `load` its ACLs, and returns its settings for librdkafka.
@@ -85,15 +76,7 @@ impl Secured {
         );
         fs::write(&file, admin).unwrap();
         for (operations, resource) in [("read", "group:*"), ("create,read,write", "topic:kills")] {
-            cluster.says(&[
-                "acl",
-                "add",
-                "load",
-                operations,
-                resource,
-                "--command-config",
-                &file,
-            ]);
+            cluster.says(&["acl", "add", "load", operations, resource, "--command-config", &file]);
         }
         json!({
             "security.protocol": "SASL_SSL",
@@ -114,10 +97,7 @@ impl Secured {
         };
         self.expected.clear();
         for node in cluster.nodes() {
-            let (name, host) = (
-                format!("node-{}", node.id()),
-                node.address().ip().to_string(),
-            );
+            let (name, host) = (format!("node-{}", node.id()), node.address().ip().to_string());
             let issued = issuer.issue(&name, &[&host], Usage::Node, VALID).unwrap();
             replace(&node.home().join("truststore.pem"), &trusted);
             replace(&node.home().join("keystore.pem"), &issued.key_store());

@@ -67,16 +67,10 @@ fn standing(runtime: &tokio::runtime::Runtime, cluster: &ClusterProcess) -> Stan
     let mut told = Vec::new();
     for node in cluster.nodes() {
         let log = node.log();
-        let lines = log
-            .lines()
-            .filter(|line| TELLING.iter().any(|words| line.contains(words)));
+        let lines = log.lines().filter(|line| TELLING.iter().any(|words| line.contains(words)));
         told.extend(lines.map(|line| format!("node {}: {line}", node.id())));
     }
-    Standing {
-        term: term.expect("a number"),
-        leaders,
-        told,
-    }
+    Standing { term: term.expect("a number"), leaders, told }
 }
 
 #[test]
@@ -131,21 +125,13 @@ fn a_cluster_under_full_load_elects_and_fences_nobody() {
         sleep(BLOCKED);
         if told.elapsed() > Duration::from_secs(60) {
             told = Instant::now();
-            eprintln!(
-                "{:?}, {blocked} blocks: {}",
-                begun.elapsed(),
-                load.ask("status")
-            );
+            eprintln!("{:?}, {blocked} blocks: {}", begun.elapsed(), load.ask("status"));
         }
     }
     let report = load.ask("status");
     let after = standing(&runtime, &cluster);
     let report_end = load.ask("finish");
-    let news: Vec<_> = after
-        .told
-        .iter()
-        .filter(|line| !before.told.contains(line))
-        .collect();
+    let news: Vec<_> = after.told.iter().filter(|line| !before.told.contains(line)).collect();
     eprintln!(
         "{:?}, a disk blocked {blocked} times for {BLOCKED:?}: {} elections, {} lines of news; {report}",
         begun.elapsed(),

@@ -102,18 +102,14 @@ async fn reassignments_continue_through_a_rolling_upgrade() {
         producer.send(record).await.unwrap();
     };
     for (topic, from, _) in MOVES {
-        run(&format!(
-            "topic create {topic} --partitions=1 -c min.insync.replicas=1"
-        ));
+        run(&format!("topic create {topic} --partitions=1 -c min.insync.replicas=1"));
         run(&format!("partition reassign {topic}:0 --replicas={from}"));
         for number in 0..RECORDS {
             write(topic, number).await;
         }
     }
     for (topic, _, to) in MOVES {
-        run(&format!(
-            "partition reassign {topic}:0 --replicas={to} --throttle=10KiB --no-wait"
-        ));
+        run(&format!("partition reassign {topic}:0 --replicas={to} --throttle=10KiB --no-wait"));
     }
     for id in 1..=3 {
         let node = cluster.node(id);
@@ -153,35 +149,24 @@ async fn queues_are_enabled_only_after_every_node_is_upgraded() {
         max_version_level: 1,
         ..Default::default()
     };
-    let enable = UpdateFeaturesRequest {
-        feature_updates: vec![level],
-        ..Default::default()
-    };
+    let enable = UpdateFeaturesRequest { feature_updates: vec![level], ..Default::default() };
     for id in 1..=3 {
         let mut connection = RawConnection::open(cluster.node(1).address()).await;
         let response = connection.call(2, &enable).await;
-        assert_eq!(
-            response.error_code,
-            ErrorCode::InvalidUpdateVersion.code(),
-            "{response:?}"
-        );
+        assert_eq!(response.error_code, ErrorCode::InvalidUpdateVersion.code(), "{response:?}");
         let node = cluster.node(id);
         assert!(node.stop("TERM").0.success(), "node {id}");
         node.set_binary(binary());
         node.start_again();
         until_whole(&cluster);
     }
-    let reset: Vec<_> = "group reset-offsets workers -t jobs --to 0 --share --execute"
-        .split(' ')
-        .collect();
+    let reset: Vec<_> =
+        "group reset-offsets workers -t jobs --to 0 --share --execute".split(' ').collect();
     let error = says(at, &reset).unwrap_err();
     assert!(error.contains("odeon cluster upgrade"), "{error}");
 
     let raised = cluster.says(&["cluster", "upgrade"]).to_string();
-    assert!(
-        raised.contains("share.version") && raised.contains("streams.version"),
-        "{raised}"
-    );
+    assert!(raised.contains("share.version") && raised.contains("streams.version"), "{raised}");
     until_whole(&cluster);
     work(at, 10, &[2, 7]).await;
     for id in 1..=3 {

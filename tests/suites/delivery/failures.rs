@@ -10,14 +10,8 @@ async fn an_unacknowledged_batch_or_an_invalid_configuration_ends_the_subscripti
     write(&client, 0..2).await;
     let (sender, _seen) = mpsc::unbounded_channel();
     let mut config = config("g");
-    let error = client
-        .deliver(config.clone(), Refusing(sender.clone()))
-        .failed()
-        .await;
-    assert!(
-        matches!(error, ClientError::Unprocessed { offset: 0, .. }),
-        "{error}"
-    );
+    let error = client.deliver(config.clone(), Refusing(sender.clone())).failed().await;
+    assert!(matches!(error, ClientError::Unprocessed { offset: 0, .. }), "{error}");
     config.group.topic_pattern = Some(".*".to_owned());
     let error = client.deliver(config, Refusing(sender)).failed().await;
     assert!(matches!(error, ClientError::InvalidConfig(_)), "{error}");
@@ -40,15 +34,7 @@ async fn a_stop_commits_and_leaves_although_the_actor_and_the_listener_hang() {
     while next(&mut offsets).await < 4 {}
     subscription.stop_with_timeout(Duration::ZERO).await;
     assert_eq!(committed(&client, "g").await, 1);
-    assert!(
-        client
-            .admin()
-            .describe_group("g")
-            .await
-            .unwrap()
-            .members
-            .is_empty()
-    );
+    assert!(client.admin().describe_group("g").await.unwrap().members.is_empty());
 }
 
 /// Crashes on partition 0, and handles nothing after that.
@@ -71,10 +57,7 @@ async fn a_batch_that_always_fails_does_not_starve_the_other_partitions() {
     send_all(&client, (0..3).map(|partition| number(partition, 0))).await;
     let restarts = async {
         loop {
-            client
-                .deliver(config("g"), Poisoned::default())
-                .failed()
-                .await;
+            client.deliver(config("g"), Poisoned::default()).failed().await;
         }
     };
     let others_are_committed = until(async || {
@@ -115,10 +98,7 @@ fn an_async_actix_handler_gets_a_partition_in_order() {
     actix::System::new().block_on(async {
         send_all(&client, (0..8).map(|value| number(0, value))).await;
         let (sender, mut seen) = mpsc::unbounded_channel();
-        let config = DeliveryConfig {
-            max_records: 1,
-            ..config("g")
-        };
+        let config = DeliveryConfig { max_records: 1, ..config("g") };
         let subscription = client.deliver(config, actix::Actor::start(Async(sender)).recipient());
         for expected in 0..8 {
             assert_eq!(next(&mut seen).await, expected);
@@ -131,14 +111,10 @@ fn an_async_actix_handler_gets_a_partition_in_order() {
 async fn a_consumer_that_starts_at_the_end_commits_that_before_it_fetches() {
     let (_node, client) = start().await;
     write(&client, 0..3).await;
-    let mut consumer = client.consumer(ConsumerConfig {
-        max_wait: Duration::ZERO,
-        ..Default::default()
-    });
-    consumer.subscribe(GroupConfig {
-        auto_commit_interval: Some(Duration::MAX),
-        ..config("g").group
-    });
+    let mut consumer =
+        client.consumer(ConsumerConfig { max_wait: Duration::ZERO, ..Default::default() });
+    consumer
+        .subscribe(GroupConfig { auto_commit_interval: Some(Duration::MAX), ..config("g").group });
     while consumer.metrics().fetches == 0 {
         consumer.poll(Duration::from_millis(10)).await.unwrap();
     }

@@ -8,10 +8,7 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn dropping_a_clone_keeps_the_producer_and_closing_one_closes_all() {
     let (_node, client) = start().await;
-    let config = ProducerConfig {
-        linger: Duration::from_secs(60),
-        ..Default::default()
-    };
+    let config = ProducerConfig { linger: Duration::from_secs(60), ..Default::default() };
     let producer = client.producer(config).unwrap();
     let text = String::from("borrowed");
     let record = Record::to(TOPIC).key_from(&text).value_from(&text[..6]);
@@ -19,10 +16,7 @@ async fn dropping_a_clone_keeps_the_producer_and_closing_one_closes_all() {
     let delivery = producer.clone().enqueue(record.clone()).await.unwrap();
     tokio::join!(producer.clone().close(), producer.clone().close());
     assert_eq!(delivery.now().unwrap().unwrap().offset, 0);
-    assert!(matches!(
-        producer.send(record).await,
-        Err(ClientError::Closed)
-    ));
+    assert!(matches!(producer.send(record).await, Err(ClientError::Closed)));
     producer.close().await;
 }
 

@@ -7,11 +7,8 @@ use odeon_client::ConsumedRecord;
 use super::typed::{MILLISECOND, group, run};
 use super::*;
 
-const PROTOCOLS: [GroupProtocol; 3] = [
-    GroupProtocol::Classic,
-    GroupProtocol::Cooperative,
-    GroupProtocol::Consumer,
-];
+const PROTOCOLS: [GroupProtocol; 3] =
+    [GroupProtocol::Classic, GroupProtocol::Cooperative, GroupProtocol::Consumer];
 
 async fn node_with_quick_rebalances() -> (Node, Client) {
     let node = Node::builder()
@@ -53,12 +50,7 @@ async fn partitions_with_hot_keys_move_at_once_and_a_stop_repeats_nothing() {
     let scenario = async |protocol| {
         let (_node, client) = node_with_quick_rebalances().await;
         send_all(&client, backlog(2)).await;
-        let consumer = client
-            .typed_consumer(GroupConfig {
-                protocol,
-                ..group()
-            })
-            .concurrency(8);
+        let consumer = client.typed_consumer(GroupConfig { protocol, ..group() }).concurrency(8);
         let (first, mut seen) = run(consumer.clone(), slow_if_hot).await;
         let mut all = until_cold_keys_are_done(&mut seen).await;
         let (second, mut moved) = run(consumer, async |_| Ok(())).await;
@@ -73,11 +65,7 @@ async fn partitions_with_hot_keys_move_at_once_and_a_stop_repeats_nothing() {
         assert_eq!(all, Vec::from_iter(0..1_500), "{protocol:?}");
         assert!(moved.is_empty());
         let offsets = client.admin().group_offsets("g").await.unwrap();
-        assert!(
-            offsets
-                .values()
-                .all(|one| one.offset == 750 && one.metadata.is_empty())
-        );
+        assert!(offsets.values().all(|one| one.offset == 750 && one.metadata.is_empty()));
     };
     futures_util::future::join_all(PROTOCOLS.map(scenario)).await;
 }
@@ -95,10 +83,7 @@ async fn a_low_limit_on_metadata_shortens_it_and_the_offset_alone_skips_nothing(
     seen.recv_many(&mut all, usize::MAX).await;
     let offsets = client.admin().group_offsets("g").await.unwrap();
     let commit = offsets.values().next().unwrap();
-    assert_eq!(
-        Some(commit.offset),
-        (0..).find(|value| !all.contains(value))
-    );
+    assert_eq!(Some(commit.offset), (0..).find(|value| !all.contains(value)));
     assert!(!commit.metadata.is_empty());
 
     let (second, mut seen) = run(consumer, async |_| Ok(())).await;
@@ -113,12 +98,7 @@ async fn a_long_call_in_a_revoked_partition_does_not_stall_the_one_that_stays() 
     for protocol in [GroupProtocol::Cooperative, GroupProtocol::Consumer] {
         let (_node, client) = node_with_quick_rebalances().await;
         send_all(&client, [number(0, -1), number(1, -1)]).await;
-        let consumer = client
-            .typed_consumer(GroupConfig {
-                protocol,
-                ..group()
-            })
-            .concurrency(2);
+        let consumer = client.typed_consumer(GroupConfig { protocol, ..group() }).concurrency(2);
         let handler = async |value: i64| match value {
             -1 => std::future::pending().await,
             _ => Ok(()),
@@ -145,9 +125,7 @@ async fn a_stop_does_not_wait_for_a_backoff() {
     let (_node, client) = start().await;
     write(&client, 0..1).await;
     let (sender, mut seen) = mpsc::unbounded_channel();
-    let consumer = client
-        .typed_consumer(group())
-        .backoff(10 * TIMEOUT, 10 * TIMEOUT);
+    let consumer = client.typed_consumer(group()).backoff(10 * TIMEOUT, 10 * TIMEOUT);
     let consumer = consumer.start_async(async move |value: i64| {
         sender.send(value)?;
         Err("the database is down".into())
@@ -167,17 +145,12 @@ async fn all_partitions_share_one_memory_limit_and_a_stuck_one_does_not_use_it_u
     create(&client, 16).await;
     let records = (0..16 * 30).map(|index: usize| {
         let size = if index % 7 == 6 { LARGEST } else { 5_000 };
-        Record::to(TOPIC)
-            .partition(index as i32 % 16)
-            .value(vec![0; size])
+        Record::to(TOPIC).partition(index as i32 % 16).value(vec![0; size])
     });
     send_all(&client, records).await;
     let (held, (sender, mut seen)) = (Arc::new(AtomicUsize::new(0)), mpsc::unbounded_channel());
     // With this concurrency, every queued record is in a handler.
-    let consumer = client
-        .typed_consumer(group())
-        .concurrency(100)
-        .max_buffered_bytes(LIMIT);
+    let consumer = client.typed_consumer(group()).concurrency(100).max_buffered_bytes(LIMIT);
     let consumer = consumer.start_async(async move |record: ConsumedRecord| {
         let size = record.value.as_ref().map_or(0, |value| value.len());
         let total = held.fetch_add(size, Ordering::Relaxed) + size;
@@ -192,10 +165,7 @@ async fn all_partitions_share_one_memory_limit_and_a_stuck_one_does_not_use_it_u
     let mut handled = BTreeSet::new();
     while handled.len() < 15 * 30 {
         let (total, record) = next(&mut seen).await;
-        assert!(
-            total <= LIMIT + LARGEST && handled.insert(record),
-            "{total}"
-        );
+        assert!(total <= LIMIT + LARGEST && handled.insert(record), "{total}");
     }
     consumer.stop_with_timeout(Duration::ZERO).await;
 }

@@ -44,9 +44,7 @@ async fn an_actor_takes_no_more_records_than_its_producer_has_memory_for() {
     nodes.remove(leader).abandon().await;
     // Nobody writes it: it keeps the memory, and the next one is not taken in.
     let (written, mut first) = oneshot::channel();
-    orders
-        .cast(Produce(record.clone(), written.into()))
-        .unwrap();
+    orders.cast(Produce(record.clone(), written.into())).unwrap();
     let refused = call!(orders, Produce, record).unwrap();
     let text = refused.unwrap_err().to_string();
     assert!(text.contains("producer buffer memory"), "{text}");
@@ -65,9 +63,7 @@ fn an_actix_actor_sends_by_a_recipient() {
     actix::System::new().block_on(async {
         let producer = ProducerActor::new(client.producer(Default::default()).unwrap());
         let orders: actix::Recipient<Record> = actix::Actor::start(producer).recipient();
-        let sent: Vec<_> = (0..40)
-            .map(|_| orders.send(Record::to(TOPIC).value("x")))
-            .collect();
+        let sent: Vec<_> = (0..40).map(|_| orders.send(Record::to(TOPIC).value("x"))).collect();
         for (offset, answer) in sent.into_iter().enumerate() {
             let written = answer.await.unwrap().unwrap();
             assert_eq!(written.offset, i64::try_from(offset).unwrap());

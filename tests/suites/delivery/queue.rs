@@ -10,11 +10,7 @@ use crate::security::login::sasl_node;
 
 async fn queue(client: &Client) -> QueueConfig {
     let earliest = ConfigChange::Set("share.auto.offset.reset".into(), "earliest".into());
-    client
-        .admin()
-        .alter_configs(&ConfigResource::Group("g".into()), &[earliest])
-        .await
-        .unwrap();
+    client.admin().alter_configs(&ConfigResource::Group("g".into()), &[earliest]).await.unwrap();
     write(client, 0..1).await;
     QueueConfig::new("g", [TOPIC])
 }
@@ -47,10 +43,7 @@ fn an_actix_handler_decides_the_outcome_and_a_stopped_actor_gets_no_record() {
         let pool = client.work(queue(&client).await, &workers).unwrap();
         for expected in [1, 2] {
             workers.add(actix::Actor::start(Quitter(seen.clone())).recipient::<AcquiredRecord>());
-            assert_eq!(
-                tokio::time::timeout(TIMEOUT, counts.recv()).await.unwrap(),
-                Some(expected)
-            );
+            assert_eq!(tokio::time::timeout(TIMEOUT, counts.recv()).await.unwrap(), Some(expected));
         }
         pool.stop().await;
         let offsets = client.admin().group_status("g").await.unwrap().offsets;
@@ -61,21 +54,14 @@ fn an_actix_handler_decides_the_outcome_and_a_stopped_actor_gets_no_record() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_outlives_the_sasl_session() {
-    let node = sasl_node()
-        .set("connections.max.reauth.ms", "1000")
-        .start()
-        .await;
+    let node = sasl_node().set("connections.max.reauth.ms", "1000").start().await;
     let queue = queue(&Client::connect(&node.address().to_string()).await.unwrap()).await;
     let bootstrap = odeon_client::parse_addresses(&node.address_of("CLIENT").to_string()).unwrap();
     let config = ClientConfig {
         sasl: Some(Sasl::plain("alice", "alice-secret")),
         ..ClientConfig::new(bootstrap)
     };
-    let mut consumer = Client::with_config(config)
-        .await
-        .unwrap()
-        .share_consumer(queue)
-        .unwrap();
+    let mut consumer = Client::with_config(config).await.unwrap().share_consumer(queue).unwrap();
     let records = consumer.poll(TIMEOUT).await.unwrap();
     // The login expires meanwhile.
     tokio::time::sleep(Duration::from_millis(1100)).await;

@@ -76,24 +76,17 @@ impl Actor for Diary {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_actor_hears_what_it_gets_before_its_records_and_what_it_loses_behind_them() {
     let (_node, client) = start().await;
-    let topic = NewTopic {
-        partitions: Some(2),
-        ..NewTopic::named(TOPIC)
-    };
+    let topic = NewTopic { partitions: Some(2), ..NewTopic::named(TOPIC) };
     client.admin().create_topics(&[topic], false).await.unwrap();
     let producer = client.producer(Default::default()).unwrap();
     let record = Record::to(TOPIC).partition(0).value("x");
     producer.send(record.clone()).await.unwrap();
     let (told, mut first) = mpsc::unbounded_channel();
-    let _diary = Actor::spawn(None, Diary(told), client.clone())
-        .await
-        .unwrap();
+    let _diary = Actor::spawn(None, Diary(told), client.clone()).await.unwrap();
     assert_eq!(next(&mut first).await, "assigned orders-0 orders-1");
     assert_eq!(next(&mut first).await, "orders-0@0");
     let (told, mut second) = mpsc::unbounded_channel();
-    let (diary, life) = Actor::spawn(None, Diary(told), client.clone())
-        .await
-        .unwrap();
+    let (diary, life) = Actor::spawn(None, Diary(told), client.clone()).await.unwrap();
     assert_eq!(next(&mut first).await, "revoked orders-1");
     assert_eq!(next(&mut second).await, "assigned orders-1");
     // What stays with its actor goes on.

@@ -14,11 +14,7 @@ async fn recreate(node: &Node, values: std::ops::Range<i64>) {
 
 fn reader(client: &Client, reset: OffsetReset) -> Consumer {
     let max_wait = Duration::from_millis(10);
-    let mut consumer = client.consumer(ConsumerConfig {
-        reset,
-        max_wait,
-        ..Default::default()
-    });
+    let mut consumer = client.consumer(ConsumerConfig { reset, max_wait, ..Default::default() });
     consumer.assign([(TopicPartition::new(TOPIC, 0), Start::At(0))]);
     consumer
 }
@@ -31,12 +27,8 @@ async fn first_value(consumer: &mut Consumer) -> i64 {
 async fn a_shorter_equal_or_longer_successor_is_read_from_its_start_or_reported() {
     let (node, client) = start().await;
     write(&client, 0..5).await;
-    let mut readers = [
-        OffsetReset::Earliest,
-        OffsetReset::Latest,
-        OffsetReset::Error,
-    ]
-    .map(|reset| reader(&client, reset));
+    let mut readers = [OffsetReset::Earliest, OffsetReset::Latest, OffsetReset::Error]
+        .map(|reset| reader(&client, reset));
     for reader in &mut readers {
         assert_eq!(first_value(reader).await, 0);
     }
@@ -56,10 +48,7 @@ async fn an_offset_of_the_deleted_topic_is_not_committed_for_its_successor() {
     let (node, client) = start().await;
     write(&client, 0..5).await;
     let mut consumer = reader(&client, OffsetReset::Earliest);
-    consumer.subscribe(GroupConfig {
-        auto_commit_interval: None,
-        ..config("g").group
-    });
+    consumer.subscribe(GroupConfig { auto_commit_interval: None, ..config("g").group });
     assert_eq!(first_value(&mut consumer).await, 0);
     let old = consumer.positions();
     recreate(&node, 10..12).await;
@@ -79,17 +68,15 @@ async fn a_typed_consumer_abandons_a_record_of_the_deleted_topic() {
     let (node, client) = start().await;
     write(&client, 0..2).await;
     let (sender, mut seen) = mpsc::unbounded_channel();
-    let subscription = client
-        .typed_consumer(config("g").group)
-        .start(move |value: i64| {
-            sender.send(value).unwrap();
-            async move {
-                if value == 1 {
-                    std::future::pending::<()>().await;
-                }
-                Ok(())
+    let subscription = client.typed_consumer(config("g").group).start(move |value: i64| {
+        sender.send(value).unwrap();
+        async move {
+            if value == 1 {
+                std::future::pending::<()>().await;
             }
-        });
+            Ok(())
+        }
+    });
     let subscription = subscription.await.unwrap();
     while next(&mut seen).await < 1 {}
     recreate(&node, 10..15).await;

@@ -44,12 +44,7 @@ fn another_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_is_reached_from_another_process() {
-    let inner = [
-        "delivery::remote::another_service",
-        "--exact",
-        "--ignored",
-        "--nocapture",
-    ];
+    let inner = ["delivery::remote::another_service", "--exact", "--ignored", "--nocapture"];
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(inner).stdin(Stdio::piped());
@@ -77,24 +72,16 @@ async fn a_producer_is_reached_from_another_process() {
 
     for number in 0..3 {
         let record = Record::to(TOPIC).key("k").value(number.to_string());
-        let written = call_t!(producer, Produce, LIMIT_MS, record)
-            .unwrap()
-            .unwrap();
+        let written = call_t!(producer, Produce, LIMIT_MS, record).unwrap().unwrap();
         assert_eq!((&*written.topic, written.offset), (TOPIC, number));
     }
     let refused = call_t!(producer, Produce, LIMIT_MS, Record::to("no/topic"));
     let refused = refused.unwrap().unwrap_err();
-    assert!(
-        matches!(refused, ClientError::Refused { .. }),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, ClientError::Refused { .. }), "{refused:?}");
 
     let client = Client::connect(&bootstrap).await.unwrap();
     let mut consumer = client.consumer(ConsumerConfig::default());
-    let all = (
-        TopicPartition::new(TOPIC, 0),
-        Start::Find(OffsetSpec::Earliest),
-    );
+    let all = (TopicPartition::new(TOPIC, 0), Start::Find(OffsetSpec::Earliest));
     consumer.assign([all]);
     let mut seen = Vec::new();
     while seen.len() < 3 {

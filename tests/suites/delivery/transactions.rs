@@ -51,10 +51,7 @@ async fn markers_and_aborted_records_are_committed_once_the_batches_before_them_
     config.consumer.isolation = Isolation::ReadCommitted;
     let (seen, mut partitions) = mpsc::unbounded_channel();
     let release = Arc::new(tokio::sync::Notify::new());
-    let holding = Holding {
-        seen,
-        release: release.clone(),
-    };
+    let holding = Holding { seen, release: release.clone() };
     let subscription = client.deliver(config, holding);
     assert_eq!(next(&mut partitions).await, 0);
     transact(&client, 1, false).await;

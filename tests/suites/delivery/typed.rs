@@ -26,12 +26,10 @@ where
     F: Future<Output = Result<(), HandlerError>> + Send + 'static,
 {
     let (sender, seen) = mpsc::unbounded_channel();
-    let subscription = consumer
-        .backoff(MILLISECOND, MILLISECOND)
-        .start(move |value| {
-            sender.send(value).unwrap();
-            handler(value)
-        });
+    let subscription = consumer.backoff(MILLISECOND, MILLISECOND).start(move |value| {
+        sender.send(value).unwrap();
+        handler(value)
+    });
     (subscription.await.unwrap(), seen)
 }
 
@@ -45,20 +43,14 @@ async fn each_kind_of_failure_becomes_a_dead_letter_after_its_retries() {
     let (_node, client) = start().await;
     let mut records: Vec<_> = (0..7)
         .map(|value| {
-            number(0, value)
-                .key("k")
-                .header("a", "b")
-                .header("__consumer.errors.offset", "old")
+            number(0, value).key("k").header("a", "b").header("__consumer.errors.offset", "old")
         })
         .collect();
     records[4].value = Some("{".into());
     records[5].value = None;
     send_all(&client, records.clone()).await;
-    let consumer = client
-        .typed_consumer(group())
-        .retries(1)
-        .timeout(20 * MILLISECOND)
-        .dead_letters("dead");
+    let consumer =
+        client.typed_consumer(group()).retries(1).timeout(20 * MILLISECOND).dead_letters("dead");
     let (subscription, mut seen) = run(consumer, async |value| match value {
         0 => Err("€".repeat(1_000_000).into()),
         1 => panic!("a bug"),
@@ -75,30 +67,14 @@ async fn each_kind_of_failure_becomes_a_dead_letter_after_its_retries() {
     let mut reader = client.consumer(Default::default());
     reader.assign([(TopicPartition::new("dead", 0), Start::At(0))]);
     let letters = reader.poll(TIMEOUT).await.unwrap();
-    let messages = [
-        "€",
-        "panicked: a bug",
-        "timed out",
-        "invalid",
-        "cannot decode",
-        "null",
-    ];
+    let messages = ["€", "panicked: a bug", "timed out", "invalid", "cannot decode", "null"];
     assert_eq!(letters.len(), messages.len());
     for (offset, letter) in letters.iter().enumerate() {
         let message = header(letter, "__consumer.errors.message");
-        assert!(
-            message.contains(messages[offset]) && message.len() <= 4096,
-            "{message}"
-        );
-        assert_eq!(
-            header(letter, "__consumer.errors.offset"),
-            offset.to_string()
-        );
+        assert!(message.contains(messages[offset]) && message.len() <= 4096, "{message}");
+        assert_eq!(header(letter, "__consumer.errors.offset"), offset.to_string());
         assert_eq!(header(letter, "a"), "b");
-        assert_eq!(
-            (&letter.key, &letter.value),
-            (&records[offset].key, &records[offset].value)
-        );
+        assert_eq!((&letter.key, &letter.value), (&records[offset].key, &records[offset].value));
     }
 }
 
@@ -107,10 +83,7 @@ async fn a_failing_record_without_a_usable_dead_letter_topic_blocks_only_its_par
     let (_node, client) = start().await;
     create(&client, 2).await;
     let configs = [("max.message.bytes".to_owned(), "70".to_owned())].into();
-    let tiny = NewTopic {
-        configs,
-        ..NewTopic::named("tiny")
-    };
+    let tiny = NewTopic { configs, ..NewTopic::named("tiny") };
     client.admin().create_topics(&[tiny], false).await.unwrap();
     send_all(&client, (0..3).map(|value| number(0, value))).await;
     let consumer = client.typed_consumer(group());
@@ -132,10 +105,7 @@ async fn a_failing_record_without_a_usable_dead_letter_topic_blocks_only_its_par
         }
         subscription.stop().await;
         let offsets = client.admin().group_offsets("g").await.unwrap();
-        assert!(
-            offsets.values().map(|one| one.offset).eq([1, other]),
-            "{offsets:?}"
-        );
+        assert!(offsets.values().map(|one| one.offset).eq([1, other]), "{offsets:?}");
     }
 }
 
@@ -157,11 +127,8 @@ async fn a_decoders_outage_blocks_its_record_whatever_the_retries_and_the_timeou
     };
     let handler =
         move |value: i64| std::future::ready(sender.send(value).map_err(HandlerError::from));
-    let consumer = client
-        .typed_consumer(group())
-        .retries(0)
-        .timeout(MILLISECOND)
-        .dead_letters("dead");
+    let consumer =
+        client.typed_consumer(group()).retries(0).timeout(MILLISECOND).dead_letters("dead");
     let subscription = consumer.start_with_decoder(decoder, handler).await.unwrap();
     assert_eq!([next(&mut seen).await, next(&mut seen).await], [0, 2]);
     subscription.stop().await;
@@ -173,16 +140,13 @@ async fn other_keys_overtake_a_slow_record_but_the_commit_does_not_and_a_stop_dr
     let (_node, client) = start().await;
     send_all(
         &client,
-        (0..)
-            .zip(["a", "b", "b", "a", "a"])
-            .map(|(value, key)| number(0, value).key(key)),
+        (0..).zip(["a", "b", "b", "a", "a"]).map(|(value, key)| number(0, value).key(key)),
     )
     .await;
     let gate = Arc::new(Semaphore::new(0));
     let permits = Arc::clone(&gate);
-    let (subscription, mut seen) = run(
-        client.typed_consumer(group()).concurrency(8),
-        move |value| {
+    let (subscription, mut seen) =
+        run(client.typed_consumer(group()).concurrency(8), move |value| {
             let permits = Arc::clone(&permits);
             async move {
                 if value == 1 {
@@ -190,9 +154,8 @@ async fn other_keys_overtake_a_slow_record_but_the_commit_does_not_and_a_stop_dr
                 }
                 Ok(())
             }
-        },
-    )
-    .await;
+        })
+        .await;
     for _ in 0..4 {
         assert_ne!(next(&mut seen).await, 2);
     }
@@ -204,11 +167,7 @@ async fn other_keys_overtake_a_slow_record_but_the_commit_does_not_and_a_stop_dr
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_that_move_away_and_back_under_load_are_handled_exactly_once() {
-    for protocol in [
-        GroupProtocol::Classic,
-        GroupProtocol::Cooperative,
-        GroupProtocol::Consumer,
-    ] {
+    for protocol in [GroupProtocol::Classic, GroupProtocol::Cooperative, GroupProtocol::Consumer] {
         let node = Node::builder()
             .set("group.consumer.assignment.interval.ms", "0")
             .set("group.consumer.min.heartbeat.interval.ms", "50")
@@ -216,12 +175,7 @@ async fn partitions_that_move_away_and_back_under_load_are_handled_exactly_once(
         let node = node.start().await.unwrap();
         let client = Client::connect(&node.bootstrap()).await.unwrap();
         create(&client, 2).await;
-        let consumer = client
-            .typed_consumer(GroupConfig {
-                protocol,
-                ..group()
-            })
-            .concurrency(3);
+        let consumer = client.typed_consumer(GroupConfig { protocol, ..group() }).concurrency(3);
         let work = |value: i64| async move {
             tokio::time::sleep(MILLISECOND * (value % 7) as u32).await;
             Ok(())
@@ -229,11 +183,8 @@ async fn partitions_that_move_away_and_back_under_load_are_handled_exactly_once(
         let mut total = 0;
         let mut load = async || {
             total += 20;
-            send_all(
-                &client,
-                (total - 20..total).map(|value| number(value as i32 % 2, value)),
-            )
-            .await;
+            send_all(&client, (total - 20..total).map(|value| number(value as i32 % 2, value)))
+                .await;
         };
         let (first, mut seen) = run(consumer.clone(), work).await;
         load().await;
@@ -271,11 +222,7 @@ async fn a_failed_actor_is_restarted_at_its_running_record() {
     let has_failed = AtomicBool::new(false);
     let (subscription, mut seen) = run(client.typed_consumer(group()), move |value| {
         let fails = value == 1 && !has_failed.swap(true, Ordering::Relaxed);
-        std::future::ready(if fails {
-            Err(Unprintable.into())
-        } else {
-            Ok(())
-        })
+        std::future::ready(if fails { Err(Unprintable.into()) } else { Ok(()) })
     })
     .await;
     for expected in [0, 1, 1, 2] {
@@ -293,15 +240,9 @@ async fn invalid_settings_fail_the_start() {
         client.typed_consumer(group()).timeout(Duration::ZERO),
         client.typed_consumer(group()).dead_letters(TOPIC),
         client.typed_consumer(GroupConfig::new("g", Vec::new())),
-        client.typed_consumer(GroupConfig {
-            auto_commit_interval: None,
-            ..group()
-        }),
+        client.typed_consumer(GroupConfig { auto_commit_interval: None, ..group() }),
     ] {
         let result = consumer.start(async |_: i64| Ok(())).await;
-        assert!(
-            matches!(result, Err(ClientError::InvalidConfig(_))),
-            "{result:?}"
-        );
+        assert!(matches!(result, Err(ClientError::InvalidConfig(_))), "{result:?}");
     }
 }

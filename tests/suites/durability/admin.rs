@@ -31,12 +31,7 @@ fn changes_of_topics_configs_quotas_and_features_survive() {
     simulate(page_cache(3), |cluster| async move {
         let admin = || cluster.client("admin");
         admin().create_topic(1, "orders", 1, 3, &[]).await.unwrap();
-        assert!(
-            image_after_power_loss(&cluster)
-                .await
-                .topic("orders")
-                .is_some()
-        );
+        assert!(image_after_power_loss(&cluster).await.topic("orders").is_some());
 
         let request = m::CreatePartitionsRequest {
             topics: vec![m::create_partitions_request::CreatePartitionsTopic {
@@ -48,21 +43,10 @@ fn changes_of_topics_configs_quotas_and_features_survive() {
             timeout_ms: 10_000,
             ..Default::default()
         };
-        assert_eq!(
-            admin().call(2, 3, &request).await.unwrap().results[0].error_code,
-            0
-        );
-        assert!(
-            image_after_power_loss(&cluster)
-                .await
-                .partition("orders", 1)
-                .is_some()
-        );
+        assert_eq!(admin().call(2, 3, &request).await.unwrap().results[0].error_code, 0);
+        assert!(image_after_power_loss(&cluster).await.partition("orders", 1).is_some());
 
-        admin()
-            .set_topic_config(3, "orders", "retention.ms", "-1")
-            .await
-            .unwrap();
+        admin().set_topic_config(3, "orders", "retention.ms", "-1").await.unwrap();
         let image = image_after_power_loss(&cluster).await;
         let retention = image.config_value(&ConfigResource::topic("orders"), "retention.ms");
         assert_eq!(retention.map(|value| &**value), Some("-1"));
@@ -83,16 +67,9 @@ fn changes_of_topics_configs_quotas_and_features_survive() {
             }],
             ..Default::default()
         };
-        assert_eq!(
-            admin().call(1, 1, &request).await.unwrap().entries[0].error_code,
-            0
-        );
+        assert_eq!(admin().call(1, 1, &request).await.unwrap().entries[0].error_code, 0);
         let image = image_after_power_loss(&cluster).await;
-        assert!(
-            image
-                .client_quota("producer_byte_rate", "ANONYMOUS", "app")
-                .is_some()
-        );
+        assert!(image.client_quota("producer_byte_rate", "ANONYMOUS", "app").is_some());
 
         assert_eq!(image.transaction_version(), 2);
         let request = m::UpdateFeaturesRequest {
@@ -106,18 +83,10 @@ fn changes_of_topics_configs_quotas_and_features_survive() {
             ..Default::default()
         };
         assert_eq!(admin().call(2, 2, &request).await.unwrap().error_code, 0);
-        assert_eq!(
-            image_after_power_loss(&cluster).await.transaction_version(),
-            1
-        );
+        assert_eq!(image_after_power_loss(&cluster).await.transaction_version(), 1);
 
         delete_topic(&cluster, "orders").await;
-        assert!(
-            image_after_power_loss(&cluster)
-                .await
-                .topic("orders")
-                .is_none()
-        );
+        assert!(image_after_power_loss(&cluster).await.topic("orders").is_none());
     });
 }
 
@@ -138,16 +107,11 @@ fn reassignments_elections_and_voter_changes_survive() {
         // The restart elects again, on top of the requested election.
         assert!(partition.leader_epoch > epoch);
 
-        let voters = |id| {
-            cluster
-                .with_node(id, |node| node.handle().quorum.status().voters)
-                .unwrap()
-        };
+        let voters =
+            |id| cluster.with_node(id, |node| node.handle().quorum.status().voters).unwrap();
         let controller = cluster.controller().unwrap();
-        let removed = voters(controller)
-            .into_iter()
-            .find(|voter| voter.node_id != controller)
-            .unwrap();
+        let removed =
+            voters(controller).into_iter().find(|voter| voter.node_id != controller).unwrap();
         let request = m::RemoveRaftVoterRequest {
             cluster_id: None,
             voter_id: removed.node_id,
@@ -155,23 +119,12 @@ fn reassignments_elections_and_voter_changes_survive() {
             ..Default::default()
         };
         assert_eq!(
-            cluster
-                .client("admin")
-                .call(controller, 0, &request)
-                .await
-                .unwrap()
-                .error_code,
+            cluster.client("admin").call(controller, 0, &request).await.unwrap().error_code,
             0
         );
         power_cycle(&cluster).await;
-        let remaining: Vec<i32> = voters(controller)
-            .iter()
-            .map(|voter| voter.node_id)
-            .collect();
-        assert!(
-            remaining.len() == 2 && !remaining.contains(&removed.node_id),
-            "{remaining:?}"
-        );
+        let remaining: Vec<i32> = voters(controller).iter().map(|voter| voter.node_id).collect();
+        assert!(remaining.len() == 2 && !remaining.contains(&removed.node_id), "{remaining:?}");
     });
 }
 
@@ -187,10 +140,7 @@ async fn committed(cluster: &TestCluster, group: &str) -> i64 {
 async fn commit(cluster: &TestCluster, group: &str) -> i32 {
     eventually(cluster, |mut client| async move {
         let coordinator = client.find_coordinator(1, group).await?;
-        client
-            .commit(coordinator, group, None, ("orders", 0, 7))
-            .await
-            .map(|()| coordinator)
+        client.commit(coordinator, group, None, ("orders", 0, 7)).await.map(|()| coordinator)
     })
     .await
 }
@@ -198,15 +148,10 @@ async fn commit(cluster: &TestCluster, group: &str) -> i32 {
 /// Asserts that every replica has the whole partition on disk, which `page-cache` mode does not do by itself.
 fn assert_synced_everywhere(cluster: &TestCluster, topic: &str) {
     for id in cluster.ids() {
-        let log = cluster.with_node(id, |node| {
-            node.handle().logs.get(&TopicPartition::new(topic, 0))
-        });
+        let log =
+            cluster.with_node(id, |node| node.handle().logs.get(&TopicPartition::new(topic, 0)));
         let log = log.flatten().unwrap();
-        assert_eq!(
-            log.view().recovery_point(),
-            log.view().log_end(),
-            "node {id}"
-        );
+        assert_eq!(log.view().recovery_point(), log.view().log_end(), "node {id}");
     }
 }
 
@@ -221,19 +166,12 @@ fn deleted_groups_and_offsets_stay_deleted() {
                 groups_names: vec!["first".to_owned()],
                 ..Default::default()
             };
-            let response = cluster
-                .client("admin")
-                .call(coordinator, 2, &request)
-                .await
-                .unwrap();
+            let response = cluster.client("admin").call(coordinator, 2, &request).await.unwrap();
             assert_eq!(response.results[0].error_code, 0);
             assert_synced_everywhere(&cluster, "__consumer_offsets");
             power_cycle(&cluster).await;
             assert_eq!(
-                (
-                    committed(&cluster, "first").await,
-                    committed(&cluster, "second").await
-                ),
+                (committed(&cluster, "first").await, committed(&cluster, "second").await),
                 (-1, 7)
             );
 
@@ -245,24 +183,11 @@ fn deleted_groups_and_offsets_stay_deleted() {
                     partitions: vec![Default::default()],
                 }],
             };
-            let response = cluster
-                .client("admin")
-                .call(coordinator, 0, &request)
-                .await
-                .unwrap();
-            assert_eq!(
-                (
-                    response.error_code,
-                    response.topics[0].partitions[0].error_code
-                ),
-                (0, 0)
-            );
+            let response = cluster.client("admin").call(coordinator, 0, &request).await.unwrap();
+            assert_eq!((response.error_code, response.topics[0].partitions[0].error_code), (0, 0));
             power_cycle(&cluster).await;
             assert_eq!(
-                (
-                    committed(&cluster, "first").await,
-                    committed(&cluster, "second").await
-                ),
+                (committed(&cluster, "first").await, committed(&cluster, "second").await),
                 (7, -1)
             );
         });
@@ -295,21 +220,14 @@ fn the_markers_of_one_request_share_fsyncs() {
                 ..Default::default()
             };
             let started = cluster.clock().monotonic();
-            let response = cluster
-                .client("admin")
-                .call(leader, 1, &request)
-                .await
-                .unwrap();
+            let response = cluster.client("admin").call(leader, 1, &request).await.unwrap();
             simulated_times.push(cluster.clock().monotonic() - started);
             let results = response.markers.iter();
             let results =
                 results.map(|one| (one.producer_id, one.topics[0].partitions[0].error_code));
             assert!(results.eq((0..count).map(|id| (id, 0))));
         }
-        assert!(
-            simulated_times[1] < simulated_times[0] * 50,
-            "{simulated_times:?}"
-        );
+        assert!(simulated_times[1] < simulated_times[0] * 50, "{simulated_times:?}");
         assert_synced_everywhere(&cluster, "orders");
     });
 }
@@ -326,26 +244,16 @@ fn a_transaction_that_an_administrator_aborted_stays_aborted() {
         // A partition that is named twice gets one marker, as the next offset shows.
         let mut marker = abort_marker(producer_id, producer_epoch);
         marker.topics[0].partition_indexes.push(0);
-        let request = m::WriteTxnMarkersRequest {
-            markers: vec![marker],
-            ..Default::default()
-        };
-        let response = cluster
-            .client("admin")
-            .call(orders.leader(0).await, 1, &request)
-            .await
-            .unwrap();
+        let request = m::WriteTxnMarkersRequest { markers: vec![marker], ..Default::default() };
+        let response =
+            cluster.client("admin").call(orders.leader(0).await, 1, &request).await.unwrap();
         assert_eq!(response.markers[0].topics[0].partitions[0].error_code, 0);
         assert_synced_everywhere(&cluster, "orders");
         power_cycle(&cluster).await;
         assert_eq!(orders.produce(0, "later").await, 3);
-        let values = read_committed(
-            &mut cluster.client("reader"),
-            orders.leader(0).await,
-            "orders",
-            0,
-        )
-        .await;
+        let values =
+            read_committed(&mut cluster.client("reader"), orders.leader(0).await, "orders", 0)
+                .await;
         assert_eq!(values.unwrap(), ["kept", "later"]);
     });
 }
@@ -373,29 +281,18 @@ fn a_move_between_log_directories_and_its_cancellation_survive() {
     simulate(builder, |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 1).await;
         orders.produce(0, "a").await;
-        let logs = || {
-            cluster
-                .with_node(1, |node| node.handle().logs.clone())
-                .unwrap()
-        };
+        let logs = || cluster.with_node(1, |node| node.handle().logs.clone()).unwrap();
         let name = TopicPartition::new("orders", 0);
         // The directory in which the replica is, or will be when its move is complete.
         let destination = || {
             let future = logs().moves().pop().map(|moving| moving.future);
-            future
-                .or(logs().get(&name))
-                .unwrap()
-                .directory()
-                .path()
-                .to_owned()
+            future.or(logs().get(&name)).unwrap().directory().path().to_owned()
         };
         assert_eq!(destination().to_str(), Some("/one"));
         move_to(&cluster, "/two").await;
         power_cycle(&cluster).await;
         assert_eq!(destination().to_str(), Some("/two"));
-        cluster
-            .until("the move is complete", |_| logs().moves().is_empty())
-            .await;
+        cluster.until("the move is complete", |_| logs().moves().is_empty()).await;
         // Without yielding, so that the move is cancelled before it has copied anything.
         assert!(logs().begin_move(&name, "/one".as_ref()).unwrap());
         assert!(!logs().begin_move(&name, "/two".as_ref()).unwrap());

@@ -28,12 +28,8 @@ fn scenario<F>(min_isr: &str, test: impl FnOnce(Stopped) -> F + Send + 'static)
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let builder = ClusterBuilder::new(4)
-        .voters(1)
-        .set("min.insync.replicas", min_isr);
-    simulate(builder, |cluster| async move {
-        test(Box::pin(Stopped::new(cluster)).await).await
-    });
+    let builder = ClusterBuilder::new(4).voters(1).set("min.insync.replicas", min_isr);
+    simulate(builder, |cluster| async move { test(Box::pin(Stopped::new(cluster)).await).await });
 }
 
 pub(super) fn copy(from: &SimDisk, to: &SimDisk, dir: &Path) {
@@ -52,11 +48,7 @@ impl Stopped {
         let mut topic = NewTopic::automatic("orders", None);
         topic.assignments = vec![(0, vec![2, 3, 4])];
         let controller = cluster.with_node(1, |node| node.handle().controller.clone());
-        controller
-            .unwrap()
-            .create_topics(vec![topic], false)
-            .await
-            .unwrap();
+        controller.unwrap().create_topics(vec![topic], false).await.unwrap();
         let orders = cluster.create_topic("orders", 1, 3).await;
         let mut snapshot = None;
         for number in 0..20 {
@@ -65,11 +57,7 @@ impl Stopped {
             }
             orders.produce(0, &number.to_string()).await;
         }
-        let stopped = Self {
-            cluster,
-            orders,
-            snapshot: snapshot.unwrap(),
-        };
+        let stopped = Self { cluster, orders, snapshot: snapshot.unwrap() };
         // The followers learn the high watermark.
         stopped.leader_after(1).await;
         for id in [4, 3, 2] {
@@ -79,10 +67,7 @@ impl Stopped {
     }
 
     fn restore(&self, backup: &SimDisk) {
-        self.cluster
-            .disk(2)
-            .remove_dir_all(Path::new("/data"))
-            .unwrap();
+        self.cluster.disk(2).remove_dir_all(Path::new("/data")).unwrap();
         copy(backup, self.cluster.disk(2), Path::new("/data"));
     }
 
@@ -93,19 +78,13 @@ impl Stopped {
     }
 
     async fn leader_after(&self, simulated_seconds: u64) -> NodeId {
-        self.cluster
-            .clock()
-            .sleep(Duration::from_secs(simulated_seconds))
-            .await;
+        self.cluster.clock().sleep(Duration::from_secs(simulated_seconds)).await;
         self.cluster.leader_of("orders", 0).unwrap().0
     }
 
     /// Returns the losses that a node reports, and then accepts them if `accept` is set.
     fn losses(&self, id: NodeId, accept: bool) -> String {
-        let node = self
-            .cluster
-            .with_node(id, |node| node.handle().clone())
-            .unwrap();
+        let node = self.cluster.with_node(id, |node| node.handle().clone()).unwrap();
         let log = node.logs.get(&TopicPartition::new("orders", 0)).unwrap();
         let found = losses::of_replica(&node.routing, &log);
         if accept {
@@ -116,9 +95,7 @@ impl Stopped {
 
     async fn assert_replicated(&self, count: usize) {
         self.cluster
-            .until("all are in sync", |image| {
-                image.partition("orders", 0).unwrap().isr.len() == 3
-            })
+            .until("all are in sync", |image| image.partition("orders", 0).unwrap().isr.len() == 3)
             .await;
         let expected: Vec<_> = (0..count).map(|number| number.to_string()).collect();
         assert_eq!(self.orders.fetch(0, 0).await, expected);
@@ -129,14 +106,7 @@ impl Stopped {
 
 #[test]
 fn a_rolled_back_replica_loses_the_comparison_in_every_start_order() {
-    for order in [
-        [2, 3, 4],
-        [2, 4, 3],
-        [3, 2, 4],
-        [3, 4, 2],
-        [4, 2, 3],
-        [4, 3, 2],
-    ] {
+    for order in [[2, 3, 4], [2, 4, 3], [3, 2, 4], [3, 4, 2], [4, 2, 3], [4, 3, 2]] {
         scenario("2", move |test| async move {
             test.restore(&test.snapshot);
             test.start(&order).await;
@@ -174,14 +144,8 @@ fn a_copy_from_an_earlier_clean_shutdown_leads_only_by_an_unclean_election() {
         test.restore(&backup);
         test.start(&[2]).await;
         assert_eq!(test.leader_after(15).await, NO_LEADER);
-        let controller = test
-            .cluster
-            .with_node(1, |node| node.handle().controller.clone());
-        controller
-            .unwrap()
-            .elect_leaders(Election::Unclean, None)
-            .await
-            .unwrap();
+        let controller = test.cluster.with_node(1, |node| node.handle().controller.clone());
+        controller.unwrap().elect_leaders(Election::Unclean, None).await.unwrap();
         test.start(&[3, 4]).await;
         test.assert_replicated(20).await;
         assert!(test.losses(3, false).contains("orders 0 lost 20 21\n"));
@@ -243,10 +207,7 @@ fn a_follower_that_is_moved_away_with_a_conflict_keeps_its_files_and_the_leader_
             }
             assert_eq!(test.leader_after(3).await, 2);
             assert!(test.losses(2, false).contains("orders 0 lost 10 20\n"));
-            assert_eq!(
-                super::removed_replicas::folders(&test.cluster, 3),
-                ["orders-0 stray"]
-            );
+            assert_eq!(super::removed_replicas::folders(&test.cluster, 3), ["orders-0 stray"]);
         });
     }
 }
@@ -254,10 +215,7 @@ fn a_follower_that_is_moved_away_with_a_conflict_keeps_its_files_and_the_leader_
 #[test]
 fn a_replica_without_its_directory_waits_for_an_intact_one() {
     scenario("2", |test| async move {
-        test.cluster
-            .disk(2)
-            .remove_dir_all(Path::new("/data/orders-0"))
-            .unwrap();
+        test.cluster.disk(2).remove_dir_all(Path::new("/data/orders-0")).unwrap();
         test.start(&[2]).await;
         assert_eq!(test.leader_after(15).await, NO_LEADER);
         test.start(&[3, 4]).await;

@@ -12,10 +12,7 @@ const RETRY: Tried<i64> = Err(Trouble::Code(ErrorCode::NotLeaderOrFollower));
 /// Sends a batch whose value is its sequence number.
 async fn send(cluster: &TestCluster, to: NodeId, sequence: i32) -> Tried<i64> {
     let batch = batch_of((7, 0, sequence), &[&sequence.to_string()]);
-    cluster
-        .client("producer")
-        .produce(to, "orders", 0, batch)
-        .await
+    cluster.client("producer").produce(to, "orders", 0, batch).await
 }
 
 #[test]
@@ -35,9 +32,7 @@ fn a_second_batch_waits_for_the_first_that_came_before_the_topic() {
 #[test]
 fn a_second_batch_waits_for_the_first_that_lacked_replicas_or_went_to_the_previous_leader() {
     for stopped in [2, 3] {
-        let builder = ClusterBuilder::new(3)
-            .voters(1)
-            .set("min.insync.replicas", "2");
+        let builder = ClusterBuilder::new(3).voters(1).set("min.insync.replicas", "2");
         simulate(builder, move |cluster| async move {
             let orders = orders_on(&cluster, &[2, 3]).await;
             orders.produce(0, "of another producer").await;

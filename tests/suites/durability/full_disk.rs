@@ -41,21 +41,13 @@ fn a_node_restarts_on_a_full_disk_and_deletes_records_and_topics() {
             assert_eq!(delete_records(&cluster, 1, 1).await, 0, "{limit:?}");
             disk.exhaust(limit);
             delete_topic(&cluster, "large").await;
-            let is_freed = || {
-                !names(&cluster, "/data")
-                    .iter()
-                    .any(|name| name.starts_with("large"))
-            };
+            let is_freed =
+                || !names(&cluster, "/data").iter().any(|name| name.starts_with("large"));
             let since = cluster.clock().monotonic();
             cluster
-                .until(&format!("the topic's files are removed: {limit:?}"), |_| {
-                    is_freed()
-                })
+                .until(&format!("the topic's files are removed: {limit:?}"), |_| is_freed())
                 .await;
-            assert!(
-                cluster.clock().monotonic() - since < Duration::from_secs(1),
-                "{limit:?}"
-            );
+            assert!(cluster.clock().monotonic() - since < Duration::from_secs(1), "{limit:?}");
             disk.lift_limits();
             assert_eq!(orders.produce(0, "c").await, 2, "{limit:?}");
         });
@@ -65,14 +57,8 @@ fn a_node_restarts_on_a_full_disk_and_deletes_records_and_topics() {
 /// Fills the disk, including the space of the reserves.
 fn exhaust_reserves(cluster: &TestCluster, limit: SpaceLimit) {
     for dir in ["/data", "/data/__cluster_metadata-0"] {
-        for name in names(cluster, dir)
-            .iter()
-            .filter(|name| name.starts_with(".reserve"))
-        {
-            cluster
-                .disk(1)
-                .remove_file(&Path::new(dir).join(name))
-                .unwrap();
+        for name in names(cluster, dir).iter().filter(|name| name.starts_with(".reserve")) {
+            cluster.disk(1).remove_file(&Path::new(dir).join(name)).unwrap();
         }
     }
     cluster.disk(1).exhaust(limit);
@@ -88,10 +74,8 @@ fn a_metadata_log_without_any_space_waits_and_resumes() {
             let orders = cluster.create_topic("orders", 1, 1).await;
             orders.produce(0, "a").await;
             exhaust_reserves(&cluster, limit);
-            let changed = cluster
-                .client("admin")
-                .set_topic_config(1, "orders", "retention.ms", "-1")
-                .await;
+            let changed =
+                cluster.client("admin").set_topic_config(1, "orders", "retention.ms", "-1").await;
             // Appending needs no inode.
             assert_eq!(changed.is_ok(), limit == SpaceLimit::Inodes, "{limit:?}");
             cluster.clock().sleep(Duration::from_secs(90)).await;
@@ -99,9 +83,7 @@ fn a_metadata_log_without_any_space_waits_and_resumes() {
             assert_eq!(orders.fetch(0, 0).await, ["a"], "{limit:?}");
             cluster.disk(1).lift_limits();
             eventually(&cluster, |mut admin| async move {
-                admin
-                    .set_topic_config(1, "orders", "retention.bytes", "1000")
-                    .await
+                admin.set_topic_config(1, "orders", "retention.bytes", "1000").await
             })
             .await;
             assert_eq!(orders.produce(0, "b").await, 1, "{limit:?}");
@@ -115,10 +97,8 @@ fn a_node_without_any_space_stops_and_its_next_start_waits() {
         let orders = cluster.create_topic("orders", 1, 1).await;
         orders.produce(0, "a").await;
         exhaust_reserves(&cluster, SpaceLimit::Blocks);
-        let changed = cluster
-            .client("admin")
-            .set_topic_config(1, "orders", "retention.ms", "-1")
-            .await;
+        let changed =
+            cluster.client("admin").set_topic_config(1, "orders", "retention.ms", "-1").await;
         assert!(changed.is_err());
         assert_eq!(cluster.stop(1).await, 0);
         cluster.disk(1).exhaust(SpaceLimit::Blocks);

@@ -25,11 +25,7 @@ async fn pass(cluster: &TestCluster, seconds: u64) {
 async fn topic_on(cluster: &TestCluster, name: &str, replicas: &[NodeId]) -> TestTopic {
     let topic = cluster.create_topic(name, 1, 1).await;
     for replicas in [&replicas[..1], replicas] {
-        cluster
-            .client("admin")
-            .reassign(1, name, 0, replicas)
-            .await
-            .unwrap();
+        cluster.client("admin").reassign(1, name, 0, replicas).await.unwrap();
         cluster
             .until("the replicas are in place", |image| {
                 image
@@ -60,21 +56,13 @@ async fn read(cluster: &TestCluster, node: NodeId, topic: &str) -> Tried<()> {
 }
 
 async fn write(cluster: &TestCluster, node: NodeId, topic: &str) -> Tried<()> {
-    cluster
-        .client("writer")
-        .produce(node, topic, 0, records::batch(1_000, &["b"]))
-        .await
-        .map(drop)
+    cluster.client("writer").produce(node, topic, 0, records::batch(1_000, &["b"])).await.map(drop)
 }
 
 /// Checks that the preferred replica of `orders` catches up and leads again.
 async fn assert_resumes(cluster: &TestCluster, node: NodeId) {
     pass(cluster, 4).await;
-    cluster
-        .client("admin")
-        .elect_preferred(node, "orders", 0)
-        .await
-        .unwrap();
+    cluster.client("admin").elect_preferred(node, "orders", 0).await.unwrap();
     pass(cluster, 1).await;
     assert_eq!(write(cluster, node, "orders").await, Ok(()));
 }
@@ -101,33 +89,26 @@ fn a_broker_or_active_controller_whose_disk_hangs_is_replaced_until_the_disk_res
 #[test]
 fn a_broker_whose_disk_hangs_keeps_only_the_partitions_that_no_other_can_lead() {
     for (metadata_dir, first) in [("/data", 1), ("/metadata", 1), ("/metadata", 0)] {
-        simulate(
-            three().set("metadata.log.dir", metadata_dir),
-            move |cluster| async move {
-                let [hung, other] = [first, 2].map(|index| nodes(&cluster)[index]);
-                topic_on(&cluster, "sole", &[hung]).await;
-                topic_on(&cluster, "orders", &[hung, other]).await;
-                topic_on(&cluster, "followed", &[other, hung]).await;
-                let before = cluster.leader_of("sole", 0);
-                cluster.hang_disk(hung, Some("/data"));
-                pass(&cluster, HANG_DETECTED).await;
-                let settled = cluster.image(other).unwrap().position();
-                pass(&cluster, 1).await;
-                assert_eq!(
-                    cluster.image(other).unwrap().position(),
-                    settled,
-                    "no ISR flaps"
-                );
-                assert_eq!(cluster.leader_of("sole", 0), before);
-                assert_eq!(read(&cluster, hung, "sole").await, Ok(()));
-                assert_eq!(read(&cluster, hung, "orders").await, NOT_LEADER);
-                for topic in ["orders", "followed"] {
-                    assert_eq!(write(&cluster, other, topic).await, Ok(()));
-                }
-                cluster.hang_disk(hung, None);
-                assert_resumes(&cluster, hung).await;
-            },
-        );
+        simulate(three().set("metadata.log.dir", metadata_dir), move |cluster| async move {
+            let [hung, other] = [first, 2].map(|index| nodes(&cluster)[index]);
+            topic_on(&cluster, "sole", &[hung]).await;
+            topic_on(&cluster, "orders", &[hung, other]).await;
+            topic_on(&cluster, "followed", &[other, hung]).await;
+            let before = cluster.leader_of("sole", 0);
+            cluster.hang_disk(hung, Some("/data"));
+            pass(&cluster, HANG_DETECTED).await;
+            let settled = cluster.image(other).unwrap().position();
+            pass(&cluster, 1).await;
+            assert_eq!(cluster.image(other).unwrap().position(), settled, "no ISR flaps");
+            assert_eq!(cluster.leader_of("sole", 0), before);
+            assert_eq!(read(&cluster, hung, "sole").await, Ok(()));
+            assert_eq!(read(&cluster, hung, "orders").await, NOT_LEADER);
+            for topic in ["orders", "followed"] {
+                assert_eq!(write(&cluster, other, topic).await, Ok(()));
+            }
+            cluster.hang_disk(hung, None);
+            assert_resumes(&cluster, hung).await;
+        });
     }
 }
 
@@ -152,17 +133,12 @@ fn a_slow_disk_or_a_short_hang_moves_no_leader() {
 fn a_cluster_whose_disks_all_hang_serves_reads_and_resumes() {
     simulate(three(), |cluster| async move {
         let orders = topic_on(&cluster, "orders", &[1, 2, 3]).await;
-        cluster
-            .ids()
-            .for_each(|id| cluster.hang_disk(id, Some("/data")));
+        cluster.ids().for_each(|id| cluster.hang_disk(id, Some("/data")));
         pass(&cluster, HANG_DETECTED).await;
         assert_eq!(read(&cluster, 1, "orders").await, Ok(()));
         cluster.ids().for_each(|id| cluster.hang_disk(id, None));
         pass(&cluster, 4).await;
-        assert_eq!(
-            write(&cluster, leader(&cluster, "orders"), "orders").await,
-            Ok(())
-        );
+        assert_eq!(write(&cluster, leader(&cluster, "orders"), "orders").await, Ok(()));
         assert_eq!(orders.fetch(0, 0).await, ["a", "b"]);
     });
 }
@@ -195,18 +171,12 @@ fn a_broker_that_is_cut_off_from_the_controller_or_from_all_stops_posing_as_lead
             let request = odeon_tests::node::metadata_request("orders");
             let metadata = client.call(old, 12, &request).await.unwrap();
             assert_eq!(
-                (
-                    metadata.topics[0].partitions[0].leader_id,
-                    metadata.controller_id
-                ),
+                (metadata.topics[0].partitions[0].leader_id, metadata.controller_id),
                 (-1, -1)
             );
             assert!(metadata.brokers.iter().all(|one| one.node_id != old));
             let found = client.find_coordinator(old, &group).await;
-            assert_eq!(
-                found,
-                Err(Trouble::Code(ErrorCode::CoordinatorNotAvailable))
-            );
+            assert_eq!(found, Err(Trouble::Code(ErrorCode::CoordinatorNotAvailable)));
             let committed = client.commit(old, &group, None, ("orders", 0, 1)).await;
             assert_eq!(committed, Err(Trouble::Code(ErrorCode::NotCoordinator)));
             cluster.heal();

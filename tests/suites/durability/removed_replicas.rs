@@ -11,9 +11,7 @@ use super::elections::copy;
 use super::{delete_topic, orders_on, pass, simulate};
 
 pub(super) fn builder() -> ClusterBuilder {
-    ClusterBuilder::new(3)
-        .voters(1)
-        .set("log.segment.delete.delay.ms", "0")
+    ClusterBuilder::new(3).voters(1).set("log.segment.delete.delay.ms", "0")
 }
 
 /// A node's directories of `orders`. That of a stray is `NAME stray`.
@@ -24,10 +22,7 @@ pub(super) fn folders(cluster: &TestCluster, id: NodeId) -> Vec<String> {
         Some((partition, rest)) if rest.ends_with("-stray") => format!("{partition} stray"),
         _ => name,
     };
-    names
-        .filter(|name| name.starts_with("orders-"))
-        .map(shorten)
-        .collect()
+    names.filter(|name| name.starts_with("orders-")).map(shorten).collect()
 }
 
 async fn restart(cluster: &TestCluster, id: NodeId) -> Vec<String> {
@@ -37,11 +32,7 @@ async fn restart(cluster: &TestCluster, id: NodeId) -> Vec<String> {
 }
 
 pub(super) async fn reassign(cluster: &TestCluster, replicas: &[NodeId]) {
-    cluster
-        .client("admin")
-        .reassign(1, "orders", 0, replicas)
-        .await
-        .unwrap();
+    cluster.client("admin").reassign(1, "orders", 0, replicas).await.unwrap();
     pass(cluster, 20).await;
 }
 
@@ -120,11 +111,7 @@ fn a_recovered_cluster_keeps_a_log_that_its_metadata_had_moved_away() {
 fn an_unaccepted_loss_moves_with_its_replica_even_if_the_broker_was_down() {
     simulate(builder(), |cluster| async move {
         let name = TopicPartition::new("orders", 0);
-        let log = |id| {
-            cluster
-                .with_node(id, |node| node.handle().logs.get(&name))
-                .flatten()
-        };
+        let log = |id| cluster.with_node(id, |node| node.handle().logs.get(&name)).flatten();
         orders_on(&cluster, &[2]).await.produce(0, "a").await;
         log(2).unwrap().record_loss(0..1).unwrap();
         reassign(&cluster, &[3, 1]).await;
@@ -144,11 +131,8 @@ fn an_unaccepted_loss_moves_with_its_replica_even_if_the_broker_was_down() {
 fn a_loss_is_reported_until_it_is_accepted_even_if_its_broker_never_returns() {
     simulate(builder(), |cluster| async move {
         let name = TopicPartition::new("orders", 0);
-        let log = |id| {
-            cluster
-                .with_node(id, |node| node.handle().logs.get(&name).unwrap())
-                .unwrap()
-        };
+        let log =
+            |id| cluster.with_node(id, |node| node.handle().logs.get(&name).unwrap()).unwrap();
         orders_on(&cluster, &[2, 1, 3]).await.produce(0, "a").await;
         cluster.stop(3).await;
         log(2).record_loss(0..1).unwrap();
@@ -166,35 +150,21 @@ fn a_loss_is_reported_until_it_is_accepted_even_if_its_broker_never_returns() {
 
 #[test]
 fn a_late_report_of_a_replicas_earlier_directory_is_corrected() {
-    simulate(
-        ClusterBuilder::new(1).set("log.dirs", "/one,/two"),
-        |cluster| async move {
-            orders_on(&cluster, &[1]).await.produce(0, "a").await;
-            pass(&cluster, 10).await;
-            let node = cluster.with_node(1, |node| node.handle().clone()).unwrap();
-            let noted = || {
-                node.image
-                    .get()
-                    .partition("orders", 0)
-                    .unwrap()
-                    .directory(1)
-                    .unwrap()
-            };
-            let (home, image) = (noted(), node.image.get());
-            let other = node
-                .logs
-                .directories()
-                .map(|dir| dir.id())
-                .find(|id| *id != home);
-            let late = AssignDirectories {
-                broker_id: 1,
-                broker_epoch: image.broker(1).unwrap().epoch,
-                replicas: vec![(image.topic("orders").unwrap().id, 0, other.unwrap())],
-                logs: Vec::new(),
-            };
-            node.controller.assign_directories(late).await.unwrap();
-            pass(&cluster, 2).await;
-            assert_eq!(noted(), home);
-        },
-    );
+    simulate(ClusterBuilder::new(1).set("log.dirs", "/one,/two"), |cluster| async move {
+        orders_on(&cluster, &[1]).await.produce(0, "a").await;
+        pass(&cluster, 10).await;
+        let node = cluster.with_node(1, |node| node.handle().clone()).unwrap();
+        let noted = || node.image.get().partition("orders", 0).unwrap().directory(1).unwrap();
+        let (home, image) = (noted(), node.image.get());
+        let other = node.logs.directories().map(|dir| dir.id()).find(|id| *id != home);
+        let late = AssignDirectories {
+            broker_id: 1,
+            broker_epoch: image.broker(1).unwrap().epoch,
+            replicas: vec![(image.topic("orders").unwrap().id, 0, other.unwrap())],
+            logs: Vec::new(),
+        };
+        node.controller.assign_directories(late).await.unwrap();
+        pass(&cluster, 2).await;
+        assert_eq!(noted(), home);
+    });
 }

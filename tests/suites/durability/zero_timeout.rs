@@ -19,10 +19,7 @@ fn delete_records_waits_for_the_leaders_write_but_not_for_followers() {
                 delete_records_within(&cluster, leader, 2, 0).await,
                 ErrorCode::OffsetOutOfRange.code()
             );
-            assert_eq!(
-                delete_records_within(&cluster, leader, 1, 0).await,
-                expected.code()
-            );
+            assert_eq!(delete_records_within(&cluster, leader, 1, 0).await, expected.code());
             if nodes == 1 {
                 power_cycle(&cluster).await;
             }
@@ -55,31 +52,19 @@ fn requests_to_the_controller_are_executed_and_report_their_result() {
             replication_factor: 1,
             ..Default::default()
         }];
-        assert_eq!(
-            call!(5, CreateTopicsRequest { topics }).topics[0].error_code,
-            0
-        );
+        assert_eq!(call!(5, CreateTopicsRequest { topics }).topics[0].error_code, 0);
         let topics = vec![m::create_partitions_request::CreatePartitionsTopic {
             name: "t".to_owned(),
             count: 2,
             assignments: None,
             ..Default::default()
         }];
-        assert_eq!(
-            call!(3, CreatePartitionsRequest { topics }).results[0].error_code,
-            0
-        );
+        assert_eq!(call!(3, CreatePartitionsRequest { topics }).results[0].error_code, 0);
         assert!(cluster.image(1).unwrap().partition("t", 1).is_some());
         assert_eq!(call!(2, ElectLeadersRequest {}).error_code, 0);
-        assert_eq!(
-            call!(0, AlterPartitionReassignmentsRequest {}).error_code,
-            0
-        );
+        assert_eq!(call!(0, AlterPartitionReassignmentsRequest {}).error_code, 0);
         let topic_names = vec!["t".to_owned()];
-        assert_eq!(
-            call!(5, DeleteTopicsRequest { topic_names }).responses[0].error_code,
-            0
-        );
+        assert_eq!(call!(5, DeleteTopicsRequest { topic_names }).responses[0].error_code, 0);
         assert!(cluster.image(1).unwrap().topic("t").is_none());
     });
 }

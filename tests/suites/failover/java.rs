@@ -41,10 +41,7 @@ impl Java {
                 }
             }
         });
-        Some(Self {
-            _child: child.into(),
-            acked,
-        })
+        Some(Self { _child: child.into(), acked })
     }
 
     /// The longest that nothing was acknowledged, from shortly before `since` until it was again;

@@ -83,16 +83,12 @@ impl Nodes {
         let Some(addresses) = get("ODEON_FAILOVER_ADDRESSES") else {
             // Failover at the defaults of three nodes.
             let settings = [("min.insync.replicas", "2")];
-            let surroundings = Surroundings {
-                network: fault == Fault::Cut,
-                volume: Volume::Shared,
-            };
+            let surroundings =
+                Surroundings { network: fault == Fault::Cut, volume: Volume::Shared };
             let nodes = ClusterProcess::start_in(surroundings, 3, &settings);
             return Self::Ours(nodes.expect("networks of their own"));
         };
-        let addresses = addresses
-            .split(',')
-            .map(|one| one.parse().expect("an address"));
+        let addresses = addresses.split(',').map(|one| one.parse().expect("an address"));
         Self::Others {
             addresses: (1..).zip(addresses).collect(),
             processes: start_kafka(&[1, 2, 3]),

@@ -65,19 +65,11 @@ async fn start() -> (NodeProcess, World) {
     find_coordinator(connection, GROUP).await;
     find_transaction_coordinator(connection, GROUP).await;
     let text = "x".repeat(4_000);
-    assert_eq!(
-        produce(connection, TOPIC, 0, batch(1_000, &[&text]))
-            .await
-            .error_code,
-        0
-    );
+    assert_eq!(produce(connection, TOPIC, 0, batch(1_000, &[&text])).await.error_code, 0);
     let mut commit = samples::commit(&world, 9);
     let partition = &mut commit.topics[0].partitions[0];
     (partition.partition_index, partition.committed_metadata) = (1, Some(text));
-    assert_eq!(
-        connection.call(9, &commit).await.topics[0].partitions[0].error_code,
-        0
-    );
+    assert_eq!(connection.call(9, &commit).await.topics[0].partitions[0].error_code, 0);
     (node, world)
 }
 
@@ -115,16 +107,8 @@ async fn fill_every_array(elements: usize) {
     let (table, mut arrays_filled) = (table(&world), 0);
     let mut connection = RawConnection::open(node.address()).await;
     let covered: BTreeSet<_> = table.iter().map(|sample| sample.key.code()).collect();
-    for api in connection
-        .call(0, &m::ApiVersionsRequest::default())
-        .await
-        .api_keys
-    {
-        assert!(
-            covered.contains(&api.api_key),
-            "API {} has no sample",
-            api.api_key
-        );
+    for api in connection.call(0, &m::ApiVersionsRequest::default()).await.api_keys {
+        assert!(covered.contains(&api.api_key), "API {} has no sample", api.api_key);
     }
     for sample in &table {
         let arrays = arrays::find(sample);
@@ -134,28 +118,18 @@ async fn fill_every_array(elements: usize) {
             for (element, is_first) in [(first, true), (tiny.clone(), false)] {
                 let Some(element) = element else { continue };
                 // The sample's own element can have arrays inside, whose elements count too.
-                let count = if is_first {
-                    elements / array.weight(&arrays)
-                } else {
-                    elements
-                };
+                let count = if is_first { elements / array.weight(&arrays) } else { elements };
                 let single = response_bytes(&node, &array.frame_with(1, &element), &case).await;
                 let Some(single) = single else { continue };
                 let linear = single + count * (BYTES_PER_ELEMENT + element.len());
-                let repeated_limit = if DESCRIBING.contains(&sample.key) {
-                    single + 1_024
-                } else {
-                    linear
-                };
+                let repeated_limit =
+                    if DESCRIBING.contains(&sample.key) { single + 1_024 } else { linear };
                 // Distinct topics would be created, which is not what this test measures.
                 let varies = is_first && sample.key != ApiKey::CreateTopics;
-                let distinct = varies
-                    .then(|| array.distinct_elements(&element, count))
-                    .flatten();
-                for (filling, limit) in [
-                    (Some(element.repeat(count)), repeated_limit),
-                    (distinct, linear),
-                ] {
+                let distinct = varies.then(|| array.distinct_elements(&element, count)).flatten();
+                for (filling, limit) in
+                    [(Some(element.repeat(count)), repeated_limit), (distinct, linear)]
+                {
                     let Some(filling) = filling else { continue };
                     let bytes =
                         response_bytes(&node, &array.frame_with(count, &filling), &case).await;
@@ -174,24 +148,12 @@ async fn fill_every_array(elements: usize) {
             }
         }
     }
-    assert!(
-        arrays_filled > 100,
-        "only {arrays_filled} arrays were found"
-    );
+    assert!(arrays_filled > 100, "only {arrays_filled} arrays were found");
     // The first connection may have been idle for longer than `connections.max.idle.ms`.
     let mut connection = RawConnection::open(node.address()).await;
-    assert_eq!(
-        connection
-            .call(0, &m::ApiVersionsRequest::default())
-            .await
-            .error_code,
-        0
-    );
+    assert_eq!(connection.call(0, &m::ApiVersionsRequest::default()).await.error_code, 0);
     let log = node.log();
-    assert!(
-        log.contains("exceeds the limits") && !log.contains("panicked"),
-        "{log}"
-    );
+    assert!(log.contains("exceeds the limits") && !log.contains("panicked"), "{log}");
 }
 
 #[tokio::test]
@@ -208,11 +170,9 @@ async fn every_api_handles_the_largest_request_under_the_memory_cap() {
 #[tokio::test]
 async fn a_long_name_counts_for_each_partition_that_it_applies_to() {
     let (node, _) = start().await;
-    for (name_bytes, partitions, is_accepted) in [
-        (249, 2_000, true),
-        (32_000, 100, true),
-        (32_000, 2_000, false),
-    ] {
+    for (name_bytes, partitions, is_accepted) in
+        [(249, 2_000, true), (32_000, 100, true), (32_000, 2_000, false)]
+    {
         let request = m::ElectLeadersRequest {
             topic_partitions: Some(vec![m::elect_leaders_request::TopicPartitions {
                 topic: "t".repeat(name_bytes),
@@ -222,11 +182,7 @@ async fn a_long_name_counts_for_each_partition_that_it_applies_to() {
             ..Default::default()
         };
         let bytes = response_bytes(&node, &frame_of(1, 2, &request), "ElectLeaders").await;
-        assert_eq!(
-            bytes.is_some(),
-            is_accepted,
-            "{name_bytes} bytes, {partitions} partitions"
-        );
+        assert_eq!(bytes.is_some(), is_accepted, "{name_bytes} bytes, {partitions} partitions");
     }
 }
 
@@ -238,14 +194,8 @@ async fn a_topic_is_described_once_whatever_ids_come_with_its_name() {
         topic_id: odeon_model::Uuid([id; 16]),
         ..Default::default()
     });
-    let request = m::MetadataRequest {
-        topics: Some(topics.collect()),
-        ..Default::default()
-    };
-    let response = RawConnection::open(node.address())
-        .await
-        .call(12, &request)
-        .await;
+    let request = m::MetadataRequest { topics: Some(topics.collect()), ..Default::default() };
+    let response = RawConnection::open(node.address()).await.call(12, &request).await;
     assert_eq!(response.topics.len(), 1);
 }
 
@@ -253,14 +203,12 @@ async fn a_topic_is_described_once_whatever_ids_come_with_its_name() {
 async fn resources_beyond_the_size_of_a_describe_configs_response_get_an_error() {
     let (node, _) = start().await;
     // All of these names mean broker 1, which has hundreds of configs.
-    let resources = (0..2_000).map(
-        |zeros| m::describe_configs_request::DescribeConfigsResource {
-            resource_type: 4,
-            resource_name: format!("{}1", "0".repeat(zeros)),
-            configuration_keys: None,
-            ..Default::default()
-        },
-    );
+    let resources = (0..2_000).map(|zeros| m::describe_configs_request::DescribeConfigsResource {
+        resource_type: 4,
+        resource_name: format!("{}1", "0".repeat(zeros)),
+        configuration_keys: None,
+        ..Default::default()
+    });
     let request = m::DescribeConfigsRequest {
         resources: resources.collect(),
         include_synonyms: true,
@@ -278,12 +226,7 @@ async fn resources_beyond_the_size_of_a_describe_configs_response_get_an_error()
     let (first, last) = (&response.results[0], &response.results[1_999]);
     assert!(first.configs.len() > 100);
     assert_eq!(last.error_code, ErrorCode::InvalidRequest.code());
-    assert!(
-        last.error_message
-            .as_ref()
-            .unwrap()
-            .contains("fewer resources")
-    );
+    assert!(last.error_message.as_ref().unwrap().contains("fewer resources"));
 }
 
 /// Produces `copies` of a compressed batch of records without keys in one request.
@@ -297,20 +240,13 @@ async fn produce_copies(
     create_topic(&mut connection, "t", 1, &[config]).await;
     let mut builder = BatchBuilder::new().codec(Compression::Zstd);
     for _ in 0..records {
-        builder
-            .push(1_000, None, Some(&vec![0; value_bytes]), &[])
-            .unwrap();
+        builder.push(1_000, None, Some(&vec![0; value_bytes]), &[]).unwrap();
     }
     let mut request = produce_request("t", 0, Bytes::from(builder.build().unwrap()));
     let partitions = &mut request.topic_data[0].partition_data;
     *partitions = vec![partitions[0].clone(); copies];
     request.acks = 1;
-    connection
-        .call(9, &request)
-        .await
-        .responses
-        .remove(0)
-        .partition_responses
+    connection.call(9, &request).await.responses.remove(0).partition_responses
 }
 
 #[tokio::test]
@@ -318,11 +254,7 @@ async fn batches_that_grow_in_recompression_are_rejected_beyond_the_limit() {
     let results = produce_copies(("compression.type", "uncompressed"), (1, 1_000_000), 2_000).await;
     let (accepted, rejected) = results.split_at(68);
     assert!(accepted.iter().all(|one| one.error_code == 0));
-    assert!(
-        rejected
-            .iter()
-            .all(|one| one.error_code == ErrorCode::MessageTooLarge.code())
-    );
+    assert!(rejected.iter().all(|one| one.error_code == ErrorCode::MessageTooLarge.code()));
 }
 
 #[tokio::test]
@@ -336,10 +268,8 @@ async fn a_response_lists_a_limited_number_of_invalid_records() {
 async fn a_member_may_offer_a_hundred_assignment_strategies() {
     let (node, _) = start().await;
     let mut connection = RawConnection::open(node.address()).await;
-    for (count, expected) in [
-        (100, ErrorCode::MemberIdRequired),
-        (101, ErrorCode::InvalidRequest),
-    ] {
+    for (count, expected) in [(100, ErrorCode::MemberIdRequired), (101, ErrorCode::InvalidRequest)]
+    {
         let mut request = samples::join(5, "many");
         let protocols = (0..count).map(|number| m::join_group_request::JoinGroupRequestProtocol {
             name: format!("strategy-{number}"),

@@ -41,10 +41,7 @@ impl Authorizer for Recorder {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
-        assert_eq!(
-            (requester.principal, requester.host),
-            ("User:ANONYMOUS", "127.0.0.1")
-        );
+        assert_eq!((requester.principal, requester.host), ("User:ANONYMOUS", "127.0.0.1"));
         let question = (operation, resource.kind, resource.name.to_owned());
         self.asked.lock().unwrap().insert(question);
         !self.denies.load(Ordering::SeqCst)
@@ -58,14 +55,8 @@ struct Names {
     group: &'static str,
 }
 
-const EXISTING: Names = Names {
-    topic: TOPIC,
-    group: GROUP,
-};
-const ABSENT: Names = Names {
-    topic: MISSING,
-    group: "absent",
-};
+const EXISTING: Names = Names { topic: TOPIC, group: GROUP };
+const ABSENT: Names = Names { topic: MISSING, group: "absent" };
 
 /// A thing that is asked about, with the names of the request to come.
 #[derive(Debug, Clone, Copy)]
@@ -96,13 +87,7 @@ impl Table {
             .await;
         World::make(&node).await;
         let connection = node.connect().await;
-        Self {
-            node,
-            recorder,
-            connection,
-            covered: BTreeSet::new(),
-            failures: Vec::new(),
-        }
+        Self { node, recorder, connection, covered: BTreeSet::new(), failures: Vec::new() }
     }
 
     /// One API: denied, its answer has these codes; allowed, exactly these questions were asked.
@@ -119,10 +104,8 @@ impl Table {
         self.recorder.denies.store(true, Ordering::SeqCst);
         for names in [EXISTING, ABSENT] {
             let answer = self.connection.call(version, &make(names)).await;
-            let found: Vec<ErrorCode> = codes(&answer)
-                .into_iter()
-                .map(ErrorCode::from_code)
-                .collect();
+            let found: Vec<ErrorCode> =
+                codes(&answer).into_iter().map(ErrorCode::from_code).collect();
             if found.is_empty() || found.iter().any(|code| *code != expected) {
                 let problem = format!("{} {names:?}: {found:?}, not {expected:?}", R::NAME);
                 self.failures.push(problem);
@@ -133,13 +116,10 @@ impl Table {
         self.recorder.asked.lock().unwrap().clear();
         self.connection.call(version, &make(names)).await;
         let asked = std::mem::take(&mut *self.recorder.asked.lock().unwrap());
-        let wanted: BTreeSet<Question> = questions
-            .iter()
-            .map(|(operation, on)| question(*operation, *on, names))
-            .collect();
+        let wanted: BTreeSet<Question> =
+            questions.iter().map(|(operation, on)| question(*operation, *on, names)).collect();
         if asked != wanted {
-            self.failures
-                .push(format!("{}: asked {asked:?}, not {wanted:?}", R::NAME));
+            self.failures.push(format!("{}: asked {asked:?}, not {wanted:?}", R::NAME));
         }
     }
 }
@@ -158,13 +138,8 @@ fn question(operation: Operation, on: On, names: Names) -> Question {
 async fn every_api_asks_the_authorizer_and_refuses_in_its_own_words() {
     let mut table = Table::start().await;
     let image = table.node.node.handle().image.clone();
-    let topics = || -> Vec<String> {
-        image
-            .get()
-            .topics()
-            .map(|topic| format!("{topic:?}"))
-            .collect()
-    };
+    let topics =
+        || -> Vec<String> { image.get().topics().map(|topic| format!("{topic:?}")).collect() };
     let before = topics();
     let position = image.get().position().index;
 
@@ -177,16 +152,9 @@ async fn every_api_asks_the_authorizer_and_refuses_in_its_own_words() {
     rows::admin(&mut table).await;
     assert!(table.failures.is_empty(), "{}", table.failures.join("\n"));
     assert_eq!(topics(), before, "nothing that was refused was done");
-    assert_eq!(
-        rows::end_offset(&mut table).await,
-        9,
-        "nothing was written, nothing deleted"
-    );
+    assert_eq!(rows::end_offset(&mut table).await, 9, "nothing was written, nothing deleted");
     let position_moved = image.get().position().index - position;
-    assert!(
-        position_moved <= 4,
-        "{position_moved} changes of the metadata by refused requests"
-    );
+    assert!(position_moved <= 4, "{position_moved} changes of the metadata by refused requests");
 
     // Last, because it is the one that is allowed to make something.
     rows::creation(&mut table).await;

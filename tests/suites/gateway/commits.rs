@@ -44,10 +44,7 @@ pub(super) async fn committed(connection: &mut RawConnection) -> i64 {
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    let request = m::OffsetFetchRequest {
-        groups: vec![group],
-        ..Default::default()
-    };
+    let request = m::OffsetFetchRequest { groups: vec![group], ..Default::default() };
     let answer = connection.call(9, &request).await;
     answer.groups[0].topics[0].partitions[0].committed_offset
 }
@@ -55,9 +52,7 @@ pub(super) async fn committed(connection: &mut RawConnection) -> i64 {
 /// How many batches the coordinators have written.
 fn written(node: &TestNode) -> usize {
     let logs = node.node.handle().logs.logs();
-    let of_groups = logs
-        .iter()
-        .filter(|log| &*log.partition().topic == OFFSETS_TOPIC);
+    let of_groups = logs.iter().filter(|log| &*log.partition().topic == OFFSETS_TOPIC);
     let batches = of_groups.map(|log| {
         let read = log.reader().read(0, 1 << 20, i64::MAX, true).unwrap();
         split_batches(read.records).count()
@@ -82,9 +77,6 @@ async fn commits_keep_their_order_and_share_their_writes() {
     }
     assert_eq!(committed(&mut connection).await, i64::from(COMMITS) - 1);
     let batches = written(&node);
-    assert!(
-        batches < 100,
-        "{batches} batches, each of which waited for the disk"
-    );
+    assert!(batches < 100, "{batches} batches, each of which waited for the disk");
     node.stop().await;
 }

@@ -42,16 +42,12 @@ async fn a_topic_of_few_keys_stays_small_for_ever() {
     let value = vec![b'v'; 60_000];
     for round in 0..3 {
         for number in 0..500 {
-            let answer = connection
-                .call(9, &commit(round * 500 + number, 4_000))
-                .await;
+            let answer = connection.call(9, &commit(round * 500 + number, 4_000)).await;
             assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         }
         for key in 0..60u8 {
             let mut batch = BatchBuilder::new();
-            batch
-                .push(1_000, Some(&[key % 3]), Some(&value), &[])
-                .unwrap();
+            batch.push(1_000, Some(&[key % 3]), Some(&value), &[]).unwrap();
             let batch = Bytes::from(batch.build().unwrap());
             assert_eq!(node.produce("t", 0, batch).await.error_code, 0);
         }

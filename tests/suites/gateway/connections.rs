@@ -33,21 +33,14 @@ fn frame(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
 }
 
 fn fetch_of(topic: &str, max_wait_ms: i32) -> FetchRequest {
-    let partition = fetch_request::FetchPartition {
-        partition_max_bytes: 8 << 20,
-        ..Default::default()
-    };
+    let partition =
+        fetch_request::FetchPartition { partition_max_bytes: 8 << 20, ..Default::default() };
     let topic = fetch_request::FetchTopic {
         topic: topic.to_owned(),
         partitions: vec![partition],
         ..Default::default()
     };
-    FetchRequest {
-        max_wait_ms,
-        min_bytes: 1,
-        topics: vec![topic],
-        ..Default::default()
-    }
+    FetchRequest { max_wait_ms, min_bytes: 1, topics: vec![topic], ..Default::default() }
 }
 
 /// Waits for something to become true that nothing announces.
@@ -61,26 +54,12 @@ async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let node = TestNode::start().await;
     for version in [6, 99, i16::MAX, -1] {
         let mut connection = node.connect().await;
-        connection
-            .send_bytes(&frame(18, version, &[0, 1, 2, 3]))
-            .await;
+        connection.send_bytes(&frame(18, version, &[0, 1, 2, 3])).await;
         let (id, answer) = connection.answer::<ApiVersionsRequest>(0).await;
         assert_eq!(id, 7);
-        assert_eq!(
-            ErrorCode::from_code(answer.error_code),
-            ErrorCode::UnsupportedVersion
-        );
-        assert!(
-            answer
-                .api_keys
-                .iter()
-                .any(|api| api.api_key == 18 && api.max_version == 5)
-        );
-        assert_eq!(
-            connection.call(0, &api_versions()).await.error_code,
-            0,
-            "it may ask again"
-        );
+        assert_eq!(ErrorCode::from_code(answer.error_code), ErrorCode::UnsupportedVersion);
+        assert!(answer.api_keys.iter().any(|api| api.api_key == 18 && api.max_version == 5));
+        assert_eq!(connection.call(0, &api_versions()).await.error_code, 0, "it may ask again");
     }
     node.stop().await;
 }
@@ -144,10 +123,7 @@ async fn the_time_behind_an_earlier_request_is_counted_as_queueing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_cannot_be_understood_closes_its_connection_only() {
-    let node = NodeBuilder::default()
-        .set("socket.request.max.bytes", "100000")
-        .start()
-        .await;
+    let node = NodeBuilder::default().set("socket.request.max.bytes", "100000").start().await;
     let mut bystander = node.connect().await;
     let cases: [(&str, Vec<u8>); 10] = [
         ("an unknown key", frame(999, 0, &[])),
@@ -158,30 +134,16 @@ async fn what_cannot_be_understood_closes_its_connection_only() {
         ("an old version", frame(0, 2, &[])),
         ("a broken body", frame(3, 5, &[0, 0, 0, 9, 1])),
         ("a frame too short for a header", vec![0, 0, 0, 3, 0, 18, 0]),
-        (
-            "a frame of negative length",
-            (-5_i32).to_be_bytes().to_vec(),
-        ),
+        ("a frame of negative length", (-5_i32).to_be_bytes().to_vec()),
         ("a frame over the limit", 100_001_i32.to_be_bytes().to_vec()),
     ];
     for (what, bytes) in cases {
         let mut connection = node.connect().await;
         connection.send_bytes(&bytes).await;
         assert!(connection.is_closed_by_node().await, "{what}");
-        assert_eq!(
-            bystander.call(0, &api_versions()).await.error_code,
-            0,
-            "{what}"
-        );
+        assert_eq!(bystander.call(0, &api_versions()).await.error_code, 0, "{what}");
     }
-    assert_eq!(
-        node.node
-            .gateway()
-            .metrics
-            .protocol_errors
-            .load(Ordering::Relaxed),
-        10
-    );
+    assert_eq!(node.node.gateway().metrics.protocol_errors.load(Ordering::Relaxed), 10);
     node.stop().await;
 }
 
@@ -203,15 +165,9 @@ async fn pipelined_produces_keep_their_order() {
         let (answered, answer) = connection.answer::<ProduceRequest>(9).await;
         assert_eq!(answered, id);
         let partition = &answer.responses[0].partition_responses[0];
-        assert_eq!(
-            (partition.error_code, partition.base_offset),
-            (0, i64::from(id))
-        );
+        assert_eq!((partition.error_code, partition.base_offset), (0, i64::from(id)));
         if id % 50 == 49 {
-            assert_eq!(
-                connection.answer::<ApiVersionsRequest>(0).await.0,
-                10_000 + id
-            );
+            assert_eq!(connection.answer::<ApiVersionsRequest>(0).await.0, 10_000 + id);
         }
     }
     node.stop().await;
@@ -226,16 +182,8 @@ async fn a_waiting_fetch_blocks_its_own_connection_only() {
     let behind = waiting.send(0, &api_versions()).await;
     let mut other = node.connect().await;
     assert_eq!(other.call(0, &api_versions()).await.error_code, 0);
-    assert_eq!(
-        waiting.receive(Duration::from_millis(200)).await,
-        Reply::Silence
-    );
-    assert_eq!(
-        node.produce("t", 0, batch(1, &["wake up"]))
-            .await
-            .error_code,
-        0
-    );
+    assert_eq!(waiting.receive(Duration::from_millis(200)).await, Reply::Silence);
+    assert_eq!(node.produce("t", 0, batch(1, &["wake up"])).await.error_code, 0);
     assert_eq!(waiting.answer::<FetchRequest>(12).await.0, fetch);
     assert_eq!(waiting.answer::<ApiVersionsRequest>(0).await.0, behind);
     node.stop().await;
@@ -245,22 +193,13 @@ async fn a_waiting_fetch_blocks_its_own_connection_only() {
 async fn a_client_that_goes_frees_its_waiting_fetch() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
-    let open = || {
-        node.node
-            .gateway()
-            .metrics
-            .connections_open
-            .load(Ordering::Relaxed)
-    };
+    let open = || node.node.gateway().metrics.connections_open.load(Ordering::Relaxed);
     until("the set-up's connections are gone", async || open() == 0).await;
     let mut waiting = Vec::new();
     for _ in 0..5 {
         let mut connection = node.connect().await;
         connection.send(12, &fetch_of("t", i32::MAX)).await;
-        assert_eq!(
-            connection.receive(Duration::from_millis(20)).await,
-            Reply::Silence
-        );
+        assert_eq!(connection.receive(Duration::from_millis(20)).await, Reply::Silence);
         waiting.push(connection);
     }
     until("all are counted", async || open() == 5).await;
@@ -271,10 +210,7 @@ async fn a_client_that_goes_frees_its_waiting_fetch() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_behind_a_waiting_fetch_does_not_keep_its_connection_for_ever() {
-    let node = NodeBuilder::default()
-        .set("connections.max.idle.ms", "400")
-        .start()
-        .await;
+    let node = NodeBuilder::default().set("connections.max.idle.ms", "400").start().await;
     node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
     connection.send(12, &fetch_of("t", i32::MAX)).await;
@@ -300,38 +236,26 @@ async fn a_produce_without_acknowledgement_has_no_answer() {
     let mut lost = produce_request("absent", 0, batch(1, &["lost"]));
     lost.acks = 0;
     connection.send(9, &lost).await;
-    assert!(
-        connection.is_closed_by_node().await,
-        "the client has to learn of it"
-    );
+    assert!(connection.is_closed_by_node().await, "the client has to learn of it");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_connection_is_closed_and_a_waiting_one_is_not() {
-    let node = NodeBuilder::default()
-        .set("connections.max.idle.ms", "400")
-        .start()
-        .await;
+    let node = NodeBuilder::default().set("connections.max.idle.ms", "400").start().await;
     node.create_topic("t", 1, &[]).await;
     let mut silent = node.connect().await;
     let mut waiting = node.connect().await;
     waiting.send(12, &fetch_of("t", 1_500)).await;
     assert!(silent.is_closed_by_node().await);
     let (_, answer) = waiting.answer::<FetchRequest>(12).await;
-    assert_eq!(
-        answer.error_code, 0,
-        "its fetch took longer than the idle time"
-    );
+    assert_eq!(answer.error_code, 0, "its fetch took longer than the idle time");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_address_has_its_limit_of_connections() {
-    let node = NodeBuilder::default()
-        .set("max.connections.per.ip", "3")
-        .start()
-        .await;
+    let node = NodeBuilder::default().set("max.connections.per.ip", "3").start().await;
     let mut open = Vec::new();
     for _ in 0..3 {
         let mut connection = node.connect().await;
@@ -339,18 +263,10 @@ async fn an_address_has_its_limit_of_connections() {
         open.push(connection);
     }
     assert!(node.connect().await.is_closed_by_node().await);
-    assert_eq!(
-        open[0].call(0, &api_versions()).await.error_code,
-        0,
-        "the others stay"
-    );
+    assert_eq!(open[0].call(0, &api_versions()).await.error_code, 0, "the others stay");
     open.pop();
     until("there is room again", async || {
-        node.connect()
-            .await
-            .try_call(0, &api_versions())
-            .await
-            .is_ok()
+        node.connect().await.try_call(0, &api_versions()).await.is_ok()
     })
     .await;
     node.stop().await;
@@ -363,20 +279,14 @@ async fn each_listener_advertises_its_own_address() {
     let node = NodeBuilder::default()
         .set("listeners", listeners)
         .set("listener.security.protocol.map", map)
-        .set(
-            "advertised.listeners",
-            "PLAINTEXT://127.0.0.1:0,EXTERNAL://outside.example:7777",
-        )
+        .set("advertised.listeners", "PLAINTEXT://127.0.0.1:0,EXTERNAL://outside.example:7777")
         .start()
         .await;
     let inside = ("127.0.0.1".to_owned(), i32::from(node.address().port()));
     let outside = ("outside.example".to_owned(), 7777);
     for (listener, expected) in [("PLAINTEXT", inside), ("EXTERNAL", outside)] {
         let mut connection = RawConnection::open(node.address_of(listener)).await;
-        let request = MetadataRequest {
-            topics: Some(Vec::new()),
-            ..Default::default()
-        };
+        let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
         let metadata = connection.call(12, &request).await;
         let broker = &metadata.brokers[0];
         assert_eq!((broker.host.clone(), broker.port), expected);
@@ -389,12 +299,8 @@ async fn each_listener_advertises_its_own_address() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_that_does_not_read_stalls_nobody_else_and_is_given_up() {
-    let node = NodeBuilder::default()
-        .set("connections.max.idle.ms", "1500")
-        .start()
-        .await;
-    node.create_topic("t", 1, &[("max.message.bytes", "2000000")])
-        .await;
+    let node = NodeBuilder::default().set("connections.max.idle.ms", "1500").start().await;
+    node.create_topic("t", 1, &[("max.message.bytes", "2000000")]).await;
     let big = "x".repeat(900_000);
     for _ in 0..8 {
         assert_eq!(node.produce("t", 0, batch(1, &[&big])).await.error_code, 0);
@@ -407,18 +313,8 @@ async fn a_client_that_does_not_read_stalls_nobody_else_and_is_given_up() {
     for _ in 0..20 {
         assert_eq!(brisk.call(0, &api_versions()).await.error_code, 0);
     }
-    let open = || {
-        node.node
-            .gateway()
-            .metrics
-            .connections_open
-            .load(Ordering::Relaxed)
-    };
-    until(
-        "both the slow one and then the silent one are closed",
-        async || open() == 0,
-    )
-    .await;
+    let open = || node.node.gateway().metrics.connections_open.load(Ordering::Relaxed);
+    until("both the slow one and then the silent one are closed", async || open() == 0).await;
     // What was on its way still comes, then the end: less than was asked for.
     let mut stream = slow.into_stream();
     let mut rest = Vec::new();

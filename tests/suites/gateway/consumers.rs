@@ -25,22 +25,14 @@ struct Member {
 
 impl Member {
     async fn join(node: &TestNode, id: &'static str) -> Self {
-        let mut member = Self {
-            connection: node.connect().await,
-            id,
-            epoch: 0,
-            works: Vec::new(),
-        };
+        let mut member = Self { connection: node.connect().await, id, epoch: 0, works: Vec::new() };
         member.say(join_consumers(GROUP, id, "t")).await;
         member
     }
 
     async fn say(&mut self, request: m::ConsumerGroupHeartbeatRequest) {
         let answer = self.connection.call(1, &request).await;
-        assert_eq!(
-            (answer.error_code, answer.member_id.as_deref()),
-            (0, Some(self.id))
-        );
+        assert_eq!((answer.error_code, answer.member_id.as_deref()), (0, Some(self.id)));
         self.epoch = answer.member_epoch;
         if let Some(assignment) = answer.assignment {
             let topics = assignment.topic_partitions.into_iter();
@@ -50,11 +42,8 @@ impl Member {
 
     /// Says what it works on.
     async fn beat(&mut self, topic_id: Uuid) {
-        let partitions = TopicPartitions {
-            topic_id,
-            partitions: self.works.clone(),
-            ..Default::default()
-        };
+        let partitions =
+            TopicPartitions { topic_id, partitions: self.works.clone(), ..Default::default() };
         let request = m::ConsumerGroupHeartbeatRequest {
             group_id: GROUP.to_owned(),
             member_id: self.id.to_owned(),
@@ -100,16 +89,10 @@ impl Member {
             topics: Some(vec![topic]),
             ..Default::default()
         };
-        let request = m::OffsetFetchRequest {
-            groups: vec![group],
-            ..Default::default()
-        };
+        let request = m::OffsetFetchRequest { groups: vec![group], ..Default::default() };
         let answer = self.connection.call(10, &request).await;
         let group = &answer.groups[0];
-        let offset = group
-            .topics
-            .first()
-            .map(|topic| topic.partitions[0].committed_offset);
+        let offset = group.topics.first().map(|topic| topic.partitions[0].committed_offset);
         (ErrorCode::from_code(group.error_code), offset)
     }
 }
@@ -131,15 +114,9 @@ async fn two_consumers_share_a_topic_commit_in_their_epochs_and_are_described() 
 
     let (epoch, later) = (one.epoch, one.epoch + 1);
     assert_eq!(one.commit(topic_id, epoch).await, ErrorCode::None);
-    assert_eq!(
-        one.commit(topic_id, later).await,
-        ErrorCode::StaleMemberEpoch
-    );
+    assert_eq!(one.commit(topic_id, later).await, ErrorCode::StaleMemberEpoch);
     assert_eq!(one.fetch(topic_id, epoch).await, (ErrorCode::None, Some(7)));
-    assert_eq!(
-        one.fetch(topic_id, later).await,
-        (ErrorCode::StaleMemberEpoch, None)
-    );
+    assert_eq!(one.fetch(topic_id, later).await, (ErrorCode::StaleMemberEpoch, None));
 
     let groups = vec![GROUP.to_owned(), "unknown".to_owned()];
     let request = m::ConsumerGroupDescribeRequest {
@@ -148,37 +125,18 @@ async fn two_consumers_share_a_topic_commit_in_their_epochs_and_are_described() 
         ..Default::default()
     };
     let answer = one.connection.call(1, &request).await;
-    let [known, unknown] = &answer.groups[..] else {
-        panic!("{answer:?}")
-    };
-    assert_eq!(
-        (&*known.group_state, &*known.assignor_name),
-        ("Stable", "uniform")
-    );
-    assert_eq!(
-        (known.members.len(), known.authorized_operations),
-        (2, 3_400)
-    );
+    let [known, unknown] = &answer.groups[..] else { panic!("{answer:?}") };
+    assert_eq!((&*known.group_state, &*known.assignor_name), ("Stable", "uniform"));
+    assert_eq!((known.members.len(), known.authorized_operations), (2, 3_400));
     let member = &known.members[0];
-    assert_eq!(
-        (&*member.member_id, member.member_epoch, member.member_type),
-        ("a", epoch, 1)
-    );
+    assert_eq!((&*member.member_id, member.member_epoch, member.member_type), ("a", epoch, 1));
     assert_eq!(member.assignment, member.target_assignment);
     assert_eq!(member.assignment.topic_partitions[0].topic_name, "t");
-    assert_eq!(
-        ErrorCode::from_code(unknown.error_code),
-        ErrorCode::GroupIdNotFound
-    );
+    assert_eq!(ErrorCode::from_code(unknown.error_code), ErrorCode::GroupIdNotFound);
 
-    let request = m::ListGroupsRequest {
-        types_filter: vec!["consumer".to_owned()],
-        ..Default::default()
-    };
+    let request =
+        m::ListGroupsRequest { types_filter: vec!["consumer".to_owned()], ..Default::default() };
     let listed = one.connection.call(5, &request).await.groups;
-    assert_eq!(
-        (&*listed[0].group_state, &*listed[0].group_type),
-        ("Stable", "consumer")
-    );
+    assert_eq!((&*listed[0].group_state, &*listed[0].group_type), ("Stable", "consumer"));
     node.stop().await;
 }

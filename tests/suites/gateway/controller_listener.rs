@@ -31,24 +31,15 @@ async fn connect(node: &TestNode) -> RawConnection {
 }
 
 fn describe(endpoint_type: i8) -> DescribeClusterRequest {
-    DescribeClusterRequest {
-        endpoint_type,
-        ..Default::default()
-    }
+    DescribeClusterRequest { endpoint_type, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn advertised_apis_get_a_response_and_all_others_close_the_connection() {
     let node = builder().start().await;
     let world = World::make(&node).await;
-    let versions = connect(&node)
-        .await
-        .call(0, &ApiVersionsRequest::default())
-        .await;
-    let keys = versions
-        .api_keys
-        .iter()
-        .filter_map(|api| ApiKey::from_code(api.api_key));
+    let versions = connect(&node).await.call(0, &ApiVersionsRequest::default()).await;
+    let keys = versions.api_keys.iter().filter_map(|api| ApiKey::from_code(api.api_key));
     let advertised: BTreeSet<_> = keys.collect();
     for key in [
         ApiKey::DescribeQuorum,
@@ -67,22 +58,12 @@ async fn advertised_apis_get_a_response_and_all_others_close_the_connection() {
     ] {
         assert!(!advertised.contains(&key), "{key}");
     }
-    for sample in samples::all(&world)
-        .iter()
-        .filter(|sample| sample.label == "sensible")
-    {
+    for sample in samples::all(&world).iter().filter(|sample| sample.label == "sensible") {
         let mut connection = connect(&node).await;
         connection.send_bytes(&sample.frame).await;
-        match (
-            connection.receive(ANSWER_LIMIT).await,
-            advertised.contains(&sample.key),
-        ) {
+        match (connection.receive(ANSWER_LIMIT).await, advertised.contains(&sample.key)) {
             (Reply::Frame(frame), true) => {
-                assert_eq!(
-                    (sample.decode)(frame, sample.version).err(),
-                    None,
-                    "{sample}"
-                );
+                assert_eq!((sample.decode)(frame, sample.version).err(), None, "{sample}");
             }
             (Reply::Closed, false) => {}
             other => panic!("{sample}: {other:?}"),
@@ -97,17 +78,12 @@ async fn each_listener_describes_its_own_kind_of_node() {
     let (mut broker, mut controller) = (node.connect().await, connect(&node).await);
     let described = controller.call(1, &describe(CONTROLLERS)).await;
     assert_eq!(
-        (
-            described.error_code,
-            described.endpoint_type,
-            described.controller_id
-        ),
+        (described.error_code, described.endpoint_type, described.controller_id),
         (0, CONTROLLERS, 1)
     );
     let nodes = described.brokers.iter();
-    let nodes: Vec<_> = nodes
-        .map(|one| format!("{}@{}:{}", one.broker_id, one.host, one.port))
-        .collect();
+    let nodes: Vec<_> =
+        nodes.map(|one| format!("{}@{}:{}", one.broker_id, one.host, one.port)).collect();
     assert_eq!(nodes, [format!("1@{}", node.address_of("CONTROLLER"))]);
 
     let codes = [
@@ -131,10 +107,7 @@ async fn metadata_has_no_topics_and_suffices_to_find_the_voters() {
     let node = builder().start().await;
     node.create_topic(TOPIC, 1, &[]).await;
     let mut controller = connect(&node).await;
-    let all = MetadataRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let all = MetadataRequest { topics: None, ..Default::default() };
     let mut creating = samples::metadata(12);
     creating.allow_auto_topic_creation = true;
     creating.topics.as_mut().unwrap()[0].name = Some(MISSING.to_owned());
@@ -146,11 +119,8 @@ async fn metadata_has_no_topics_and_suffices_to_find_the_voters() {
     let address = node.address_of("CONTROLLER").to_string();
     let client = Client::connect(&address).await.unwrap();
     let quorum = client.admin().quorum().await.unwrap();
-    let voters: Vec<_> = quorum
-        .addresses
-        .into_iter()
-        .map(|(id, at)| (id, at.to_string()))
-        .collect();
+    let voters: Vec<_> =
+        quorum.addresses.into_iter().map(|(id, at)| (id, at.to_string())).collect();
     assert_eq!(voters, [(1, address)]);
     node.stop().await;
 }
@@ -168,10 +138,7 @@ impl Authorizer for OnlyDescribe {
 async fn describing_the_controllers_requires_alter_on_the_cluster() {
     let node = builder().authorizer(Arc::new(OnlyDescribe)).start().await;
     let described = connect(&node).await.call(1, &describe(CONTROLLERS)).await;
-    assert_eq!(
-        described.error_code,
-        ErrorCode::ClusterAuthorizationFailed.code()
-    );
+    assert_eq!(described.error_code, ErrorCode::ClusterAuthorizationFailed.code());
     assert_eq!(described.brokers, []);
     node.stop().await;
 }

@@ -40,16 +40,8 @@ async fn connection_limits_hold_for_whoever_comes_after_they_changed() {
     let code = set(&mut first, "max.connections.per.ip", "1").await;
     assert_eq!(code, ErrorCode::None);
     let mut refused = node.connect().await;
-    assert!(
-        refused.is_closed_by_node().await,
-        "a second one is too many"
-    );
-    let code = set(
-        &mut first,
-        "max.connections.per.ip.overrides",
-        "127.0.0.1:2",
-    )
-    .await;
+    assert!(refused.is_closed_by_node().await, "a second one is too many");
+    let code = set(&mut first, "max.connections.per.ip.overrides", "127.0.0.1:2").await;
     assert_eq!(code, ErrorCode::None);
     let mut second = node.connect().await;
     second.call(12, &MetadataRequest::default()).await;
@@ -143,9 +135,7 @@ async fn the_values_in_force_are_described() {
     };
     let configs = connection.call(4, &request).await.results.remove(0).configs;
     let budget = |divisor: u64| {
-        (odeon_actors::settings::memory_limit_bytes() / divisor)
-            .min(512 << 20)
-            .to_string()
+        (odeon_actors::settings::memory_limit_bytes() / divisor).min(512 << 20).to_string()
     };
     for (name, expected) in [
         ("broker.session.timeout.ms", "1500"),
@@ -153,10 +143,7 @@ async fn the_values_in_force_are_described() {
         ("controller.quorum.election.timeout.ms", "150"),
         ("socket.send.buffer.bytes", "65536"),
         ("socket.receive.buffer.bytes", "-1"),
-        (
-            "group.coordinator.rebalance.protocols",
-            "classic,consumer,streams",
-        ),
+        ("group.coordinator.rebalance.protocols", "classic,consumer,streams"),
         ("queued.max.request.bytes", &budget(4)),
         ("odeon.queued.max.response.bytes", &budget(8)),
     ] {
@@ -185,10 +172,7 @@ async fn the_page_cache_is_flushed_after_so_many_records_or_so_much_time() {
         let answer = node.produce("messages", 0, batch(1_000, &["a", "b"])).await;
         assert_eq!(answer.error_code, 0);
         let ahead = end - on_disk(&node, "messages");
-        assert!(
-            ahead < 3,
-            "{ahead} of {end} are acknowledged and not on disk"
-        );
+        assert!(ahead < 3, "{ahead} of {end} are acknowledged and not on disk");
     }
 
     node.create_topic("never", 1, &[cached]).await;

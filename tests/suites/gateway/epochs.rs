@@ -31,35 +31,21 @@ fn wanted(fetch_offset: i64, current_leader_epoch: i32, last_fetched_epoch: i32)
 }
 
 async fn fetch(connection: &mut RawConnection, id: Uuid, wanted: FetchPartition) -> PartitionData {
-    let topic = FetchTopic {
-        topic_id: id,
-        partitions: vec![wanted],
-        ..Default::default()
-    };
-    let request = FetchRequest {
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let topic = FetchTopic { topic_id: id, partitions: vec![wanted], ..Default::default() };
+    let request = FetchRequest { topics: vec![topic], ..Default::default() };
     let mut answer = connection.call(17, &request).await;
     answer.responses.remove(0).partitions.remove(0)
 }
 
 async fn latest(connection: &mut RawConnection, current_leader_epoch: i32) -> (ErrorCode, i64) {
-    let partition = ListOffsetsPartition {
-        current_leader_epoch,
-        timestamp: -1,
-        ..Default::default()
-    };
+    let partition =
+        ListOffsetsPartition { current_leader_epoch, timestamp: -1, ..Default::default() };
     let topic = ListOffsetsTopic {
         name: "t".to_owned(),
         partitions: vec![partition],
         ..Default::default()
     };
-    let request = ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     let answer = connection.call(7, &request).await;
     let found = &answer.topics[0].partitions[0];
     (ErrorCode::from_code(found.error_code), found.offset)
@@ -70,21 +56,15 @@ async fn end_of(
     current_leader_epoch: i32,
     leader_epoch: i32,
 ) -> EpochEndOffset {
-    let partition = OffsetForLeaderPartition {
-        current_leader_epoch,
-        leader_epoch,
-        ..Default::default()
-    };
+    let partition =
+        OffsetForLeaderPartition { current_leader_epoch, leader_epoch, ..Default::default() };
     let topic = OffsetForLeaderTopic {
         topic: "t".to_owned(),
         partitions: vec![partition],
         ..Default::default()
     };
-    let request = OffsetForLeaderEpochRequest {
-        replica_id: -1,
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request =
+        OffsetForLeaderEpochRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
     let mut answer = connection.call(4, &request).await;
     answer.topics.remove(0).partitions.remove(0)
 }
@@ -93,10 +73,7 @@ async fn end_of(
 async fn a_restart_fences_those_who_know_the_epoch_before_it() {
     let node = TestNode::start().await;
     let id = node.create_topic("t", 1, &[]).await;
-    assert_eq!(
-        node.produce("t", 0, batch(1, &["a", "b"])).await.error_code,
-        0
-    );
+    assert_eq!(node.produce("t", 0, batch(1, &["a", "b"])).await.error_code, 0);
     let old = epoch_of(&mut node.connect().await, "t").await;
 
     let node = Box::pin(node.restart()).await;
@@ -107,33 +84,16 @@ async fn a_restart_fences_those_who_know_the_epoch_before_it() {
     assert_eq!(node.produce("t", 0, batch(1, &["c"])).await.base_offset, 2);
 
     let fenced = fetch(&mut connection, id, wanted(0, old, -1)).await;
-    assert_eq!(
-        ErrorCode::from_code(fenced.error_code),
-        ErrorCode::FencedLeaderEpoch
-    );
+    assert_eq!(ErrorCode::from_code(fenced.error_code), ErrorCode::FencedLeaderEpoch);
     let told = &fenced.current_leader;
     assert_eq!((told.leader_id, told.leader_epoch), (1, new));
     let ahead = fetch(&mut connection, id, wanted(0, new + 1, -1)).await;
-    assert_eq!(
-        ErrorCode::from_code(ahead.error_code),
-        ErrorCode::UnknownLeaderEpoch
-    );
+    assert_eq!(ErrorCode::from_code(ahead.error_code), ErrorCode::UnknownLeaderEpoch);
     assert_eq!(ahead.current_leader.leader_id, -1, "nobody to go to");
-    assert_eq!(
-        fetch(&mut connection, id, wanted(0, new, -1))
-            .await
-            .error_code,
-        0
-    );
+    assert_eq!(fetch(&mut connection, id, wanted(0, new, -1)).await.error_code, 0);
 
-    assert_eq!(
-        latest(&mut connection, old).await,
-        (ErrorCode::FencedLeaderEpoch, -1)
-    );
-    assert_eq!(
-        latest(&mut connection, new + 1).await,
-        (ErrorCode::UnknownLeaderEpoch, -1)
-    );
+    assert_eq!(latest(&mut connection, old).await, (ErrorCode::FencedLeaderEpoch, -1));
+    assert_eq!(latest(&mut connection, new + 1).await, (ErrorCode::UnknownLeaderEpoch, -1));
     assert_eq!(latest(&mut connection, new).await, (ErrorCode::None, 3));
 
     let refused = end_of(&mut connection, old, old).await.error_code;
@@ -162,16 +122,9 @@ async fn those_who_know_the_topic_of_the_same_name_before_do_not_reach_the_new_o
     let node = TestNode::start().await;
     let old = node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
-    let topic = FetchTopic {
-        topic_id: old,
-        partitions: vec![wanted(0, -1, -1)],
-        ..Default::default()
-    };
-    let full = FetchRequest {
-        session_epoch: 0,
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let topic =
+        FetchTopic { topic_id: old, partitions: vec![wanted(0, -1, -1)], ..Default::default() };
+    let full = FetchRequest { session_epoch: 0, topics: vec![topic], ..Default::default() };
     let session_id = connection.call(17, &full).await.session_id;
     assert_ne!(session_id, 0);
 
@@ -186,11 +139,7 @@ async fn those_who_know_the_topic_of_the_same_name_before_do_not_reach_the_new_o
     assert_eq!(node.produce("t", 0, batch(1, &["new"])).await.error_code, 0);
 
     for session_epoch in [1, 2] {
-        let next = FetchRequest {
-            session_id,
-            session_epoch,
-            ..Default::default()
-        };
+        let next = FetchRequest { session_id, session_epoch, ..Default::default() };
         let answer = connection.call(17, &next).await;
         assert_eq!(answer.responses[0].topic_id, old);
         let data = &answer.responses[0].partitions[0];

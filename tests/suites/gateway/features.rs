@@ -38,10 +38,7 @@ async fn a_feature_goes_down_and_up_again_when_asked_for_in_the_right_way() {
     assert_eq!(level(&mut c, ELIGIBLE).await, Some(1));
 
     let as_upgrade = c.call(2, &request(ELIGIBLE, 0)).await;
-    assert_eq!(
-        as_upgrade.error_code,
-        ErrorCode::InvalidUpdateVersion.code()
-    );
+    assert_eq!(as_upgrade.error_code, ErrorCode::InvalidUpdateVersion.code());
     let mut downgrade = request(ELIGIBLE, 0);
     downgrade.feature_updates[0].upgrade_type = 2;
     downgrade.validate_only = true;

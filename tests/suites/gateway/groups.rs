@@ -69,61 +69,18 @@ async fn commit(connection: &mut RawConnection, commit: Commit<'_>) -> ErrorCode
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_are_taken_from_where_kafka_takes_them() {
     let (node, mut connection) = node().await;
-    let of = |generation, member| Commit {
-        generation,
-        member,
-        ..SIMPLE
-    };
-    let unknown = Commit {
-        group: "unknown",
-        ..of(3, "who")
-    };
+    let of = |generation, member| Commit { generation, member, ..SIMPLE };
+    let unknown = Commit { group: "unknown", ..of(3, "who") };
     let cases = [
         (SIMPLE, E::None),
-        (
-            Commit {
-                topic: "absent",
-                ..SIMPLE
-            },
-            E::UnknownTopicOrPartition,
-        ),
-        (
-            Commit {
-                partition: 9,
-                ..SIMPLE
-            },
-            E::UnknownTopicOrPartition,
-        ),
-        (
-            Commit {
-                metadata_bytes: 4096,
-                ..SIMPLE
-            },
-            E::None,
-        ),
-        (
-            Commit {
-                metadata_bytes: 4097,
-                ..SIMPLE
-            },
-            E::OffsetMetadataTooLarge,
-        ),
+        (Commit { topic: "absent", ..SIMPLE }, E::UnknownTopicOrPartition),
+        (Commit { partition: 9, ..SIMPLE }, E::UnknownTopicOrPartition),
+        (Commit { metadata_bytes: 4096, ..SIMPLE }, E::None),
+        (Commit { metadata_bytes: 4097, ..SIMPLE }, E::OffsetMetadataTooLarge),
         (of(3, "who"), E::UnknownMemberId),
         (unknown, E::GroupIdNotFound),
-        (
-            Commit {
-                version: 8,
-                ..unknown
-            },
-            E::IllegalGeneration,
-        ),
-        (
-            Commit {
-                group: "",
-                ..SIMPLE
-            },
-            E::None,
-        ),
+        (Commit { version: 8, ..unknown }, E::IllegalGeneration),
+        (Commit { group: "", ..SIMPLE }, E::None),
     ];
     for (asked, expected) in cases {
         let code = commit(&mut connection, asked).await;
@@ -138,10 +95,9 @@ async fn join(
     member: &str,
     (protocol_type, protocols): (&str, &[&str]),
 ) -> m::JoinGroupResponse {
-    let protocols = protocols.iter().map(|name| JoinGroupRequestProtocol {
-        name: (*name).to_owned(),
-        ..Default::default()
-    });
+    let protocols = protocols
+        .iter()
+        .map(|name| JoinGroupRequestProtocol { name: (*name).to_owned(), ..Default::default() });
     let request = m::JoinGroupRequest {
         group_id: group.to_owned(),
         session_timeout_ms,
@@ -162,18 +118,8 @@ async fn joins_syncs_and_heartbeats_are_refused_as_kafka_does() {
         (("g", 1), "", consumer, E::InvalidSessionTimeout),
         (("g", 10_000_000), "", consumer, E::InvalidSessionTimeout),
         (("g", 10_000), "who", consumer, E::UnknownMemberId),
-        (
-            ("g", 10_000),
-            "",
-            ("consumer", &[][..]),
-            E::InconsistentGroupProtocol,
-        ),
-        (
-            ("g", 10_000),
-            "",
-            ("", &["range"][..]),
-            E::InconsistentGroupProtocol,
-        ),
+        (("g", 10_000), "", ("consumer", &[][..]), E::InconsistentGroupProtocol),
+        (("g", 10_000), "", ("", &["range"][..]), E::InconsistentGroupProtocol),
         (("", 10_000), "", consumer, E::InvalidGroupId),
     ];
     for (group, member, protocols, expected) in joins {
@@ -186,20 +132,9 @@ async fn joins_syncs_and_heartbeats_are_refused_as_kafka_does() {
     let id = first.member_id;
     let joined = join(&mut connection, ("g", 10_000), &id, consumer).await;
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
-    let member = Commit {
-        group: "g",
-        generation: 1,
-        member: &id,
-        ..SIMPLE
-    };
-    let stale = Commit {
-        generation: 9,
-        ..member
-    };
-    let outside = Commit {
-        group: "g",
-        ..SIMPLE
-    };
+    let member = Commit { group: "g", generation: 1, member: &id, ..SIMPLE };
+    let stale = Commit { generation: 9, ..member };
+    let outside = Commit { group: "g", ..SIMPLE };
     for (asked, expected) in [
         (member, E::RebalanceInProgress),
         (stale, E::IllegalGeneration),
@@ -275,10 +210,7 @@ async fn delete_offset(
         name: topic.to_owned(),
         partitions: vec![OffsetDeleteRequestPartition { partition_index }],
     };
-    let request = m::OffsetDeleteRequest {
-        group_id: group.to_owned(),
-        topics: vec![topic],
-    };
+    let request = m::OffsetDeleteRequest { group_id: group.to_owned(), topics: vec![topic] };
     connection.call(0, &request).await
 }
 
@@ -323,9 +255,7 @@ async fn groups_are_listed_described_and_deleted_as_kafka_does() {
         ..Default::default()
     };
     for version in 0..=6 {
-        let answer = connection
-            .call(version, &describe("unknown", version))
-            .await;
+        let answer = connection.call(version, &describe("unknown", version)).await;
         let group = &answer.groups[0];
         let (code, operations) = match version {
             6 => (E::GroupIdNotFound, i32::MIN),
@@ -339,11 +269,7 @@ async fn groups_are_listed_described_and_deleted_as_kafka_does() {
     let known = connection.call(6, &describe("joining", 6)).await;
     let known = &known.groups[0];
     assert_eq!(
-        (
-            &*known.group_state,
-            &*known.protocol_type,
-            known.members.len()
-        ),
+        (&*known.group_state, &*known.protocol_type, known.members.len()),
         ("CompletingRebalance", "consumer", 1)
     );
 
@@ -358,11 +284,8 @@ async fn groups_are_listed_described_and_deleted_as_kafka_does() {
         .map(|group| (&*group.group_id, E::from_code(group.error_code)))
         .collect();
     deleted.sort_by_key(|(group, _)| *group);
-    let expected = [
-        ("joining", E::NonEmptyGroup),
-        ("simple", E::None),
-        ("unknown", E::GroupIdNotFound),
-    ];
+    let expected =
+        [("joining", E::NonEmptyGroup), ("simple", E::None), ("unknown", E::GroupIdNotFound)];
     assert_eq!(deleted, expected);
     node.stop().await;
 }

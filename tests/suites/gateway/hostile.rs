@@ -60,23 +60,12 @@ fn the_node() {
         .with_ansi(false)
         .with_writer(std::io::stderr)
         .init();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap();
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let node = NodeBuilder::default()
-            .authorizer(Arc::new(Planted))
-            .start()
-            .await;
+        let node = NodeBuilder::default().authorizer(Arc::new(Planted)).start().await;
         let world = World::make(&node).await;
-        let id: String = world
-            .topic_id
-            .0
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let id: String = world.topic_id.0.iter().map(|byte| format!("{byte:02x}")).collect();
         println!("\n{MARK}{} {id}", node.address());
         std::io::stdout().flush().unwrap();
         // The end of the input is the end of the test.
@@ -100,12 +89,7 @@ impl Target {
         let log = dir.path().join("stderr");
         let mut command = Command::new(std::env::current_exe().unwrap());
         command
-            .args([
-                "--exact",
-                "gateway::hostile::the_node",
-                "--ignored",
-                "--nocapture",
-            ])
+            .args(["--exact", "gateway::hostile::the_node", "--ignored", "--nocapture"])
             .env("RUST_BACKTRACE", "0")
             .stdin(Stdio::piped());
         let child = odeon_launcher::Process::start(&mut command, &log).unwrap();
@@ -115,26 +99,15 @@ impl Target {
         let mut words = line.split(' ').skip(1);
         let address = words.next().unwrap().parse().unwrap();
         let id = u128::from_str_radix(words.next().unwrap(), 16).unwrap();
-        let world = World {
-            topic_id: odeon_model::Uuid(id.to_be_bytes()),
-        };
-        Self {
-            child,
-            address,
-            world,
-            log,
-            _dir: dir,
-        }
+        let world = World { topic_id: odeon_model::Uuid(id.to_be_bytes()) };
+        Self { child, address, world, log, _dir: dir }
     }
 
     /// Resident memory in MiB.
     fn resident_mib(&self) -> u64 {
         let path = format!("/proc/{}/status", self.child.id());
         let status = std::fs::read_to_string(path).unwrap();
-        let line = status
-            .lines()
-            .find(|line| line.starts_with("VmRSS:"))
-            .unwrap();
+        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
         let kib: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
         kib / 1024
     }
@@ -148,11 +121,7 @@ impl Target {
         }
         let mut connection = RawConnection::open(self.address).await;
         let served = connection.try_call(0, &ApiVersionsRequest::default()).await;
-        problems.extend(
-            served
-                .err()
-                .map(|error| format!("it does not serve: {error}")),
-        );
+        problems.extend(served.err().map(|error| format!("it does not serve: {error}")));
         let log = std::fs::read_to_string(&self.log).unwrap();
         let bad = |line: &&str| line.contains("panicked") || line.contains(" ERROR ");
         problems.extend(log.lines().filter(bad).take(10).map(str::to_owned));
@@ -207,12 +176,7 @@ async fn attack_together(
     let clients: Vec<_> = (0..CLIENTS as u64)
         .map(|client| {
             let seed = SEED + round * 1_000 + client;
-            odeon_kernel::spawn(attack(
-                target.address,
-                samples.clone(),
-                seed,
-                frames / CLIENTS,
-            ))
+            odeon_kernel::spawn(attack(target.address, samples.clone(), seed, frames / CLIENTS))
         })
         .collect();
     let mut answers = 0;
@@ -223,14 +187,8 @@ async fn attack_together(
 }
 
 async fn describe(target: &Target, group: &str) {
-    let request = DescribeGroupsRequest {
-        groups: vec![group.to_owned()],
-        ..Default::default()
-    };
-    let _ = RawConnection::open(target.address)
-        .await
-        .try_call(5, &request)
-        .await;
+    let request = DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() };
+    let _ = RawConnection::open(target.address).await.try_call(5, &request).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -244,27 +202,14 @@ async fn hostile_frames_do_no_harm() {
     let before_mib = target.resident_mib();
     let answers = attack_together(&target, &samples, 1, FRAMES).await;
     let problems = target.verdict(before_mib).await;
-    assert!(
-        problems.is_empty(),
-        "after {FRAMES} frames:\n{}",
-        problems.join("\n")
-    );
-    assert!(
-        answers > FRAMES / 20,
-        "only {answers} frames came as far as a handler"
-    );
+    assert!(problems.is_empty(), "after {FRAMES} frames:\n{}", problems.join("\n"));
+    assert!(answers > FRAMES / 20, "only {answers} frames came as far as a handler");
 
     // The judge is not blind: one leak and one panic, and it says so.
     describe(&target, PLANTED_LEAK).await;
     let leak = target.verdict(before_mib).await;
-    assert!(
-        leak.iter().any(|problem| problem.contains("it grew")),
-        "{leak:?}"
-    );
+    assert!(leak.iter().any(|problem| problem.contains("it grew")), "{leak:?}");
     describe(&target, PLANTED_PANIC).await;
     let panic = target.verdict(before_mib).await;
-    assert!(
-        panic.iter().any(|problem| problem.contains("panicked")),
-        "{panic:?}"
-    );
+    assert!(panic.iter().any(|problem| problem.contains("panicked")), "{panic:?}");
 }

@@ -39,9 +39,7 @@ type Outcome = (i16, Option<String>);
 fn assert_rejected((code, message): Outcome, expected: ErrorCode, cause: &str) {
     assert_eq!(ErrorCode::from_code(code), expected, "{cause}: {message:?}");
     assert!(
-        message
-            .as_ref()
-            .is_some_and(|message| message.contains(cause)),
+        message.as_ref().is_some_and(|message| message.contains(cause)),
         "{cause}: {message:?}"
     );
 }
@@ -64,32 +62,25 @@ async fn alter(
         configs: vec![config],
         ..Default::default()
     };
-    let request = m::IncrementalAlterConfigsRequest {
-        resources: vec![resource],
-        ..Default::default()
-    };
+    let request =
+        m::IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let result = connection.call(1, &request).await.responses.remove(0);
     (result.error_code, result.error_message)
 }
 
 async fn replace(connection: &mut RawConnection, topic: &str, configs: &[(&str, &str)]) -> Outcome {
-    let configs = configs
-        .iter()
-        .map(|(key, value)| replacing::AlterableConfig {
-            name: (*key).to_owned(),
-            value: Some((*value).to_owned()),
-            ..Default::default()
-        });
+    let configs = configs.iter().map(|(key, value)| replacing::AlterableConfig {
+        name: (*key).to_owned(),
+        value: Some((*value).to_owned()),
+        ..Default::default()
+    });
     let resource = replacing::AlterConfigsResource {
         resource_type: TOPIC,
         resource_name: topic.to_owned(),
         configs: configs.collect(),
         ..Default::default()
     };
-    let request = m::AlterConfigsRequest {
-        resources: vec![resource],
-        ..Default::default()
-    };
+    let request = m::AlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let result = connection.call(2, &request).await.responses.remove(0);
     (result.error_code, result.error_message)
 }
@@ -115,10 +106,8 @@ async fn deleting_growing_and_producing_are_rejected_and_offsets_survive() {
     let rejected = ErrorCode::InvalidTopicException;
     for topic in INTERNAL {
         let topic_id = node.node.handle().image.get().topic(topic).unwrap().id;
-        let by_name = m::DeleteTopicsRequest {
-            topic_names: vec![topic.to_owned()],
-            ..Default::default()
-        };
+        let by_name =
+            m::DeleteTopicsRequest { topic_names: vec![topic.to_owned()], ..Default::default() };
         let by_id = m::DeleteTopicsRequest {
             topics: vec![m::delete_topics_request::DeleteTopicState {
                 name: None,
@@ -146,11 +135,7 @@ async fn deleting_growing_and_producing_are_rejected_and_offsets_survive() {
             ..Default::default()
         };
         let result = connection.call(3, &grow).await.results.remove(0);
-        assert_rejected(
-            (result.error_code, result.error_message),
-            rejected,
-            "partition count",
-        );
+        assert_rejected((result.error_code, result.error_message), rejected, "partition count");
 
         // Kafka lets a client with this id write to internal topics.
         let produce = produce_request(topic, 0, batch(1, &["a"]));
@@ -158,11 +143,7 @@ async fn deleting_growing_and_producing_are_rejected_and_offsets_survive() {
         connection.send_bytes(&frame.concat()).await;
         let (_, mut response) = connection.answer::<m::ProduceRequest>(9).await;
         let result = response.responses[0].partition_responses.remove(0);
-        assert_rejected(
-            (result.error_code, result.error_message),
-            rejected,
-            "Only coordinators",
-        );
+        assert_rejected((result.error_code, result.error_message), rejected, "Only coordinators");
     }
     let node = node.restart().await;
     node.create_group_coordinators().await;
@@ -185,35 +166,20 @@ async fn unsuitable_configs_are_rejected_by_every_api_and_others_are_accepted() 
         );
         assert_rejected(create(connection, topic, &[]).await, invalid, COMPACT.0);
         for config in UNSUITABLE {
-            assert_rejected(
-                create(connection, topic, &compacted(config)).await,
-                invalid,
-                config.0,
-            );
+            assert_rejected(create(connection, topic, &compacted(config)).await, invalid, config.0);
         }
         assert_eq!(create(connection, topic, &[COMPACT]).await, (0, None));
 
         let resource = (TOPIC, topic);
-        for config in UNSUITABLE
-            .into_iter()
-            .chain([("internal.segment.bytes", "100")])
-        {
-            assert_rejected(
-                alter(connection, resource, SET, config).await,
-                invalid,
-                config.0,
-            );
+        for config in UNSUITABLE.into_iter().chain([("internal.segment.bytes", "100")]) {
+            assert_rejected(alter(connection, resource, SET, config).await, invalid, config.0);
             assert_rejected(
                 replace(connection, topic, &compacted(config)).await,
                 invalid,
                 config.0,
             );
         }
-        assert_rejected(
-            alter(connection, resource, DELETE, COMPACT).await,
-            invalid,
-            COMPACT.0,
-        );
+        assert_rejected(alter(connection, resource, DELETE, COMPACT).await, invalid, COMPACT.0);
         assert_rejected(
             alter(connection, resource, APPEND, UNSUITABLE[0]).await,
             invalid,
@@ -229,16 +195,8 @@ async fn unsuitable_configs_are_rejected_by_every_api_and_others_are_accepted() 
             ("max.message.bytes", "10000000"),
             ("leader.replication.throttled.replicas", "*"),
         ] {
-            assert_eq!(
-                alter(connection, resource, SET, config).await.0,
-                0,
-                "{config:?}"
-            );
-            assert_eq!(
-                replace(connection, topic, &compacted(config)).await.0,
-                0,
-                "{config:?}"
-            );
+            assert_eq!(alter(connection, resource, SET, config).await.0, 0, "{config:?}");
+            assert_eq!(replace(connection, topic, &compacted(config)).await.0, 0, "{config:?}");
         }
         let reassigned = connection.call(0, &samples::reassign(topic)).await;
         assert_eq!(reassigned.responses[0].partitions[0].error_code, 0);
@@ -257,52 +215,29 @@ async fn broker_defaults_do_not_break_a_coordinator() {
             ("log.cleanup.policy", "delete"),
             ("log.retention.ms", "1"),
         ] {
-            assert_eq!(
-                alter(connection, (BROKER, broker), SET, config).await.0,
-                0,
-                "{config:?}"
-            );
+            assert_eq!(alter(connection, (BROKER, broker), SET, config).await.0, 0, "{config:?}");
         }
     }
     let node = node.restart().await;
     node.create_group_coordinators().await;
     for topic in INTERNAL {
         let config = node.node.handle().topic_config(topic);
-        assert_eq!(
-            (config.max_message_bytes, config.cleanup_policy.delete),
-            (524_288, false)
-        );
+        assert_eq!((config.max_message_bytes, config.cleanup_policy.delete), (524_288, false));
     }
-    assert_eq!(
-        node.node
-            .handle()
-            .topic_config(samples::TOPIC)
-            .max_message_bytes,
-        10
-    );
-    let committed = node
-        .connect()
-        .await
-        .call(9, &samples::commit(&world, 9))
-        .await;
+    assert_eq!(node.node.handle().topic_config(samples::TOPIC).max_message_bytes, 10);
+    let committed = node.connect().await.call(9, &samples::commit(&world, 9)).await;
     assert_eq!(committed.topics[0].partitions[0].error_code, 0);
     node.stop().await;
 }
 
 #[tokio::test]
 async fn too_few_brokers_are_named_to_the_client_and_logged_once() {
-    let keys = [
-        "offsets.topic.replication.factor",
-        "transaction.state.log.replication.factor",
-    ];
+    let keys = ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
     let node = NodeProcess::start(&keys.map(|key| (key, "3")));
     let mut connection = RawConnection::open(node.address()).await;
     for (key_type, key) in (0..).zip(keys) {
-        let one = m::FindCoordinatorRequest {
-            key: GROUP.to_owned(),
-            key_type,
-            ..Default::default()
-        };
+        let one =
+            m::FindCoordinatorRequest { key: GROUP.to_owned(), key_type, ..Default::default() };
         let many = m::FindCoordinatorRequest {
             coordinator_keys: vec!["a".to_owned(), "b".to_owned()],
             key_type,
@@ -313,11 +248,7 @@ async fn too_few_brokers_are_named_to_the_client_and_logged_once() {
             let found = connection.call(3, &one).await;
             assert_rejected((found.error_code, found.error_message), unavailable, key);
             let found = connection.call(4, &many).await.coordinators.remove(1);
-            assert_rejected(
-                (found.error_code, found.error_message),
-                unavailable,
-                "only 1 broker",
-            );
+            assert_rejected((found.error_code, found.error_message), unavailable, "only 1 broker");
         }
         let log = node.log();
         assert_eq!(log.matches(&format!("lower {key}")).count(), 1, "{log}");

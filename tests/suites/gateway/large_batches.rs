@@ -32,27 +32,17 @@ async fn a_leader_reads_a_large_batch_once_for_a_follower() {
     let connection = &mut RawConnection::open(leader.address()).await;
     let mut request = create_topic_request("t", -1, &[LARGE, ("min.insync.replicas", "2")]);
     request.topics[0].replication_factor = -1;
-    request.topics[0].assignments = vec![CreatableReplicaAssignment {
-        broker_ids: vec![1, 2],
-        ..Default::default()
-    }];
+    request.topics[0].assignments =
+        vec![CreatableReplicaAssignment { broker_ids: vec![1, 2], ..Default::default() }];
     assert_eq!(connection.call(7, &request).await.topics[0].error_code, 0);
     until_led(connection, "t").await;
     let before = read_bytes(leader);
     // With acks=all, each response shows that the follower has the batch and has checked its CRC.
     for bytes in [100, 8 * MIB, 100, MIB / 4, MIB / 4 + 1_000] {
-        assert_eq!(
-            produce(connection, "t", 0, batch_of(bytes))
-                .await
-                .error_code,
-            0
-        );
+        assert_eq!(produce(connection, "t", 0, batch_of(bytes)).await.error_code, 0);
     }
     let read = read_bytes(leader) - before;
-    assert!(
-        (8 * MIB..20 * MIB).contains(&read),
-        "the leader read {read} bytes"
-    );
+    assert!((8 * MIB..20 * MIB).contains(&read), "the leader read {read} bytes");
 }
 
 #[tokio::test]
@@ -63,12 +53,7 @@ async fn a_fetch_does_not_read_the_batches_that_it_cannot_return() {
     create_topic(connection, "t", PARTITIONS, &[LARGE]).await;
     let batch = batch_of(MIB / 2);
     for partition in 0..PARTITIONS {
-        assert_eq!(
-            produce(connection, "t", partition, batch.clone())
-                .await
-                .error_code,
-            0
-        );
+        assert_eq!(produce(connection, "t", partition, batch.clone()).await.error_code, 0);
     }
     let partitions = (0..PARTITIONS).map(|partition| m::fetch_request::FetchPartition {
         partition,
@@ -85,10 +70,7 @@ async fn a_fetch_does_not_read_the_batches_that_it_cannot_return() {
     };
     let before = read_bytes(&node);
     let response = connection.call(12, &request).await;
-    let records = response.responses[0]
-        .partitions
-        .iter()
-        .flat_map(|one| &one.records);
+    let records = response.responses[0].partitions.iter().flat_map(|one| &one.records);
     assert_eq!(records.map(Bytes::len).sum::<usize>(), batch.len());
     let read = read_bytes(&node) - before;
     assert!(read < 4 * batch.len(), "the broker read {read} bytes");

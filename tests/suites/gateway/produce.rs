@@ -20,19 +20,14 @@ async fn fetched(node: &TestNode, topic: &str) -> Bytes {
 
 /// A fetch of partition 0 from its beginning.
 fn fetch_of(topic: &str) -> FetchRequest {
-    let partition = fetch_request::FetchPartition {
-        partition_max_bytes: 1 << 20,
-        ..Default::default()
-    };
+    let partition =
+        fetch_request::FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = fetch_request::FetchTopic {
         topic: topic.to_owned(),
         partitions: vec![partition],
         ..Default::default()
     };
-    FetchRequest {
-        topics: vec![topic],
-        ..Default::default()
-    }
+    FetchRequest { topics: vec![topic], ..Default::default() }
 }
 
 async fn code(node: &TestNode, topic: &str, batch: Bytes) -> ErrorCode {
@@ -66,56 +61,26 @@ async fn an_idempotent_producer_writes_once() {
     }
     assert_eq!(offsets, [0, 2, 4]);
     let again = node.produce("t", 0, at(0, 2)).await;
-    assert_eq!(
-        (again.error_code, again.base_offset),
-        (0, 2),
-        "the original offset"
-    );
-    assert_eq!(
-        read(&fetched(&node, "t").await).len(),
-        6,
-        "nothing was written twice"
-    );
+    assert_eq!((again.error_code, again.base_offset), (0, 2), "the original offset");
+    assert_eq!(read(&fetched(&node, "t").await).len(), 6, "nothing was written twice");
 
-    assert_eq!(
-        code(&node, "t", at(0, 8)).await,
-        ErrorCode::OutOfOrderSequenceNumber
-    );
-    assert_eq!(
-        code(&node, "t", at(1, 5)).await,
-        ErrorCode::OutOfOrderSequenceNumber
-    );
-    assert_eq!(
-        code(&node, "t", at(1, 0)).await,
-        ErrorCode::None,
-        "a new epoch starts at 0"
-    );
-    assert_eq!(
-        code(&node, "t", at(0, 6)).await,
-        ErrorCode::InvalidProducerEpoch
-    );
+    assert_eq!(code(&node, "t", at(0, 8)).await, ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(code(&node, "t", at(1, 5)).await, ErrorCode::OutOfOrderSequenceNumber);
+    assert_eq!(code(&node, "t", at(1, 0)).await, ErrorCode::None, "a new epoch starts at 0");
+    assert_eq!(code(&node, "t", at(0, 6)).await, ErrorCode::InvalidProducerEpoch);
     let unknown = batch_of((other.producer_id, 0, 17), &["z"]);
-    assert_eq!(
-        code(&node, "t", unknown).await,
-        ErrorCode::None,
-        "no state, any sequence"
-    );
+    assert_eq!(code(&node, "t", unknown).await, ErrorCode::None, "no state, any sequence");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_batch_is_refused_with_its_reason() {
     let node = TestNode::start().await;
-    node.create_topic("t", 1, &[("max.message.bytes", "1000")])
-        .await;
-    node.create_topic("compacted", 1, &[("cleanup.policy", "compact")])
-        .await;
+    node.create_topic("t", 1, &[("max.message.bytes", "1000")]).await;
+    node.create_topic("compacted", 1, &[("cleanup.policy", "compact")]).await;
 
     let big = "x".repeat(2_000);
-    assert_eq!(
-        code(&node, "t", batch(1, &[&big])).await,
-        ErrorCode::MessageTooLarge
-    );
+    assert_eq!(code(&node, "t", batch(1, &[&big])).await, ErrorCode::MessageTooLarge);
     // What counts is the size as it is sent.
     let squeezed = batch_from(BatchBuilder::new().codec(Compression::Gzip), 1, &[&big]);
     assert!(squeezed.len() < 1_000);
@@ -123,10 +88,7 @@ async fn a_bad_batch_is_refused_with_its_reason() {
 
     let mut flipped = batch(1, &["abc"]).to_vec();
     *flipped.last_mut().unwrap() ^= 1;
-    assert_eq!(
-        code(&node, "t", flipped.into()).await,
-        ErrorCode::CorruptMessage
-    );
+    assert_eq!(code(&node, "t", flipped.into()).await, ErrorCode::CorruptMessage);
     let mut cut = batch(1, &["abc"]).to_vec();
     cut.truncate(cut.len() - 3);
     assert_ne!(code(&node, "t", cut.into()).await, ErrorCode::None);
@@ -136,25 +98,13 @@ async fn a_bad_batch_is_refused_with_its_reason() {
     let mut keyless = BatchBuilder::new();
     keyless.push(1, Some(b"key"), Some(b"v"), &[]).unwrap();
     keyless.push(1, None, Some(b"v"), &[]).unwrap();
-    let answer = node
-        .produce("compacted", 0, keyless.build().unwrap().into())
-        .await;
-    assert_eq!(
-        ErrorCode::from_code(answer.error_code),
-        ErrorCode::InvalidRecord
-    );
-    let named: Vec<i32> = answer
-        .record_errors
-        .iter()
-        .map(|error| error.batch_index)
-        .collect();
+    let answer = node.produce("compacted", 0, keyless.build().unwrap().into()).await;
+    assert_eq!(ErrorCode::from_code(answer.error_code), ErrorCode::InvalidRecord);
+    let named: Vec<i32> = answer.record_errors.iter().map(|error| error.batch_index).collect();
     assert_eq!(named, [1], "the record that has no key");
     assert!(answer.error_message.is_some());
 
-    assert_eq!(
-        code(&node, "absent", batch(1, &["a"])).await,
-        ErrorCode::UnknownTopicOrPartition
-    );
+    assert_eq!(code(&node, "absent", batch(1, &["a"])).await, ErrorCode::UnknownTopicOrPartition);
     node.create_group_coordinators().await;
     let internal = code(&node, "__consumer_offsets", batch(1, &["a"])).await;
     assert_eq!(internal, ErrorCode::InvalidTopicException);
@@ -164,17 +114,11 @@ async fn a_bad_batch_is_refused_with_its_reason() {
     odd.acks = 5;
     let answer = connection.call(9, &odd).await;
     let refused = answer.responses[0].partition_responses[0].error_code;
-    assert_eq!(
-        ErrorCode::from_code(refused),
-        ErrorCode::InvalidRequiredAcks
-    );
+    assert_eq!(ErrorCode::from_code(refused), ErrorCode::InvalidRequiredAcks);
     let zstd = batch_from(BatchBuilder::new().codec(Compression::Zstd), 1, &["a"]);
     let early = connection.call(6, &produce_request("t", 0, zstd)).await;
     let refused = early.responses[0].partition_responses[0].error_code;
-    assert_eq!(
-        ErrorCode::from_code(refused),
-        ErrorCode::UnsupportedCompressionType
-    );
+    assert_eq!(ErrorCode::from_code(refused), ErrorCode::UnsupportedCompressionType);
     node.stop().await;
 }
 
@@ -200,11 +144,8 @@ async fn one_bad_partition_does_not_fail_the_others() {
         ..Default::default()
     }];
     let answer = node.connect().await.call(12, &request).await;
-    let codes: Vec<bool> = answer.responses[0]
-        .partition_responses
-        .iter()
-        .map(|p| p.error_code == 0)
-        .collect();
+    let codes: Vec<bool> =
+        answer.responses[0].partition_responses.iter().map(|p| p.error_code == 0).collect();
     assert_eq!(codes, [true, false, true, false]);
     node.stop().await;
 }
@@ -212,10 +153,8 @@ async fn one_bad_partition_does_not_fail_the_others() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_topic_may_stamp_and_recompress_what_it_takes() {
     let node = TestNode::start().await;
-    node.create_topic("stamped", 1, &[("message.timestamp.type", "LogAppendTime")])
-        .await;
-    node.create_topic("gzip", 1, &[("compression.type", "gzip")])
-        .await;
+    node.create_topic("stamped", 1, &[("message.timestamp.type", "LogAppendTime")]).await;
+    node.create_topic("gzip", 1, &[("compression.type", "gzip")]).await;
     node.create_topic("plain", 1, &[]).await;
 
     let answer = node.produce("stamped", 0, batch(5, &["a", "b"])).await;
@@ -224,11 +163,7 @@ async fn a_topic_may_stamp_and_recompress_what_it_takes() {
     let header = headers(&set).remove(0);
     assert_eq!(header.timestamp_type(), TimestampType::LogAppendTime);
     assert_eq!(header.max_timestamp, answer.log_append_time_ms);
-    assert!(
-        read(&set)
-            .iter()
-            .all(|(_, time, _)| *time == answer.log_append_time_ms)
-    );
+    assert!(read(&set).iter().all(|(_, time, _)| *time == answer.log_append_time_ms));
 
     let text = "the same again and again ".repeat(20);
     let answer = node.produce("gzip", 0, batch(5, &[&text, "b"])).await;
@@ -237,30 +172,13 @@ async fn a_topic_may_stamp_and_recompress_what_it_takes() {
     assert_eq!(headers(&set)[0].compression().unwrap(), Compression::Gzip);
     assert_eq!(read(&set), [(0, 5, text), (1, 6, "b".to_owned())]);
 
-    for codec in [
-        Compression::Gzip,
-        Compression::Snappy,
-        Compression::Lz4,
-        Compression::Zstd,
-    ] {
+    for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let sent = batch_from(BatchBuilder::new().codec(codec), 5, &["a", "b"]);
-        assert_eq!(
-            code(&node, "plain", sent).await,
-            ErrorCode::None,
-            "{codec:?}"
-        );
+        assert_eq!(code(&node, "plain", sent).await, ErrorCode::None, "{codec:?}");
     }
     let set = fetched(&node, "plain").await;
-    let codecs: Vec<_> = headers(&set)
-        .iter()
-        .map(|h| h.compression().unwrap())
-        .collect();
-    let sent = [
-        Compression::Gzip,
-        Compression::Snappy,
-        Compression::Lz4,
-        Compression::Zstd,
-    ];
+    let codecs: Vec<_> = headers(&set).iter().map(|h| h.compression().unwrap()).collect();
+    let sent = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
     assert_eq!(codecs, sent, "kept as they came");
 
     // Kafka 4 converts nothing and refuses nobody: an old consumer gets zstd as it is.
@@ -278,10 +196,7 @@ async fn the_end_is_behind_what_was_just_written_also_where_no_disk_was_waited_f
     node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
     for written in 1..=20 {
-        let produce = ProduceRequest {
-            acks: 1,
-            ..produce_request("t", 0, batch(written, &["a"]))
-        };
+        let produce = ProduceRequest { acks: 1, ..produce_request("t", 0, batch(written, &["a"])) };
         let answer = connection.call(12, &produce).await;
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
         let latest = list_offset_request("t", 0, -1);

@@ -34,20 +34,10 @@ async fn alter(
         remove: value.is_none(),
         ..Default::default()
     };
-    let entry = EntryData {
-        entity: entity.collect(),
-        ops: vec![op],
-        ..Default::default()
-    };
-    let request = AlterClientQuotasRequest {
-        entries: vec![entry],
-        ..Default::default()
-    };
+    let entry = EntryData { entity: entity.collect(), ops: vec![op], ..Default::default() };
+    let request = AlterClientQuotasRequest { entries: vec![entry], ..Default::default() };
     let answer = c.call(1, &request).await;
-    assert_eq!(
-        answer.entries[0].entity.len(),
-        request.entries[0].entity.len()
-    );
+    assert_eq!(answer.entries[0].entity.len(), request.entries[0].entity.len());
     ErrorCode::from_code(answer.entries[0].error_code)
 }
 
@@ -104,10 +94,7 @@ async fn quotas_are_described_until_they_are_removed() {
     }];
     let refused = c.call(0, &request).await;
     let code = ErrorCode::from_code(refused.error_code);
-    assert_eq!(
-        (code, refused.entries),
-        (ErrorCode::UnsupportedVersion, None)
-    );
+    assert_eq!((code, refused.entries), (ErrorCode::UnsupportedVersion, None));
     node.stop().await;
 }
 
@@ -157,9 +144,7 @@ async fn a_client_in_the_nodes_process_is_told_to_wait_as_well() {
     assert_eq!(alter(&mut admin, &client, produced).await, ErrorCode::None);
     let config = node.node.client_config();
     let transport = config.transport.unwrap();
-    let session = transport
-        .open(&config.bootstrap[0], &"near".into())
-        .unwrap();
+    let session = transport.open(&config.bootstrap[0], &"near".into()).unwrap();
     let large = "x".repeat(150_000);
     let (answer, answered) = oneshot::channel();
     let is_taken = session.submit(TypedRequest {

@@ -43,9 +43,7 @@ impl World {
         node.create_group_coordinators().await;
         node.create_transaction_coordinators().await;
         for round in 0..3 {
-            let answer = node
-                .produce(TOPIC, 0, batch(1_000 * (round + 1), &["a", "b", "c"]))
-                .await;
+            let answer = node.produce(TOPIC, 0, batch(1_000 * (round + 1), &["a", "b", "c"])).await;
             assert_eq!(answer.error_code, 0);
         }
         let world = Self { topic_id };
@@ -105,11 +103,7 @@ impl Samples {
         let versions = versions_of(R::KEY).expect("it is served");
         for version in versions {
             for label in LABELS {
-                let request = if label == "empty" {
-                    R::default()
-                } else {
-                    make(version, label)
-                };
+                let request = if label == "empty" { R::default() } else { make(version, label) };
                 self.push(version, label, &request);
             }
         }

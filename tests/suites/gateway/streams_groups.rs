@@ -46,11 +46,7 @@ async fn internal_topics_of_a_streams_group_are_created_and_shown_with_the_calle
     };
     for (denied, request, reason) in [
         (None, join("other", 9), "INVALID_REPLICATION_FACTOR"),
-        (
-            Some(Operation::Create),
-            join("app", 0),
-            "not authorized to create topic changelog",
-        ),
+        (Some(Operation::Create), join("app", 0), "not authorized to create topic changelog"),
     ] {
         deny(denied);
         let statuses = connection.call(0, &request).await.status.unwrap();
@@ -61,23 +57,13 @@ async fn internal_topics_of_a_streams_group_are_created_and_shown_with_the_calle
     deny(Some(Operation::Describe));
     let denied = ErrorCode::TopicAuthorizationFailed.code();
     assert_eq!(connection.call(0, &join("app", 0)).await.error_code, denied);
-    let group = connection
-        .call(0, &streams::describe("app"))
-        .await
-        .groups
-        .remove(0);
+    let group = connection.call(0, &streams::describe("app")).await.groups.remove(0);
     assert_eq!((group.error_code, group.topology), (denied, None));
 
     deny(None);
     connection.call(0, &join("app", 0)).await;
-    assert_eq!(
-        connection.call(0, &join("app", 0)).await.status,
-        Some(Vec::new())
-    );
-    let admin = Client::with_config(node.node.client_config())
-        .await
-        .unwrap()
-        .admin();
+    assert_eq!(connection.call(0, &join("app", 0)).await.status, Some(Vec::new()));
+    let admin = Client::with_config(node.node.client_config()).await.unwrap().admin();
     assert_eq!(admin.list_groups().await.unwrap()[0].kind, "streams");
     let group = admin.describe_group("app").await.unwrap();
     assert_eq!(group.members[0].assignment, [TopicPartition::new("t", 0)]);

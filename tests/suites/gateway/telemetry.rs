@@ -36,10 +36,8 @@ async fn alter(c: &mut RawConnection, name: &str, configs: &[(&str, Option<&str>
         configs: configs.collect(),
         ..Default::default()
     };
-    let request = IncrementalAlterConfigsRequest {
-        resources: vec![resource],
-        ..Default::default()
-    };
+    let request =
+        IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
     let answer = c.call(1, &request).await;
     ErrorCode::from_code(answer.responses[0].error_code)
 }
@@ -52,29 +50,20 @@ async fn described(c: &mut RawConnection, name: &str) -> Vec<(String, String, i8
         configuration_keys: None,
         ..Default::default()
     };
-    let request = DescribeConfigsRequest {
-        resources: vec![resource],
-        ..Default::default()
-    };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
     let mut answer = c.call(4, &request).await;
     let configs = answer.results.remove(0).configs.into_iter();
-    configs
-        .map(|one| (one.name, one.value.unwrap(), one.config_source))
-        .collect()
+    configs.map(|one| (one.name, one.value.unwrap(), one.config_source)).collect()
 }
 
 /// The names of resources of some kinds.
 async fn listed(c: &mut RawConnection, version: i16, kinds: &[i8]) -> Vec<(i8, String)> {
-    let request = ListConfigResourcesRequest {
-        resource_types: kinds.to_vec(),
-        ..Default::default()
-    };
+    let request =
+        ListConfigResourcesRequest { resource_types: kinds.to_vec(), ..Default::default() };
     let answer = c.call(version, &request).await;
     assert_eq!(answer.error_code, 0);
     let resources = answer.config_resources.into_iter();
-    resources
-        .map(|one| (one.resource_type, one.resource_name))
-        .collect()
+    resources.map(|one| (one.resource_type, one.resource_name)).collect()
 }
 
 async fn page(console: SocketAddr, path: &str) -> String {
@@ -131,10 +120,7 @@ async fn a_subscription_brings_clients_metrics_to_the_console() {
     };
     assert_eq!(c.call(0, &push).await.error_code, 0);
     let early = c.call(0, &push).await.error_code;
-    assert_eq!(
-        ErrorCode::from_code(early),
-        ErrorCode::ThrottlingQuotaExceeded
-    );
+    assert_eq!(ErrorCode::from_code(early), ErrorCode::ThrottlingQuotaExceeded);
     let shown = page(node.console().unwrap(), "/clients").await;
     let sample = shown.lines().find(|line| line.ends_with("} 7"));
     let sample = sample.unwrap_or_else(|| panic!("{shown}"));
@@ -148,14 +134,8 @@ async fn the_console_counts_a_slow_write_beside_the_requests() {
     let dir = node.gateway().node.logs.directories().next().unwrap();
     dir.stalls().note(Duration::ZERO, Duration::from_secs(1));
     let shown = page(node.console().unwrap(), "/metrics").await;
-    assert!(
-        shown.contains("\nodeon_log_slow_writes_total 1\n"),
-        "{shown}"
-    );
-    assert!(
-        shown.contains("\nodeon_protocol_errors_total 0\n"),
-        "{shown}"
-    );
+    assert!(shown.contains("\nodeon_log_slow_writes_total 1\n"), "{shown}");
+    assert!(shown.contains("\nodeon_protocol_errors_total 0\n"), "{shown}");
     node.stop().await;
 }
 
@@ -167,23 +147,12 @@ async fn resources_are_listed_by_kind_and_go_with_their_last_setting() {
     let set = [("interval.ms", Some("1000"))];
     assert_eq!(alter(&mut c, "m", &set).await, ErrorCode::None);
     let subscription = (CLIENT_METRICS, "m".to_owned());
-    assert_eq!(
-        listed(&mut c, 0, &[]).await,
-        std::slice::from_ref(&subscription)
-    );
-    let all = [
-        subscription,
-        (8, "1".to_owned()),
-        (4, "1".to_owned()),
-        (2, "t".to_owned()),
-    ];
+    assert_eq!(listed(&mut c, 0, &[]).await, std::slice::from_ref(&subscription));
+    let all = [subscription, (8, "1".to_owned()), (4, "1".to_owned()), (2, "t".to_owned())];
     assert_eq!(listed(&mut c, 1, &[]).await, all);
     assert_eq!(listed(&mut c, 1, &[2, 32]).await, all[3..]);
 
-    assert_eq!(
-        alter(&mut c, "m", &[("interval.ms", None)]).await,
-        ErrorCode::None
-    );
+    assert_eq!(alter(&mut c, "m", &[("interval.ms", None)]).await, ErrorCode::None);
     assert!(listed(&mut c, 0, &[]).await.is_empty());
     for (name, value, code) in [
         ("interval.ms", "99", ErrorCode::InvalidRequest),
@@ -193,10 +162,7 @@ async fn resources_are_listed_by_kind_and_go_with_their_last_setting() {
         let refused = alter(&mut c, "m", &[(name, Some(value))]).await;
         assert_eq!(refused, code, "{name}");
     }
-    let unknown = ListConfigResourcesRequest {
-        resource_types: vec![2, 99],
-        ..Default::default()
-    };
+    let unknown = ListConfigResourcesRequest { resource_types: vec![2, 99], ..Default::default() };
     let refused = c.call(1, &unknown).await.error_code;
     assert_eq!(ErrorCode::from_code(refused), ErrorCode::UnsupportedVersion);
     node.stop().await;

@@ -25,21 +25,14 @@ async fn delete_records(
     connection: &mut RawConnection,
     (name, partition_index, offset): (&str, i32, i64),
 ) -> (ErrorCode, i64) {
-    let partition = DeleteRecordsPartition {
-        partition_index,
-        offset,
-        ..Default::default()
-    };
+    let partition = DeleteRecordsPartition { partition_index, offset, ..Default::default() };
     let topic = DeleteRecordsTopic {
         name: name.to_owned(),
         partitions: vec![partition],
         ..Default::default()
     };
-    let request = m::DeleteRecordsRequest {
-        topics: vec![topic],
-        timeout_ms: 5_000,
-        ..Default::default()
-    };
+    let request =
+        m::DeleteRecordsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
     let answer = connection.call(2, &request).await;
     let done = &answer.topics[0].partitions[0];
     (ErrorCode::from_code(done.error_code), done.low_watermark)
@@ -60,15 +53,9 @@ async fn records_are_deleted_where_the_policy_is_not_compaction_alone() {
     node.create_group_coordinators().await;
     let cases = [
         (("compacted", 0, 4), (ErrorCode::PolicyViolation, -1)),
-        (
-            ("compacted", 7, 4),
-            (ErrorCode::UnknownTopicOrPartition, -1),
-        ),
+        (("compacted", 7, 4), (ErrorCode::UnknownTopicOrPartition, -1)),
         (("absent", 0, 4), (ErrorCode::UnknownTopicOrPartition, -1)),
-        (
-            ("__consumer_offsets", 0, 0),
-            (ErrorCode::InvalidTopicException, -1),
-        ),
+        (("__consumer_offsets", 0, 0), (ErrorCode::InvalidTopicException, -1)),
         (("endless", 0, 4), (ErrorCode::None, 4)),
         (("both", 0, 4), (ErrorCode::None, 4)),
         (("plain", 0, 4), (ErrorCode::None, 4)),
@@ -100,11 +87,7 @@ fn list(name: &str, partitions: &[(i32, i64)]) -> m::ListOffsetsRequest {
         partitions: partitions.collect(),
         ..Default::default()
     };
-    m::ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![topic],
-        ..Default::default()
-    }
+    m::ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
 }
 
 async fn found(connection: &mut RawConnection, version: i16, name: &str, time: i64) -> Found {
@@ -119,10 +102,7 @@ async fn offsets_are_found_by_time_inside_a_batch_and_by_every_name() {
     let node = TestNode::start().await;
     filled(&node, "t", &[]).await;
     let mut connection = node.connect().await;
-    assert_eq!(
-        delete_records(&mut connection, ("t", 0, 4)).await,
-        (ErrorCode::None, 4)
-    );
+    assert_eq!(delete_records(&mut connection, ("t", 0, 4)).await, (ErrorCode::None, 4));
     let none = ErrorCode::None;
     let cases: [(i16, i64, Found); 18] = [
         (11, -1, (none, -1, 9, 0)),
@@ -169,11 +149,8 @@ fn new_topic(name: &str) -> CreatableTopic {
 }
 
 async fn create(connection: &mut RawConnection, topics: &[CreatableTopic]) -> Vec<ErrorCode> {
-    let request = m::CreateTopicsRequest {
-        topics: topics.to_vec(),
-        timeout_ms: 5_000,
-        ..Default::default()
-    };
+    let request =
+        m::CreateTopicsRequest { topics: topics.to_vec(), timeout_ms: 5_000, ..Default::default() };
     let answer = connection.call(7, &request).await;
     let told = |topic: &m::create_topics_response::CreatableTopicResult| {
         let code = ErrorCode::from_code(topic.error_code);
@@ -217,11 +194,7 @@ async fn topics_are_created_or_refused_as_kafka_does() {
         (-1, -1, E::None),
     ];
     for (num_partitions, replication_factor, expected) in counts {
-        let topic = CreatableTopic {
-            num_partitions,
-            replication_factor,
-            ..new_topic("counted")
-        };
+        let topic = CreatableTopic { num_partitions, replication_factor, ..new_topic("counted") };
         let codes = create(&mut connection, &[topic]).await;
         assert_eq!(codes, [expected], "{num_partitions} {replication_factor}");
     }
@@ -248,17 +221,11 @@ async fn a_topic_that_is_named_twice_is_not_changed() {
     };
     let mut grown = connection.call(3, &request).await.results;
     grown.sort_by(|a, b| a.name.cmp(&b.name));
-    let codes: Vec<_> = grown
-        .iter()
-        .map(|topic| (&*topic.name, topic.error_code))
-        .collect();
+    let codes: Vec<_> = grown.iter().map(|topic| (&*topic.name, topic.error_code)).collect();
     let twice = ErrorCode::InvalidRequest.code();
     assert_eq!(codes, [("grown", 0), ("kept", twice)]);
 
-    let state = |name: &str| DeleteTopicState {
-        name: Some(name.to_owned()),
-        ..Default::default()
-    };
+    let state = |name: &str| DeleteTopicState { name: Some(name.to_owned()), ..Default::default() };
     let request = m::DeleteTopicsRequest {
         topics: ["kept", "gone", "kept", "absent"].map(state).to_vec(),
         timeout_ms: 5_000,
@@ -278,36 +245,23 @@ async fn a_topic_that_is_named_twice_is_not_changed() {
         ("kept", ErrorCode::InvalidRequest),
     ];
     assert_eq!(told, expected);
-    assert_eq!(
-        node.produce("kept", 0, batch(1, &["a"])).await.error_code,
-        0
-    );
+    assert_eq!(node.produce("kept", 0, batch(1, &["a"])).await.error_code, 0);
     let absent = node.produce("kept", 1, batch(1, &["a"])).await.error_code;
     let absent = ErrorCode::from_code(absent);
-    assert_eq!(
-        absent,
-        ErrorCode::UnknownTopicOrPartition,
-        "it did not grow"
-    );
+    assert_eq!(absent, ErrorCode::UnknownTopicOrPartition, "it did not grow");
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn topics_are_described_by_pages_of_at_most_the_brokers_size() {
     use m::describe_topic_partitions_request::{Cursor, TopicRequest};
-    let node = NodeBuilder::default()
-        .set("max.request.partition.size.limit", "2")
-        .start()
-        .await;
+    let node = NodeBuilder::default().set("max.request.partition.size.limit", "2").start().await;
     node.create_topic("t", 5, &[]).await;
     let mut connection = node.connect().await;
     let mut cursor = None;
     let mut pages = Vec::new();
     for _ in 0..3 {
-        let topic = TopicRequest {
-            name: "t".to_owned(),
-            ..Default::default()
-        };
+        let topic = TopicRequest { name: "t".to_owned(), ..Default::default() };
         let request = m::DescribeTopicPartitionsRequest {
             topics: vec![topic],
             response_partition_limit: 100,
@@ -334,11 +288,7 @@ async fn a_request_of_many_names_takes_time_and_memory_by_its_size() {
     let mut connection = node.connect().await;
     // Every name twice: each has to be found among all others.
     let names = (0..40_000).map(|n| format!("t{}", n / 2));
-    let topics = names.map(|name| CreatePartitionsTopic {
-        name,
-        count: 2,
-        ..Default::default()
-    });
+    let topics = names.map(|name| CreatePartitionsTopic { name, count: 2, ..Default::default() });
     let request = m::CreatePartitionsRequest {
         topics: topics.collect(),
         timeout_ms: 5_000,

@@ -45,13 +45,8 @@ impl Bed {
     }
 
     async fn end(&self, producer_id: i64, commits: bool) -> i64 {
-        let origin = Origin::Marker {
-            transaction_version: 0,
-        };
-        self.append(marker(producer_id, commits), origin)
-            .await
-            .unwrap()
-            .base_offset
+        let origin = Origin::Marker { transaction_version: 0 };
+        self.append(marker(producer_id, commits), origin).await.unwrap().base_offset
     }
 
     fn request(&self, offset: i64, isolation_level: i8) -> FetchRequest {
@@ -60,16 +55,9 @@ impl Bed {
             partition_max_bytes: 1 << 20,
             ..Default::default()
         };
-        let topic = FetchTopic {
-            topic_id: self.id,
-            partitions: vec![partition],
-            ..Default::default()
-        };
-        FetchRequest {
-            isolation_level,
-            topics: vec![topic],
-            ..Default::default()
-        }
+        let topic =
+            FetchTopic { topic_id: self.id, partitions: vec![partition], ..Default::default() };
+        FetchRequest { isolation_level, topics: vec![topic], ..Default::default() }
     }
 
     async fn fetch(&self, offset: i64, isolation_level: i8) -> PartitionData {
@@ -92,9 +80,7 @@ fn last_offset(data: &PartitionData) -> Option<i64> {
 
 fn aborted(data: &PartitionData) -> Option<Vec<(i64, i64)>> {
     let aborted = data.aborted_transactions.as_ref()?;
-    let pairs = aborted
-        .iter()
-        .map(|txn| (txn.producer_id, txn.first_offset));
+    let pairs = aborted.iter().map(|txn| (txn.producer_id, txn.first_offset));
     Some(pairs.collect())
 }
 

@@ -30,29 +30,15 @@ async fn every_request_in_every_version_is_answered_in_that_version() {
         };
         failures.extend(problem.map(|problem| format!("{sample}: {problem}")));
     }
-    assert!(
-        failures.is_empty(),
-        "{} failures:\n{}",
-        failures.len(),
-        failures.join("\n")
-    );
+    assert!(failures.is_empty(), "{} failures:\n{}", failures.len(), failures.join("\n"));
 
     let advertised = connection.call(0, &ApiVersionsRequest::default()).await;
     for api in advertised.api_keys {
         let key = ApiKey::from_code(api.api_key).expect("a known key");
         // Versions 0 to 2 of Produce are advertised for librdkafka's sake and refused.
-        let first = if key == ApiKey::Produce {
-            3
-        } else {
-            api.min_version
-        };
+        let first = if key == ApiKey::Produce { 3 } else { api.min_version };
         let expected: BTreeSet<i16> = (first..=api.max_version).collect();
-        assert_eq!(
-            sent.get(&key),
-            Some(&expected),
-            "{} is sampled in other versions",
-            key.name()
-        );
+        assert_eq!(sent.get(&key), Some(&expected), "{} is sampled in other versions", key.name());
     }
     node.stop().await;
 }

@@ -85,10 +85,8 @@ impl Kind {
         connection: &mut RawConnection,
         numbers: Range<usize>,
     ) -> (usize, bool) {
-        let names: Vec<String> = numbers
-            .clone()
-            .map(|number| format!("{self:?}-{number}"))
-            .collect();
+        let names: Vec<String> =
+            numbers.clone().map(|number| format!("{self:?}-{number}")).collect();
         let outcomes = match self {
             Self::Topics => topics(connection, &names).await,
             Self::Producers => producers(connection, numbers).await,
@@ -103,22 +101,13 @@ impl Kind {
         let mut rejected = outcomes.iter().filter(|(code, _)| *code != 0).peekable();
         let is_rejected = rejected.peek().is_some();
         for (code, message) in rejected {
-            assert_eq!(
-                *code,
-                ErrorCode::PolicyViolation.code(),
-                "{self:?}: {message:?}"
-            );
+            assert_eq!(*code, ErrorCode::PolicyViolation.code(), "{self:?}: {message:?}");
             assert!(
-                message
-                    .as_ref()
-                    .is_none_or(|text| text.contains(self.setting())),
+                message.as_ref().is_none_or(|text| text.contains(self.setting())),
                 "{self:?}: {message:?}"
             );
         }
-        (
-            outcomes.iter().filter(|(code, _)| *code == 0).count(),
-            is_rejected,
-        )
+        (outcomes.iter().filter(|(code, _)| *code == 0).count(), is_rejected)
     }
 
     async fn coordinated(self, connection: &mut RawConnection, name: String) -> Outcome {
@@ -159,12 +148,7 @@ pub(super) async fn commit(
         request.topics[0].partitions.push(partition.clone());
     }
     let response = connection.call(8, &request).await;
-    response.topics[0]
-        .partitions
-        .iter()
-        .map(|one| one.error_code)
-        .max()
-        .unwrap()
+    response.topics[0].partitions.iter().map(|one| one.error_code).max().unwrap()
 }
 
 pub(super) async fn init(connection: &mut RawConnection, id: String) -> i16 {
@@ -193,10 +177,7 @@ async fn join_consumers(
         ..Default::default()
     };
     let response = connection.call(1, &request).await;
-    (
-        response.error_code,
-        Some(response.error_message.unwrap_or_default()),
-    )
+    (response.error_code, Some(response.error_message.unwrap_or_default()))
 }
 
 async fn join_share_group(connection: &mut RawConnection, group_id: String) -> Outcome {
@@ -207,10 +188,7 @@ async fn join_share_group(connection: &mut RawConnection, group_id: String) -> O
         ..Default::default()
     };
     let response = connection.call(1, &request).await;
-    (
-        response.error_code,
-        Some(response.error_message.unwrap_or_default()),
-    )
+    (response.error_code, Some(response.error_message.unwrap_or_default()))
 }
 
 async fn join_streams_group(connection: &mut RawConnection, group_id: String) -> Outcome {
@@ -225,32 +203,22 @@ async fn join_streams_group(connection: &mut RawConnection, group_id: String) ->
         member_id: "m".to_owned(),
         process_id: Some("p".to_owned()),
         rebalance_timeout_ms: 60_000,
-        topology: Some(Topology {
-            subtopologies: vec![subtopology],
-            ..Default::default()
-        }),
+        topology: Some(Topology { subtopologies: vec![subtopology], ..Default::default() }),
         active_tasks: Some(Vec::new()),
         standby_tasks: Some(Vec::new()),
         warmup_tasks: Some(Vec::new()),
         ..Default::default()
     };
     let response = connection.call(0, &request).await;
-    (
-        response.error_code,
-        Some(response.error_message.unwrap_or_default()),
-    )
+    (response.error_code, Some(response.error_message.unwrap_or_default()))
 }
 
 async fn topics(connection: &mut RawConnection, names: &[String]) -> Vec<Outcome> {
     let mut request = create_topic_request("", 1, &[]);
-    request.topics = names
-        .iter()
-        .flat_map(|name| create_topic_request(name, 1, &[]).topics)
-        .collect();
+    request.topics =
+        names.iter().flat_map(|name| create_topic_request(name, 1, &[]).topics).collect();
     let results = connection.call(7, &request).await.topics.into_iter();
-    results
-        .map(|one| (one.error_code, one.error_message))
-        .collect()
+    results.map(|one| (one.error_code, one.error_message)).collect()
 }
 
 /// Each producer writes to one partition.
@@ -260,49 +228,30 @@ async fn producers(connection: &mut RawConnection, numbers: Range<usize>) -> Vec
         let mut request = produce_request(TOPIC, 0, Bytes::new());
         let data = chunk.iter().zip(0..).flat_map(|(id, partition)| {
             let batch = batch_of((1_000_000 + *id as i64, 0, 0), &["v"]);
-            produce_request(TOPIC, partition, batch)
-                .topic_data
-                .remove(0)
-                .partition_data
+            produce_request(TOPIC, partition, batch).topic_data.remove(0).partition_data
         });
         request.topic_data[0].partition_data = data.collect();
-        let results = connection
-            .call(9, &request)
-            .await
-            .responses
-            .remove(0)
-            .partition_responses;
-        outcomes.extend(
-            results
-                .into_iter()
-                .map(|one| (one.error_code, one.error_message)),
-        );
+        let results = connection.call(9, &request).await.responses.remove(0).partition_responses;
+        outcomes.extend(results.into_iter().map(|one| (one.error_code, one.error_message)));
     }
     outcomes
 }
 
 async fn acls(connection: &mut RawConnection, names: Vec<String>) -> Vec<Outcome> {
     // Allows reading the topic with this literal name.
-    let creations = names
-        .into_iter()
-        .map(|resource_name| m::create_acls_request::AclCreation {
-            resource_type: 2,
-            resource_name,
-            resource_pattern_type: 3,
-            principal: "User:a".to_owned(),
-            host: "*".to_owned(),
-            operation: 3,
-            permission_type: 3,
-            ..Default::default()
-        });
-    let request = m::CreateAclsRequest {
-        creations: creations.collect(),
+    let creations = names.into_iter().map(|resource_name| m::create_acls_request::AclCreation {
+        resource_type: 2,
+        resource_name,
+        resource_pattern_type: 3,
+        principal: "User:a".to_owned(),
+        host: "*".to_owned(),
+        operation: 3,
+        permission_type: 3,
         ..Default::default()
-    };
+    });
+    let request = m::CreateAclsRequest { creations: creations.collect(), ..Default::default() };
     let results = connection.call(3, &request).await.results.into_iter();
-    results
-        .map(|one| (one.error_code, one.error_message))
-        .collect()
+    results.map(|one| (one.error_code, one.error_message)).collect()
 }
 
 async fn users(connection: &mut RawConnection, names: Vec<String>) -> Vec<Outcome> {
@@ -321,9 +270,7 @@ async fn users(connection: &mut RawConnection, names: Vec<String>) -> Vec<Outcom
         ..Default::default()
     };
     let results = connection.call(0, &request).await.results.into_iter();
-    results
-        .map(|one| (one.error_code, one.error_message))
-        .collect()
+    results.map(|one| (one.error_code, one.error_message)).collect()
 }
 
 async fn quotas(connection: &mut RawConnection, names: Vec<String>) -> Vec<Outcome> {
@@ -341,14 +288,9 @@ async fn quotas(connection: &mut RawConnection, names: Vec<String>) -> Vec<Outco
         }],
         ..Default::default()
     });
-    let request = m::AlterClientQuotasRequest {
-        entries: entries.collect(),
-        ..Default::default()
-    };
+    let request = m::AlterClientQuotasRequest { entries: entries.collect(), ..Default::default() };
     let results = connection.call(1, &request).await.entries.into_iter();
-    results
-        .map(|one| (one.error_code, one.error_message))
-        .collect()
+    results.map(|one| (one.error_code, one.error_message)).collect()
 }
 
 async fn group_configs(connection: &mut RawConnection, names: Vec<String>) -> Vec<Outcome> {
@@ -363,14 +305,10 @@ async fn group_configs(connection: &mut RawConnection, names: Vec<String>) -> Ve
         }],
         ..Default::default()
     });
-    let request = m::IncrementalAlterConfigsRequest {
-        resources: resources.collect(),
-        ..Default::default()
-    };
+    let request =
+        m::IncrementalAlterConfigsRequest { resources: resources.collect(), ..Default::default() };
     let results = connection.call(1, &request).await.responses.into_iter();
-    results
-        .map(|one| (one.error_code, one.error_message))
-        .collect()
+    results.map(|one| (one.error_code, one.error_message)).collect()
 }
 
 fn of_http((status, body): (u16, String)) -> Outcome {
@@ -384,12 +322,7 @@ fn of_http((status, body): (u16, String)) -> Outcome {
 fn schema(node: &NodeProcess, name: &str) -> Outcome {
     let schema = json!({"type": "record", "name": "r", "fields": [], "doc": name.repeat(2_000)});
     let body = json!({"schema": schema.to_string()}).to_string();
-    of_http(http(
-        node,
-        "registry",
-        &format!("POST /subjects/{name}/versions"),
-        &body,
-    ))
+    of_http(http(node, "registry", &format!("POST /subjects/{name}/versions"), &body))
 }
 
 fn connector(node: &NodeProcess, name: &str) -> Outcome {
@@ -400,10 +333,5 @@ fn connector(node: &NodeProcess, name: &str) -> Outcome {
         "iterations": "1",
         "value.converter": "JsonConverter",
     });
-    of_http(http(
-        node,
-        "connect",
-        &format!("PUT /connectors/{name}/config"),
-        &config.to_string(),
-    ))
+    of_http(http(node, "connect", &format!("PUT /connectors/{name}/config"), &config.to_string()))
 }

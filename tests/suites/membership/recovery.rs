@@ -4,10 +4,7 @@ use super::*;
 
 impl Cluster {
     fn recover(&self, id: i32, options: &str) -> Result<Value, String> {
-        let line = format!(
-            "cluster recover --json --data {} {options}",
-            self.data(id).display()
-        );
+        let line = format!("cluster recover --json --data {} {options}", self.data(id).display());
         let output = odeon(&Vec::from_iter(line.split_whitespace()), "");
         serde_json::from_slice(&output.stdout)
             .map_err(|_| String::from_utf8(output.stderr).unwrap())
@@ -44,25 +41,13 @@ fn a_recovered_cluster_stops_the_old_quorum_and_takes_a_survivor_and_an_empty_no
         cluster.until_logged(id, "was replaced in a disaster recovery");
     }
 
-    cluster
-        .recover(2, &format!("--into {new_id} --execute"))
-        .unwrap();
+    cluster.recover(2, &format!("--into {new_id} --execute")).unwrap();
     fs::remove_dir_all(cluster.data(3)).unwrap();
     cluster.start(2, BOTH, &ALL);
     cluster.start(3, BOTH, &ALL);
-    cluster.run(
-        1,
-        "cluster health --wait 1m --ignore data_loss --ignore disk_almost_full",
-        "",
-    );
+    cluster.run(1, "cluster health --wait 1m --ignore data_loss --ignore disk_almost_full", "");
     cluster.run(3, "produce triple", "new\n");
-    let read = |topic| {
-        cluster.run(
-            3,
-            &format!("consume {topic} --from beginning --until-end"),
-            "",
-        )
-    };
+    let read = |topic| cluster.run(3, &format!("consume {topic} --from beginning --until-end"), "");
     assert_eq!(read("single"), "kept\n".repeat(2));
     assert_eq!(read("triple"), "kept\nlater\nnew\n");
 }

@@ -22,10 +22,7 @@ fn simulate<F: Future<Output = ()> + Send>(scenario: impl FnOnce(World) -> F + S
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(0)));
     let builder = builder(1)
         .simulated(&clock, &rng)
-        .set(
-            "authorizer.class.name",
-            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        )
+        .set("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer")
         .set("odeon.acl.local.principal", "User:mirror")
         .set("allow.everyone.if.no.acl.found", "true");
     sim::run(&clock, &rng, async move {
@@ -56,13 +53,8 @@ fn config(properties: &str) -> MirrorConfig {
 
 impl World {
     async fn commit(&self, offset: i64) {
-        let offsets = ["audit", "orders"]
-            .map(|name| (TopicPartition::new(name, 0), offset))
-            .into();
-        self.source
-            .alter_group_offsets("billing", &offsets)
-            .await
-            .unwrap();
+        let offsets = ["audit", "orders"].map(|name| (TopicPartition::new(name, 0), offset)).into();
+        self.source.alter_group_offsets("billing", &offsets).await.unwrap();
     }
 
     /// Waits for the target's offsets in `audit` and `orders`.
@@ -77,28 +69,15 @@ impl World {
     async fn copy(&self) -> Process {
         let copier = self.pair.copier(config(""));
         self.expect_offsets(&[1, 1]).await;
-        let has_reported = || async {
-            !self
-                .target
-                .mirror_reports(RECOVERY)
-                .await
-                .unwrap()
-                .is_empty()
-        };
-        self.pair
-            .until("the copier has reported", has_reported)
-            .await;
+        let has_reported =
+            || async { !self.target.mirror_reports(RECOVERY).await.unwrap().is_empty() };
+        self.pair.until("the copier has reported", has_reported).await;
         copier
     }
 
     async fn mirror(&self, properties: &str) -> Mirror {
-        let (source, target) = (
-            client(&self.pair.source).await,
-            client(&self.pair.target).await,
-        );
-        Mirror::new(source, target, config(properties))
-            .await
-            .unwrap()
+        let (source, target) = (client(&self.pair.source).await, client(&self.pair.target).await);
+        Mirror::new(source, target, config(properties)).await.unwrap()
     }
 
     /// Checks that `status`, the dry run and the promotion all report the problem with this name.
@@ -106,10 +85,7 @@ impl World {
         let (mirror, all) = (self.mirror(properties).await, Part::default());
         let flag = format!("--accept {name})");
         let problems = Box::pin(Status::of_mirror(&mirror)).await.unwrap().problems;
-        assert!(
-            problems.iter().any(|one| one.remedy.ends_with(&flag)),
-            "{problems:?}"
-        );
+        assert!(problems.iter().any(|one| one.remedy.ends_with(&flag)), "{problems:?}");
         for execute in [false, true] {
             let result = Box::pin(promote(&mirror, &all, execute)).await.unwrap();
             let is_named = result.obstacles.iter().any(|one| one.ends_with(&flag));
@@ -138,20 +114,13 @@ fn a_hidden_group_or_topic_prevents_the_promotion_until_the_right_returns() {
         drop(world.copy().await);
         world.commit(2).await;
         world.pair.source.create_topic("private", 1, 1).await;
-        let hiding = [
-            (AclResourceType::Group, "billing"),
-            (AclResourceType::Topic, "private"),
-        ];
+        let hiding = [(AclResourceType::Group, "billing"), (AclResourceType::Topic, "private")];
         let hiding =
             hiding.map(|(kind, name)| Acl::allow("User:other", AclOperation::All, kind, name));
         world.source.create_acls(&hiding).await.unwrap();
         world.expect_problem("", "group:billing").await;
         world.expect_problem("", "hidden:topics").await;
-        world
-            .source
-            .delete_acls(&[hiding[0].clone().into()])
-            .await
-            .unwrap();
+        world.source.delete_acls(&[hiding[0].clone().into()]).await.unwrap();
         world.expect_promotion("topics.exclude=private").await;
         world.expect_offsets(&[2, 2]).await;
     });
@@ -162,11 +131,7 @@ fn the_copier_and_a_promotion_remove_the_offsets_that_the_source_has_deleted() {
     simulate(async |world| {
         let copier = world.copy().await;
         let audit = [TopicPartition::new("audit", 0)];
-        world
-            .source
-            .delete_group_offsets("billing", &audit)
-            .await
-            .unwrap();
+        world.source.delete_group_offsets("billing", &audit).await.unwrap();
         world.expect_offsets(&[1]).await;
         drop(copier);
         world.source.delete_group("billing").await.unwrap();
@@ -179,25 +144,14 @@ fn the_copier_and_a_promotion_remove_the_offsets_that_the_source_has_deleted() {
 fn removed_records_and_unmatched_names_need_a_remedy_or_acceptance() {
     simulate(async |world| {
         let _copier = world.copy().await;
-        let starts = ["audit", "orders"]
-            .map(|name| (TopicPartition::new(name, 0), 1))
-            .into();
+        let starts = ["audit", "orders"].map(|name| (TopicPartition::new(name, 0), 1)).into();
         world.target.delete_records(&starts).await.unwrap();
-        world
-            .expect_problem("accept=removed:audit", "removed:orders")
-            .await;
-        world
-            .expect_problem("topics=orders,adit", "unmatched:adit")
-            .await;
-        world
-            .expect_problem("groups=biling", "unmatched:biling")
-            .await;
+        world.expect_problem("accept=removed:audit", "removed:orders").await;
+        world.expect_problem("topics=orders,adit", "unmatched:adit").await;
+        world.expect_problem("groups=biling", "unmatched:biling").await;
         world.target.delete_topics(&["orders"]).await.unwrap();
         world.expect_promotion("accept=removed:audit").await;
-        assert_eq!(
-            world.pair.target.topic("orders").fetch(0, 0).await,
-            ["first", "second"]
-        );
+        assert_eq!(world.pair.target.topic("orders").fetch(0, 0).await, ["first", "second"]);
     });
 }
 
@@ -206,19 +160,12 @@ fn a_stopped_topic_holds_back_only_its_own_positions() {
     simulate(async |world| {
         let _copier = world.copy().await;
         let stop = [ConfigChange::Set(mirror::ERROR.into(), "diverged".into())];
-        world
-            .target
-            .alter_topic_configs("audit", &stop)
-            .await
-            .unwrap();
+        world.target.alter_topic_configs("audit", &stop).await.unwrap();
         world.commit(2).await;
         world.expect_offsets(&[1, 2]).await;
         world.expect_promotion("accept=topic:audit").await;
         let states = ["audit", "orders"].map(|name| world.pair.state(&ConfigResource::topic(name)));
-        assert_eq!(
-            states,
-            [MirrorState::Copying, MirrorState::Promoted].map(Some)
-        );
+        assert_eq!(states, [MirrorState::Copying, MirrorState::Promoted].map(Some));
     });
 }
 
@@ -226,36 +173,18 @@ fn a_stopped_topic_holds_back_only_its_own_positions() {
 fn a_missing_deny_rule_is_a_problem_and_copied_rules_follow_removals_across_a_restart() {
     simulate(async |world| {
         drop(world.copy().await);
-        let acl = |user| {
-            Acl::allow(
-                user,
-                AclOperation::Write,
-                AclResourceType::TransactionalId,
-                "shop",
-            )
-        };
+        let acl =
+            |user| Acl::allow(user, AclOperation::Write, AclResourceType::TransactionalId, "shop");
         let (own, denied) = (acl("User:own"), acl("User:eve").denied());
-        world
-            .target
-            .create_acls(std::slice::from_ref(&own))
-            .await
-            .unwrap();
-        world
-            .source
-            .create_acls(std::slice::from_ref(&denied))
-            .await
-            .unwrap();
+        world.target.create_acls(std::slice::from_ref(&own)).await.unwrap();
+        world.source.create_acls(std::slice::from_ref(&denied)).await.unwrap();
         world.expect_problem("", "acls:User:eve").await;
 
         let (properties, all) = ("sync.acls=true\nsync.quotas=true", AclFilter::default());
         let eve = [("user".to_owned(), Some("eve".to_owned()))].into();
         for (limit, acls) in [(Some(1e6), vec![denied, own.clone()]), (None, vec![own])] {
             let quota = [("producer_byte_rate".to_owned(), limit)].into();
-            world
-                .source
-                .alter_client_quotas(&eve, &quota)
-                .await
-                .unwrap();
+            world.source.alter_client_quotas(&eve, &quota).await.unwrap();
             world.expect_problem(properties, "quotas").await;
             let copier = world.pair.copier(config(properties));
             let are_copied = || async {
@@ -264,11 +193,7 @@ fn a_missing_deny_rule_is_a_problem_and_copied_rules_follow_removals_across_a_re
             };
             world.pair.until("the rules are copied", are_copied).await;
             drop(copier);
-            world
-                .source
-                .delete_acls(std::slice::from_ref(&all))
-                .await
-                .unwrap();
+            world.source.delete_acls(std::slice::from_ref(&all)).await.unwrap();
         }
         world.expect_promotion(properties).await;
     });

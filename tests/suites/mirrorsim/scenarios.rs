@@ -25,10 +25,7 @@ fn simulate<F: Future<Output = ()> + Send>(scenario: impl FnOnce(Pair) -> F + Se
     let builder = builder.set("log.retention.check.interval.ms", "5000");
     sim::run(&clock, &rng, async move {
         let source = builder.clone().start().await;
-        let target = builder
-            .set("auto.create.topics.enable", "true")
-            .start()
-            .await;
+        let target = builder.set("auto.create.topics.enable", "true").start().await;
         Box::pin(scenario(Pair { source, target })).await;
     });
 }
@@ -145,8 +142,7 @@ fn no_producer_transaction_commit_or_dead_letter_changes_a_copy() {
         pair.source.topic("orders").produce(0, "second").await;
         pair.hand_over(HandOver::Promote).await;
         let has_dead_letter = || async { target.topic("orders").end(0).await > 2 };
-        pair.until("the dead letter is written", has_dead_letter)
-            .await;
+        pair.until("the dead letter is written", has_dead_letter).await;
         assert_eq!(values(target, "orders").await, ["first", "second", "dead"]);
     });
 }
@@ -210,11 +206,7 @@ fn a_queue_continues_at_its_first_unfinished_job() {
             pair.sleep(SECOND).await;
             pair.hand_over(command).await;
             let rest = work(&mut worker(&pair.target).await, 4, |_| Outcome::Accept).await;
-            assert_eq!(
-                Vec::from_iter(rest),
-                ["new", "released", "released too"],
-                "{command:?}"
-            );
+            assert_eq!(Vec::from_iter(rest), ["new", "released", "released too"], "{command:?}");
         });
     }
 }
@@ -252,16 +244,10 @@ fn the_way_back_continues_a_topic_unless_it_has_records_that_were_never_copied()
         }
         commit(standby, 2).await;
 
-        let back = Pair {
-            source: standby.clone(),
-            target: primary.clone(),
-        };
+        let back = Pair { source: standby.clone(), target: primary.clone() };
         let id = || primary.image(1).unwrap().topic("orders").unwrap().id;
         let original_id = id();
-        let _copier = back.copier(MirrorConfig {
-            take_over: true,
-            ..MirrorConfig::default()
-        });
+        let _copier = back.copier(MirrorConfig { take_over: true, ..MirrorConfig::default() });
         let has_new_order = || async { values(primary, "orders").await.len() == 2 };
         back.until("the new order is copied", has_new_order).await;
         assert_eq!(back.state(&ConfigResource::topic("audit")), None);
@@ -274,10 +260,7 @@ fn the_way_back_continues_a_topic_unless_it_has_records_that_were_never_copied()
         back.hand_over(HandOver::Promote).await;
         assert_eq!(id(), original_id);
         assert_eq!(primary.topic("orders").produce(0, "back").await, 2);
-        assert_eq!(
-            values(primary, "orders").await,
-            ["first", "at the standby", "back"]
-        );
+        assert_eq!(values(primary, "orders").await, ["first", "at the standby", "back"]);
         assert_eq!(values(primary, "audit").await, ["copied", "at the standby"]);
         commit(primary, 3).await;
     });

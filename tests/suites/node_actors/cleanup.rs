@@ -96,17 +96,10 @@ async fn subscriptions_leave_their_groups_when_their_actor_panics_stops_or_is_ca
         let broker = builder.start().await.unwrap();
         let client = broker.client().await.unwrap();
         let producer = client.producer(Default::default()).unwrap();
-        producer
-            .send(Record::to("orders").value("1"))
-            .await
-            .unwrap();
+        producer.send(Record::to("orders").value("1")).await.unwrap();
         let (starts, mut started) = mpsc::unbounded_channel();
         let (records, mut received) = mpsc::unbounded_channel();
-        let reader = Reader {
-            bootstrap: broker.bootstrap().to_string(),
-            starts,
-            records,
-        };
+        let reader = Reader { bootstrap: broker.bootstrap().to_string(), starts, records };
         let spec = ActorSpec::ractor("reader", move |_| (reader.clone(), ()));
         let node = Node::builder().actor(spec.accepts(Event::Fail));
         let node = node.start().await.unwrap();

@@ -28,26 +28,17 @@ async fn service() {
         .with_ansi(false)
         .with_writer(std::io::stderr)
         .init();
-    let builder = Node::builder()
-        .data(data)
-        .set(SECRET.0, SECRET.1)
-        .set(PARTITIONS, partitions.to_string());
+    let builder =
+        Node::builder().data(data).set(SECRET.0, SECRET.1).set(PARTITIONS, partitions.to_string());
     let builder = match id {
         4 => builder.join(&list, id, "127.0.0.1:0"),
-        _ => builder
-            .cluster(&list, id)
-            .actor(probe("one", &Log::default()).singleton()),
+        _ => builder.cluster(&list, id).actor(probe("one", &Log::default()).singleton()),
     };
     let node = builder.start().await.unwrap();
     let one = node.actor::<Command, Identity>("one");
     for line in std::io::stdin().lines() {
-        let outcome = one
-            .ask(&serde_json::from_str(&line.unwrap()).unwrap(), TIMEOUT)
-            .await;
-        println!(
-            "outcome {}",
-            serde_json::json!(outcome.map_err(|error| error.to_string()))
-        );
+        let outcome = one.ask(&serde_json::from_str(&line.unwrap()).unwrap(), TIMEOUT).await;
+        println!("outcome {}", serde_json::json!(outcome.map_err(|error| error.to_string())));
     }
     node.stop().await;
 }
@@ -65,9 +56,7 @@ impl Services {
         Self {
             processes: BTreeMap::new(),
             home: tempfile::tempdir().unwrap(),
-            list: free_port_pairs::<3>()
-                .map(|port| format!("127.0.0.1:{port}"))
-                .join(","),
+            list: free_port_pairs::<3>().map(|port| format!("127.0.0.1:{port}")).join(","),
             partitions,
         }
     }
@@ -81,12 +70,7 @@ impl Services {
     fn start(&mut self, id: i32) {
         let arguments = serde_json::json!([self.list, id, format!("data-{id}"), self.partitions]);
         let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        command.args([
-            "--exact",
-            "node_actors::processes::service",
-            "--ignored",
-            "--nocapture",
-        ]);
+        command.args(["--exact", "node_actors::processes::service", "--ignored", "--nocapture"]);
         self.launch(id, command.env(SERVICE, arguments.to_string()));
     }
 
@@ -100,17 +84,10 @@ impl Services {
 
     fn ask(&mut self, id: i32, command: &Command) -> Result<Identity, String> {
         let process = self.processes.get_mut(&id).unwrap();
-        writeln!(
-            process.stdin.as_mut().unwrap(),
-            "{}",
-            serde_json::json!(command)
-        )
-        .unwrap();
+        writeln!(process.stdin.as_mut().unwrap(), "{}", serde_json::json!(command)).unwrap();
         loop {
-            if let Some((_, outcome)) = process
-                .next_line(TIMEOUT * 2)
-                .unwrap()
-                .split_once("outcome ")
+            if let Some((_, outcome)) =
+                process.next_line(TIMEOUT * 2).unwrap().split_once("outcome ")
             {
                 return serde_json::from_str(outcome).unwrap();
             }
@@ -127,12 +104,7 @@ impl Services {
     }
 
     fn until_healthy(&self) {
-        let line = [
-            "cluster",
-            "health",
-            "--wait=100s",
-            "--ignore=disk_almost_full",
-        ];
+        let line = ["cluster", "health", "--wait=100s", "--ignore=disk_almost_full"];
         odeon_tests::process::says(&self.list, &line).unwrap();
     }
 }
@@ -157,37 +129,26 @@ async fn pause_after(command: Command) -> Vec<String> {
     let (pid, logged) = (services.processes[&old].id(), services.log(old).len());
     send_signal(pid, "STOP");
     let successor = odeon_launcher::poll(TIMEOUT, || {
-        Some(services.identify(4))
-            .filter(|new| new.0 != old)
-            .ok_or(())
+        Some(services.identify(4)).filter(|new| new.0 != old).ok_or(())
     });
     assert!(successor.unwrap().1 > old_epoch);
     send_signal(pid, "CONT");
     let last_write = odeon_launcher::poll(TIMEOUT, || {
         let log = services.log(old);
-        let outcome = log[logged..]
-            .split_once("stopped: Some(")
-            .and_then(|(_, rest)| rest.split_once('\n'));
+        let outcome =
+            log[logged..].split_once("stopped: Some(").and_then(|(_, rest)| rest.split_once('\n'));
         outcome.map(|(outcome, _)| outcome.to_owned()).ok_or(())
     });
     let last_write = last_write.unwrap();
     let is_fenced =
         last_write.contains("ProducerFenced") || last_write.contains("InvalidProducerEpoch");
     assert!(is_fenced, "{last_write}");
-    assert_eq!(
-        services.ask(old, &Command::Write("end".into())).ok(),
-        successor.ok()
-    );
+    assert_eq!(services.ask(old, &Command::Write("end".into())).ok(), successor.ok());
 
     let client = Client::connect(&services.list).await.unwrap();
-    let mut consumer = client.consumer(ConsumerConfig {
-        isolation: Isolation::ReadCommitted,
-        ..Default::default()
-    });
-    consumer.assign([(
-        TopicPartition::new("journal", 0),
-        Start::Find(OffsetSpec::Earliest),
-    )]);
+    let mut consumer = client
+        .consumer(ConsumerConfig { isolation: Isolation::ReadCommitted, ..Default::default() });
+    consumer.assign([(TopicPartition::new("journal", 0), Start::Find(OffsetSpec::Earliest))]);
     let mut values = Vec::new();
     while values.last().is_none_or(|last| last != "end") {
         let records = consumer.poll(TIMEOUT).await.unwrap();
@@ -210,10 +171,7 @@ async fn a_paused_singleton_that_was_replaced_cannot_write() {
 #[tokio::test]
 #[ignore = "run by `cargo xtask singleton`"]
 async fn the_open_transaction_of_a_paused_singleton_is_aborted() {
-    assert_eq!(
-        pause_after(Command::Begin("open".into())).await,
-        ["first", "end"]
-    );
+    assert_eq!(pause_after(Command::Begin("open".into())).await, ["first", "end"]);
 }
 
 /// Measures the time from `kill -9` until the successor has committed a record and replied.
@@ -260,16 +218,10 @@ async fn a_singleton_moves_after_each_kill() {
     services.processes.clear();
     (1..=3).for_each(|id| services.start(id));
     let (holder, next) = services.identify(1);
-    assert!(
-        next > epoch,
-        "epochs grow across a restart of the whole cluster"
-    );
+    assert!(next > epoch, "epochs grow across a restart of the whole cluster");
     let logged = services.log(holder).len();
     services.processes.retain(|id, _| *id == holder);
-    let has_stopped = || {
-        services.log(holder)[logged..]
-            .find("stopped: None")
-            .ok_or("it runs without a majority")
-    };
+    let has_stopped =
+        || services.log(holder)[logged..].find("stopped: None").ok_or("it runs without a majority");
     odeon_launcher::poll(TIMEOUT, has_stopped).unwrap();
 }

@@ -34,11 +34,7 @@ fn echo<T: Send>(value: T, reply: RpcReplyPort<T>) {
 
 async fn assert_echoed<T: Serialize + DeserializeOwned + Debug + PartialEq>(node: &Node, value: T) {
     let echoed = node.actor::<T, T>("echo").ask(&value, TIMEOUT).await;
-    assert!(
-        echoed.as_ref() == Ok(&value),
-        "{:.300}",
-        format!("{echoed:?}")
-    );
+    assert!(echoed.as_ref() == Ok(&value), "{:.300}", format!("{echoed:?}"));
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -72,9 +68,7 @@ const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 7));
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tagged_untagged_and_flattened_values_arrive_and_return_unchanged() {
-    let spec = idle("echo")
-        .accepts(echo::<Tagged>)
-        .accepts(echo::<Untagged>);
+    let spec = idle("echo").accepts(echo::<Tagged>).accepts(echo::<Untagged>);
     let spec = spec.accepts(echo::<Flattened>).accepts(echo::<Vec<IpAddr>>);
     let node = Node::builder().actor(spec).start().await.unwrap();
     assert_echoed(&node, Tagged::Login { from: ADDRESS }).await;

@@ -24,15 +24,9 @@ async fn a_singleton_restarts_in_place_and_moves_only_after_it_has_stopped() {
         assert_eq!(ask(node, "each", Command::Identify).await, Ok((id, None)));
         let second = node.actor::<_, Identity>("each").on(2);
         assert_eq!(second.ask(&Command::Identify, TIMEOUT).await, Ok((2, None)));
-        let expected = if id == first.0 {
-            (Some("active"), first.1)
-        } else {
-            (Some("standby"), None)
-        };
-        until_actor(node, "Application/one", |actor| {
-            (actor.role, actor.epoch) == expected
-        })
-        .await;
+        let expected =
+            if id == first.0 { (Some("active"), first.1) } else { (Some("standby"), None) };
+        until_actor(node, "Application/one", |actor| (actor.role, actor.epoch) == expected).await;
     }
     let holder = nodes.remove(first.0 as usize - 1);
     ask(&nodes[0], "one", Command::Panic).await.unwrap_err();
@@ -43,29 +37,21 @@ async fn a_singleton_restarts_in_place_and_moves_only_after_it_has_stopped() {
     holder.stop().await;
     let third = one.ask(&Command::Identify, TIMEOUT).await.unwrap();
     assert!(third.0 != second.0 && third.1 > second.1);
-    assert_eq!(
-        *log.lock().unwrap(),
-        ["started", "started", "stopped: Some(Ok(()))", "started"]
-    );
+    assert_eq!(*log.lock().unwrap(), ["started", "started", "stopped: Some(Ok(()))", "started"]);
     abandon(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_singleton_that_has_blocked_three_threads_moves_to_another_node() {
     let log = Log::default();
-    let spec = probe("one", &log)
-        .singleton()
-        .stall_timeout(Duration::from_millis(200));
+    let spec = probe("one", &log).singleton().stall_timeout(Duration::from_millis(200));
     let builder = Node::builder().set("broker.session.timeout.ms", "30000");
     let nodes = builder.actor(spec).start_cluster(2).await.unwrap();
     let (first, _) = ask(&nodes[0], "one", Command::Identify).await.unwrap();
     for _ in 0..3 {
         ask(&nodes[0], "one", Command::Block).await.unwrap_err();
     }
-    assert_eq!(
-        ask(&nodes[0], "one", Command::Identify).await.unwrap().0,
-        3 - first
-    );
+    assert_eq!(ask(&nodes[0], "one", Command::Identify).await.unwrap().0, 3 - first);
     let failed = until_actor(
         &nodes[first as usize - 1],
         "Application/one",
@@ -92,36 +78,23 @@ fn fragile(broken: &Arc<Mutex<BTreeSet<i32>>>) -> ActorSpec<ActorRef<Message>> {
         }
         (Probe(Weak::new()), context)
     };
-    ActorSpec::ractor("one", create)
-        .accepts(Message)
-        .singleton()
+    ActorSpec::ractor("one", create).accepts(Message).singleton()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_singleton_that_cannot_start_moves_to_the_node_where_it_can_and_shows_in_health() {
     let broken = Arc::default();
     let builder = Node::builder().set("broker.session.timeout.ms", "30000");
-    let nodes = builder
-        .actor(fragile(&broken))
-        .start_cluster(3)
-        .await
-        .unwrap();
+    let nodes = builder.actor(fragile(&broken)).start_cluster(3).await.unwrap();
     let (first, epoch) = ask(&nodes[0], "one", Command::Identify).await.unwrap();
     assert_eq!(actor_problems(&nodes[0]).await, []);
     let healthy = first % 3 + 1;
-    broken
-        .lock()
-        .unwrap()
-        .extend((1..=3).filter(|id| *id != healthy));
+    broken.lock().unwrap().extend((1..=3).filter(|id| *id != healthy));
     ask(&nodes[0], "one", Command::Panic).await.unwrap_err();
     let moved = ask(&nodes[0], "one", Command::Identify).await.unwrap();
     assert!(moved.0 == healthy && moved.1 > epoch, "{moved:?}");
     let problems = actor_problems(&nodes[0]).await;
-    let HealthProblem {
-        nodes: ids,
-        message,
-        ..
-    } = &problems[0];
+    let HealthProblem { nodes: ids, message, .. } = &problems[0];
     assert!(ids.contains(&first) && !ids.contains(&healthy), "{ids:?}");
     assert!(
         message.contains("the actor \"one\" has failed")
@@ -134,11 +107,7 @@ async fn a_singleton_that_cannot_start_moves_to_the_node_where_it_can_and_shows_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_singleton_that_cannot_start_anywhere_shows_in_health_until_it_is_repaired() {
     let broken = Arc::new(Mutex::new(BTreeSet::from([1])));
-    let node = Node::builder()
-        .actor(fragile(&broken))
-        .start()
-        .await
-        .unwrap();
+    let node = Node::builder().actor(fragile(&broken)).start().await.unwrap();
     until_actor(&node, "Application/one", |actor| actor.restarts >= 3).await;
     assert_eq!(actor_problems(&node).await[0].nodes, [1]);
     broken.lock().unwrap().clear();
@@ -154,40 +123,19 @@ async fn claims_keep_their_format_and_deleting_them_stops_the_singleton() {
     assert_eq!(ask(&node, "one", Command::Identify).await, Ok((1, Some(1))));
     let client = node.client().await.unwrap();
     let mut consumer = client.consumer(ConsumerConfig::default());
-    consumer.assign([(
-        TopicPartition::new("odeon-singletons", 0),
-        Start::Find(OffsetSpec::Earliest),
-    )]);
+    consumer
+        .assign([(TopicPartition::new("odeon-singletons", 0), Start::Find(OffsetSpec::Earliest))]);
     let claim = consumer.poll(TIMEOUT).await.unwrap().remove(0);
-    let expected = format!(
-        r#"{{"node":1,"incarnation":{}}}"#,
-        node.handle().mesh.incarnation()
-    );
-    assert_eq!(
-        (claim.key, claim.value),
-        (Some("one".into()), Some(expected.into()))
-    );
+    let expected = format!(r#"{{"node":1,"incarnation":{}}}"#, node.handle().mesh.incarnation());
+    assert_eq!((claim.key, claim.value), (Some("one".into()), Some(expected.into())));
 
     let invalid = Record::to("odeon-singletons").key("one").value("invalid");
-    client
-        .producer(Default::default())
-        .unwrap()
-        .send(invalid)
-        .await
-        .unwrap();
+    client.producer(Default::default()).unwrap().send(invalid).await.unwrap();
     until_actor(&node, "Application/one", |actor| actor.epoch > Some(1)).await;
 
-    client
-        .admin()
-        .delete_topics(&["odeon-singletons"])
-        .await
-        .unwrap();
+    client.admin().delete_topics(&["odeon-singletons"]).await.unwrap();
     let failed = until_actor(&node, "Application/one", failed_with("was deleted")).await;
-    assert!(
-        actor_problems(&node).await[0]
-            .message
-            .contains("was deleted")
-    );
+    assert!(actor_problems(&node).await[0].message.contains("was deleted"));
     assert_eq!(failed.state, ChildState::Failed);
     node.stop().await;
 }
@@ -197,25 +145,14 @@ async fn a_singleton_in_a_secured_cluster_needs_credentials() {
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let builder = Node::builder()
         .set("listeners", "CLIENT://127.0.0.1:0")
-        .set(
-            "listener.security.protocol.map",
-            "CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
-        )
+        .set("listener.security.protocol.map", "CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT")
         .set("inter.broker.listener.name", "CLIENT")
         .set("sasl.enabled.mechanisms", "PLAIN")
         .set("sasl.mechanism.inter.broker.protocol", "PLAIN")
         .password_check(|_, password| async move { password == "secret" });
     let spec = || probe("one", &Log::default()).singleton();
-    let error = builder
-        .clone()
-        .actor(spec())
-        .start_cluster(3)
-        .await
-        .unwrap_err();
-    assert!(
-        error.to_string().contains("ActorSpec::credentials"),
-        "{error}"
-    );
+    let error = builder.clone().actor(spec()).start_cluster(3).await.unwrap_err();
+    assert!(error.to_string().contains("ActorSpec::credentials"), "{error}");
     let properties = odeon_model::parse_properties(&format!(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
          sasl.jaas.config={module} username=\"shop\" password=\"secret\";"
@@ -225,18 +162,11 @@ async fn a_singleton_in_a_secured_cluster_needs_credentials() {
         .start_cluster(3)
         .await
         .unwrap();
-    let (first, _) = ask(&nodes[0], "one", Command::Write("a".into()))
-        .await
-        .unwrap();
+    let (first, _) = ask(&nodes[0], "one", Command::Write("a".into())).await.unwrap();
     nodes.remove(first as usize - 1).stop().await;
     ask(&nodes[0], "one", Command::Identify).await.unwrap();
     for node in &nodes {
-        assert_eq!(
-            until_actor(node, "Application/one", |_| true)
-                .await
-                .last_exit,
-            None
-        );
+        assert_eq!(until_actor(node, "Application/one", |_| true).await.last_exit, None);
     }
     abandon(nodes).await;
 }

@@ -40,11 +40,7 @@ impl World {
         let cluster = builder.tiered_on(&self.bucket).build();
         prepare(&cluster);
         Box::pin(cluster.restart(1)).await;
-        Simulation {
-            cluster,
-            rng: self.rng.clone(),
-            acknowledged: Mutex::default(),
-        }
+        Simulation { cluster, rng: self.rng.clone(), acknowledged: Mutex::default() }
     }
 
     /// Starts a cluster that has saved the id 1, and returns it with its backup.
@@ -154,20 +150,14 @@ fn a_restore_brings_the_owners_schemas_and_stops_at_an_id_that_is_in_use() {
         let second = world.start(|_| {}).await;
         assert_eq!(second.add("other", 9).await, 1);
         let notes = world.restore(&second, false).await.unwrap().notes;
-        assert!(
-            notes.concat().contains("--take-over would fail"),
-            "{notes:?}"
-        );
+        assert!(notes.concat().contains("--take-over would fail"), "{notes:?}");
         let error = world.restore(&second, true).await.unwrap_err();
         assert!(error.contains("1 (version 1 of other)"), "{error}");
         assert_eq!(second.cluster.leader_of(TIERED, 0), None);
 
         second.purge("other").await;
         let notes = world.restore(&second, false).await.unwrap().notes;
-        assert!(
-            notes.concat().contains("to restore under their ids: 1"),
-            "{notes:?}"
-        );
+        assert!(notes.concat().contains("to restore under their ids: 1"), "{notes:?}");
         assert_eq!(second.size(1).await, None);
         world.restore(&second, true).await.unwrap();
         assert_eq!(second.size(1).await, Some(1));
@@ -188,10 +178,7 @@ fn a_restore_brings_the_owners_schemas_and_stops_at_an_id_that_is_in_use() {
 fn a_store_without_schemas_is_restored_with_a_note_and_new_ids_leave_a_gap() {
     with_store(async |world| {
         world.original().await.0.cluster.kill(1);
-        world
-            .bucket
-            .objects()
-            .retain(|key, _| !key.contains("schemas"));
+        world.bucket.objects().retain(|key, _| !key.contains("schemas"));
         let new = world.start(|_| {}).await;
         let notes = world.restore(&new, true).await.unwrap().notes;
         assert!(notes.concat().contains("has no schemas"), "{notes:?}");
@@ -210,9 +197,7 @@ fn two_recoveries_of_one_backup_load_later_schemas_and_skip_to_different_ids_onc
         let (before, mut ids) = (world.keys("schemas"), Vec::new());
         for _ in 0..2 {
             let drill = world.recover(&backup).await;
-            drill
-                .until(|| drill.registry().statistics().versions == 2)
-                .await;
+            drill.until(|| drill.registry().statistics().versions == 2).await;
             assert_eq!(drill.size(2).await, Some(2));
             let id = drill.add("own", 3).await;
             drill.cluster.power_cut(1);
@@ -220,10 +205,7 @@ fn two_recoveries_of_one_backup_load_later_schemas_and_skip_to_different_ids_onc
             assert_eq!(drill.add("next", 4).await, id + 1);
             ids.push(id);
         }
-        assert!(
-            ids.iter().all(|id| *id > GAP) && ids[0].abs_diff(ids[1]) > 100,
-            "{ids:?}"
-        );
+        assert!(ids.iter().all(|id| *id > GAP) && ids[0].abs_diff(ids[1]) > 100, "{ids:?}");
         assert_eq!(world.keys("schemas"), before);
     });
 }
@@ -232,10 +214,10 @@ fn two_recoveries_of_one_backup_load_later_schemas_and_skip_to_different_ids_onc
 fn a_clone_keeps_the_originals_copy_and_avoids_its_ids_and_an_outage_is_reported() {
     with_store(async |world| {
         let (original, backup) = world.original().await;
-        original.cluster.store(1).set_faults(StoreFaults {
-            failure_percent: 100,
-            ..StoreFaults::default()
-        });
+        original
+            .cluster
+            .store(1)
+            .set_faults(StoreFaults { failure_percent: 100, ..StoreFaults::default() });
         assert_eq!(original.add("later", 2).await, 2);
         let failure = || original.registry().store_failure(Duration::from_secs(15));
         original.until(|| failure().is_some()).await;
@@ -249,18 +231,12 @@ fn a_clone_keeps_the_originals_copy_and_avoids_its_ids_and_an_outage_is_reported
 
         let copy = |cluster: &TestCluster| backup.put_back(cluster.disk(1)).unwrap();
         let clone = world.start(copy).await;
-        clone
-            .until(|| world.saved() == ["first", "first later"])
-            .await;
+        clone.until(|| world.saved() == ["first", "first later"]).await;
         assert!(clone.add("own", 3).await > GAP);
         clone.purge("first").await;
-        clone
-            .until(|| world.saved() == ["first later", "own"])
-            .await;
+        clone.until(|| world.saved() == ["first later", "own"]).await;
         assert_eq!(original.add("next", 4).await, 3);
-        original
-            .until(|| world.saved() == ["first later next", "own"])
-            .await;
+        original.until(|| world.saved() == ["first later next", "own"]).await;
     });
 }
 
@@ -271,15 +247,7 @@ fn ids_are_skipped_after_an_unclean_election_and_after_the_topics_deletion() {
         assert_eq!(simulation.add("first", 1).await, 1);
         let one_copy = [ConfigChange::Set("min.insync.replicas".into(), "1".into())];
         admin.alter_topic_configs(TOPIC, &one_copy).await.unwrap();
-        let isr = |node| {
-            cluster
-                .image(node)
-                .unwrap()
-                .partition(TOPIC, 0)
-                .unwrap()
-                .isr
-                .clone()
-        };
+        let isr = |node| cluster.image(node).unwrap().partition(TOPIC, 0).unwrap().isr.clone();
         let mut client = cluster.client("admin");
         client.reassign(1, TOPIC, 0, &[2, 1]).await.unwrap();
         simulation.until(|| isr(3).len() == 2).await;
@@ -287,26 +255,16 @@ fn ids_are_skipped_after_an_unclean_election_and_after_the_topics_deletion() {
         assert_eq!(simulation.register(2, "lost", 2).await.1["id"], 2);
         cluster.stop(2).await;
         Box::pin(cluster.restart(1)).await;
-        cluster
-            .until("no leader", |image| {
-                !image.partition(TOPIC, 0).unwrap().has_leader()
-            })
-            .await;
+        cluster.until("no leader", |image| !image.partition(TOPIC, 0).unwrap().has_leader()).await;
         let partition = [TopicPartition::new(TOPIC, 0)];
-        admin
-            .elect_leaders(ElectionType::Unclean, &partition)
-            .await
-            .unwrap();
+        admin.elect_leaders(ElectionType::Unclean, &partition).await.unwrap();
         let id = simulation.add("new", 3).await;
         assert!(id > GAP, "{id}");
         admin.accept_losses(1, &partition).await.unwrap();
         assert_eq!(simulation.add("next", 4).await, id + 1);
 
         Box::pin(cluster.restart(2)).await;
-        let release = [ConfigChange::Set(
-            "odeon.registry.owner".into(),
-            "false".into(),
-        )];
+        let release = [ConfigChange::Set("odeon.registry.owner".into(), "false".into())];
         admin.alter_topic_configs(TOPIC, &release).await.unwrap();
         assert!(
             admin
@@ -316,9 +274,7 @@ fn ids_are_skipped_after_an_unclean_election_and_after_the_topics_deletion() {
                 .into_iter()
                 .all(|(_, result)| result.is_ok())
         );
-        cluster
-            .until("the deletion", |image| image.topic(TOPIC).is_none())
-            .await;
+        cluster.until("the deletion", |image| image.topic(TOPIC).is_none()).await;
         assert!(simulation.add("again", 5).await > GAP);
     });
 }
@@ -338,14 +294,7 @@ fn ids_are_skipped_while_a_follower_has_committed_records_that_the_leader_lacks(
         admin.alter_topic_configs(TOPIC, &one_copy).await.unwrap();
         let mut client = cluster.client("admin");
         client.reassign(1, TOPIC, 0, &[2, 3]).await.unwrap();
-        let partition = || {
-            cluster
-                .image(1)
-                .unwrap()
-                .partition(TOPIC, 0)
-                .unwrap()
-                .clone()
-        };
+        let partition = || cluster.image(1).unwrap().partition(TOPIC, 0).unwrap().clone();
         simulation.until(|| partition().replicas.len() == 2).await;
         let leader = partition().leader;
         let follower = 5 - leader;

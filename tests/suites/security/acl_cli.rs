@@ -23,19 +23,10 @@ fn ok(node: &TestNode, line: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acls_are_added_listed_explained_and_removed() {
-    let node = with_acls()
-        .set("super.users", "User:ANONYMOUS")
-        .start()
-        .await;
+    let node = with_acls().set("super.users", "User:ANONYMOUS").start().await;
     assert_eq!(ok(&node, "whoami"), "User:ANONYMOUS\n");
-    ok(
-        &node,
-        "acl allow alice --produce orders --consume paid --group billing",
-    );
-    ok(
-        &node,
-        "acl add * Write,DESCRIBE_CONFIGS topic:ord --prefix --deny --host ::1",
-    );
+    ok(&node, "acl allow alice --produce orders --consume paid --group billing");
+    ok(&node, "acl add * Write,DESCRIBE_CONFIGS topic:ord --prefix --deny --host ::1");
     assert_eq!(
         ok(&node, "acl list --resource topic:orders"),
         "PERMISSION  PRINCIPAL   OPERATION         RESOURCE      PATTERN   HOST\n\
@@ -53,11 +44,8 @@ async fn acls_are_added_listed_explained_and_removed() {
     assert!(ok(&node, "acl explain ANONYMOUS alter cluster").contains("super.users"));
 
     let explain = || -> Value {
-        serde_json::from_str(&ok(
-            &node,
-            "acl explain alice write topic:orders --host ::1 --json",
-        ))
-        .unwrap()
+        serde_json::from_str(&ok(&node, "acl explain alice write topic:orders --host ::1 --json"))
+            .unwrap()
     };
     let denied = explain();
     assert_eq!(denied["allowed"], false);
@@ -74,19 +62,12 @@ async fn acls_are_added_listed_explained_and_removed() {
     for (line, code, expected) in [
         ("acl remove alice write topic:orders", 1, "no such ACL"),
         ("acl add alice write topic:orders*", 2, "--prefix"),
-        (
-            "acl add alice write group:billing",
-            2,
-            "not an operation on a group",
-        ),
+        ("acl add alice write group:billing", 2, "not an operation on a group"),
         ("acl add alice eat topic:orders", 2, "must be one of"),
         ("acl add alice read orders", 2, "TYPE:NAME"),
     ] {
         let (found, text) = run(&node, line);
-        assert!(
-            found == code && text.contains(expected),
-            "{line}: {found} {text}"
-        );
+        assert!(found == code && text.contains(expected), "{line}: {found} {text}");
     }
     node.stop().await;
 }
@@ -95,10 +76,7 @@ async fn acls_are_added_listed_explained_and_removed() {
 async fn explain_needs_describe_on_the_cluster_and_whoami_needs_nothing() {
     let node = with_acls().start().await;
     let (code, text) = run(&node, "acl explain alice write topic:orders");
-    assert!(
-        code == 1 && text.contains("CLUSTER_AUTHORIZATION_FAILED"),
-        "{text}"
-    );
+    assert!(code == 1 && text.contains("CLUSTER_AUTHORIZATION_FAILED"), "{text}");
     assert_eq!(ok(&node, "whoami"), "User:ANONYMOUS\n");
     node.stop().await;
 }

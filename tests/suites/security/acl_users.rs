@@ -55,16 +55,9 @@ async fn acls_apply_to_the_user_who_logged_in() {
     ];
     admin.create_acls(&acls).await.unwrap();
     let denied = ErrorCode::TopicAuthorizationFailed;
-    for (user, expected) in [
-        ("alice", ErrorCode::None),
-        ("bob", denied),
-        ("root", ErrorCode::None),
-    ] {
-        assert_eq!(
-            write(&mut as_user(&node, user).await, "orders").await,
-            expected,
-            "{user}"
-        );
+    for (user, expected) in [("alice", ErrorCode::None), ("bob", denied), ("root", ErrorCode::None)]
+    {
+        assert_eq!(write(&mut as_user(&node, user).await, "orders").await, expected, "{user}");
     }
     assert_eq!(write(&mut node.connect().await, "orders").await, denied);
     node.stop().await;
@@ -82,20 +75,11 @@ async fn other_users_tokens_need_rights_on_the_user_or_the_token() {
     let first = create_token(&mut alice, "carol").await;
     assert_eq!(create_token(&mut alice, "carol").await.error_code, 0);
 
-    let all = m::DescribeDelegationTokenRequest {
-        owners: None,
-        ..Default::default()
-    };
+    let all = m::DescribeDelegationTokenRequest { owners: None, ..Default::default() };
     assert_eq!(bob.call(3, &all).await.tokens.len(), 0);
     for (acl, visible) in [
-        (
-            Acl::allow("User:bob", Describe, DelegationToken, first.token_id),
-            1,
-        ),
-        (
-            Acl::allow("User:bob", DescribeTokens, User, "User:carol"),
-            2,
-        ),
+        (Acl::allow("User:bob", Describe, DelegationToken, first.token_id), 1),
+        (Acl::allow("User:bob", DescribeTokens, User, "User:carol"), 2),
     ] {
         admin.create_acls(&[acl]).await.unwrap();
         assert_eq!(bob.call(3, &all).await.tokens.len(), visible);
@@ -127,17 +111,7 @@ async fn logins_users_and_tokens_are_audited_without_secrets() {
     node.stop().await;
     let events = events(&file);
     assert_eq!(
-        columns(
-            &events,
-            &[
-                "event",
-                "principal",
-                "listener",
-                "mechanism",
-                "user",
-                "owner"
-            ]
-        ),
+        columns(&events, &["event", "principal", "listener", "mechanism", "user", "owner"]),
         [
             "login User:ANONYMOUS CLIENT PLAIN alice",
             "login User:root CLIENT PLAIN",
@@ -147,13 +121,7 @@ async fn logins_users_and_tokens_are_audited_without_secrets() {
             "token_deleted User:root CLIENT",
         ]
     );
-    assert_eq!(
-        columns(&events, &["error"])
-            .iter()
-            .filter(|error| !error.is_empty())
-            .count(),
-        1
-    );
+    assert_eq!(columns(&events, &["error"]).iter().filter(|error| !error.is_empty()).count(), 1);
     assert!(!std::fs::read_to_string(&file).unwrap().contains("marked"));
 }
 
@@ -166,20 +134,11 @@ async fn a_subscription_by_pattern_leaves_out_hidden_topics() {
     let mut connection = node.connect().await;
     find_coordinator(&mut connection, "billing").await;
     let mut request = samples::join_consumers("billing", "member", "");
-    (
-        request.subscribed_topic_names,
-        request.subscribed_topic_regex,
-    ) = (None, Some("se.*".to_owned()));
+    (request.subscribed_topic_names, request.subscribed_topic_regex) =
+        (None, Some("se.*".to_owned()));
     let assignment = connection.call(1, &request).await.assignment.unwrap();
-    let assigned: Vec<_> = assignment
-        .topic_partitions
-        .iter()
-        .map(|one| one.topic_id)
-        .collect();
-    assert_eq!(
-        assigned,
-        [node.node.handle().image.get().topic("seen").unwrap().id]
-    );
+    let assigned: Vec<_> = assignment.topic_partitions.iter().map(|one| one.topic_id).collect();
+    assert_eq!(assigned, [node.node.handle().image.get().topic("seen").unwrap().id]);
     node.stop().await;
 }
 
@@ -191,34 +150,19 @@ async fn a_controller_allows_nothing_until_it_has_loaded_the_acls() {
         .set("allow.everyone.if.no.acl.found", "true");
     let node = builder.start().await;
     let acls = vec![allow(Describe, Cluster, "kafka-cluster")];
-    node.node
-        .handle()
-        .controller
-        .create_acls(acls)
-        .await
-        .unwrap();
+    node.node.handle().controller.create_acls(acls).await.unwrap();
     let node = node.restart().await;
     let mut connection = RawConnection::open(node.address_of("CONTROLLER")).await;
     let until_loaded = async {
         loop {
             // Without its ACL, the cluster would be open to everyone.
             let created = connection.call(3, &samples::acls::create("a")).await;
-            assert_eq!(
-                created.results[0].error_code,
-                ErrorCode::ClusterAuthorizationFailed.code()
-            );
-            if connection
-                .call(3, &samples::acls::describe("a"))
-                .await
-                .error_code
-                == 0
-            {
+            assert_eq!(created.results[0].error_code, ErrorCode::ClusterAuthorizationFailed.code());
+            if connection.call(3, &samples::acls::describe("a")).await.error_code == 0 {
                 break;
             }
         }
     };
-    tokio::time::timeout(ANSWER_LIMIT, until_loaded)
-        .await
-        .unwrap();
+    tokio::time::timeout(ANSWER_LIMIT, until_loaded).await.unwrap();
     node.stop().await;
 }

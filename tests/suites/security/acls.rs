@@ -49,10 +49,7 @@ pub async fn write(connection: &mut RawConnection, topic: &str) -> ErrorCode {
 }
 
 fn fetch(topic: &str) -> m::FetchRequest {
-    let partition = FetchPartition {
-        partition_max_bytes: 1 << 20,
-        ..Default::default()
-    };
+    let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     m::FetchRequest {
         session_epoch: 0,
         topics: vec![FetchTopic {
@@ -74,42 +71,22 @@ async fn start(topics: &[&str]) -> (TestNode, Admin, RawConnection) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_applies_to_open_connections_and_fetch_sessions() {
     let (node, admin, mut connection) = start(&["orders"]).await;
-    assert_eq!(
-        write(&mut connection, "orders").await,
-        TopicAuthorizationFailed
-    );
-    let acls = [
-        allow(Write, Topic, "ord").prefixed(),
-        allow(Read, Topic, "orders"),
-    ];
+    assert_eq!(write(&mut connection, "orders").await, TopicAuthorizationFailed);
+    let acls = [allow(Write, Topic, "ord").prefixed(), allow(Read, Topic, "orders")];
     admin.create_acls(&acls).await.unwrap();
     assert_eq!(write(&mut connection, "orders").await, ErrorCode::None);
     let first = connection.call(12, &fetch("orders")).await;
     assert_eq!(first.responses[0].partitions[0].high_watermark, 1);
 
     admin.delete_acls(&[acls[1].clone().into()]).await.unwrap();
-    let incremental = m::FetchRequest {
-        session_id: first.session_id,
-        session_epoch: 1,
-        ..Default::default()
-    };
+    let incremental =
+        m::FetchRequest { session_id: first.session_id, session_epoch: 1, ..Default::default() };
     // A replica id gives a client no rights.
-    for request in [
-        incremental,
-        m::FetchRequest {
-            replica_id: 1,
-            ..fetch("orders")
-        },
-    ] {
+    for request in [incremental, m::FetchRequest { replica_id: 1, ..fetch("orders") }] {
         let response = connection.call(12, &request).await;
         let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, TopicAuthorizationFailed.code());
-        assert!(
-            partition
-                .records
-                .as_ref()
-                .is_none_or(|records| records.is_empty())
-        );
+        assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
     }
     assert_eq!(write(&mut connection, "orders").await, ErrorCode::None);
     node.stop().await;
@@ -134,59 +111,38 @@ async fn the_first_response_after_a_restart_applies_the_acls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hidden_topics_are_not_listed_and_not_named() {
     let (node, admin, mut connection) = start(&["seen", "hidden"]).await;
-    admin
-        .create_acls(&[allow(Read, Topic, "seen")])
-        .await
-        .unwrap();
+    admin.create_acls(&[allow(Read, Topic, "seen")]).await.unwrap();
     let all = m::MetadataRequest {
         topics: None,
         include_topic_authorized_operations: true,
         ..Default::default()
     };
     let topics = connection.call(12, &all).await.topics;
-    let listed: Vec<_> = (topics.iter())
-        .map(|one| (one.name.as_deref(), one.topic_authorized_operations))
-        .collect();
-    assert_eq!(
-        listed,
-        [(Some("seen"), 1 << Read.code() | 1 << Describe.code())]
-    );
+    let listed: Vec<_> =
+        (topics.iter()).map(|one| (one.name.as_deref(), one.topic_authorized_operations)).collect();
+    assert_eq!(listed, [(Some("seen"), 1 << Read.code() | 1 << Describe.code())]);
 
     let id = node.node.handle().image.get().topic("hidden").unwrap().id;
     let mut by_id = metadata_request("");
     let topic = &mut by_id.topics.as_mut().unwrap()[0];
     (topic.name, topic.topic_id) = (None, id);
     let topic = connection.call(12, &by_id).await.topics.remove(0);
-    assert_eq!(
-        (topic.error_code, topic.name),
-        (TopicAuthorizationFailed.code(), None)
-    );
+    assert_eq!((topic.error_code, topic.name), (TopicAuthorizationFailed.code(), None));
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn write_on_any_pattern_gives_a_producer_id_and_delete_on_the_cluster_deletes_topics() {
     let (node, admin, mut connection) = start(&["orders"]).await;
-    let init = m::InitProducerIdRequest {
-        transactional_id: None,
-        ..Default::default()
-    };
-    let delete = m::DeleteTopicsRequest {
-        topic_names: vec!["orders".to_owned()],
-        ..Default::default()
-    };
-    let denied = (
-        ClusterAuthorizationFailed.code(),
-        TopicAuthorizationFailed.code(),
-    );
+    let init = m::InitProducerIdRequest { transactional_id: None, ..Default::default() };
+    let delete =
+        m::DeleteTopicsRequest { topic_names: vec!["orders".to_owned()], ..Default::default() };
+    let denied = (ClusterAuthorizationFailed.code(), TopicAuthorizationFailed.code());
     for expected in [denied, (0, 0)] {
         let init = connection.call(4, &init).await.error_code;
         let delete = connection.call(5, &delete).await.responses[0].error_code;
         assert_eq!((init, delete), expected);
-        let acls = [
-            allow(Write, Topic, "future"),
-            allow(Delete, Cluster, "kafka-cluster"),
-        ];
+        let acls = [allow(Write, Topic, "future"), allow(Delete, Cluster, "kafka-cluster")];
         admin.create_acls(&acls).await.unwrap();
     }
     node.stop().await;
@@ -195,10 +151,7 @@ async fn write_on_any_pattern_gives_a_producer_id_and_delete_on_the_cluster_dele
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transactional_batch_needs_write_on_a_transactional_id() {
     let (node, admin, mut connection) = start(&["orders"]).await;
-    admin
-        .create_acls(&[allow(Write, Topic, "orders")])
-        .await
-        .unwrap();
+    admin.create_acls(&[allow(Write, Topic, "orders")]).await.unwrap();
     let builder = odeon_records::BatchBuilder::new().producer(5, 0, 0);
     let records = odeon_tests::records::batch_from(builder.transactional(true), 1, &["x"]);
     for id in [None, Some("payments".to_owned())] {
@@ -227,16 +180,10 @@ async fn invalid_acls_are_rejected_one_by_one_and_duplicates_become_one() {
         let codes: Vec<_> = results.iter().map(|one| one.error_code).collect();
         assert_eq!(codes, [0, 0, 42, 42, 42, 42, 42]);
     }
-    let filter = AclFilter {
-        name: Some("a".to_owned()),
-        ..AclFilter::default()
-    };
+    let filter = AclFilter { name: Some("a".to_owned()), ..AclFilter::default() };
     let created = [Acl::allow("User:*", All, Topic, "a")];
     assert_eq!(admin.acls(&filter).await.unwrap(), created);
-    assert_eq!(
-        admin.delete_acls(&[filter.clone(), filter]).await.unwrap(),
-        created
-    );
+    assert_eq!(admin.delete_acls(&[filter.clone(), filter]).await.unwrap(), created);
     assert_eq!(admin.acls(&AclFilter::default()).await.unwrap().len(), 4);
     node.stop().await;
 }
@@ -256,20 +203,13 @@ async fn the_largest_change_reaches_every_node_whole_and_a_larger_one_changes_no
     let acls: Vec<_> = (0..=10_000).map(acl).collect();
     let rejected = follower.controller.create_acls(acls.clone()).await;
     assert_eq!(rejected.unwrap_err().code, ErrorCode::InvalidRequest);
-    follower
-        .controller
-        .create_acls(acls[1..].to_vec())
-        .await
-        .unwrap();
+    follower.controller.create_acls(acls[1..].to_vec()).await.unwrap();
     for node in &nodes {
         let mut image = node.handle().image.clone();
         let first = image.wait_for(|image| image.acls().next().is_some()).await;
         assert_eq!(first.unwrap().acls().count(), 10_000);
     }
-    let admin = Client::connect(&nodes[0].bootstrap())
-        .await
-        .unwrap()
-        .admin();
+    let admin = Client::connect(&nodes[0].bootstrap()).await.unwrap().admin();
     admin.create_acls(&acls[..1]).await.unwrap();
     let all = || follower.controller.delete_acls(vec![AclFilter::default()]);
     assert_eq!(all().await.unwrap_err().code, ErrorCode::InvalidRequest);
@@ -298,26 +238,16 @@ impl Authorizer for NoTopics {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_custom_authorizer_keeps_its_verdicts_and_has_no_acl_apis() {
-    let node = Node::builder()
-        .authorizer(Arc::new(NoTopics))
-        .start()
-        .await
-        .unwrap();
+    let node = Node::builder().authorizer(Arc::new(NoTopics)).start().await.unwrap();
     let admin = admin_with_topics(&node, &["orders"]).await;
     let deleted = admin.delete_topics(&["orders"]).await.unwrap().remove(0).1;
     assert_eq!(deleted.unwrap_err().code(), Some(TopicAuthorizationFailed));
     let errors = [
         admin.acls(&AclFilter::default()).await.unwrap_err(),
         admin.create_acls(&allow_everything()).await.unwrap_err(),
-        admin
-            .delete_acls(&[AclFilter::default()])
-            .await
-            .unwrap_err(),
+        admin.delete_acls(&[AclFilter::default()]).await.unwrap_err(),
     ];
-    assert_eq!(
-        errors.map(|error| error.code()),
-        [Some(ErrorCode::SecurityDisabled); 3]
-    );
+    assert_eq!(errors.map(|error| error.code()), [Some(ErrorCode::SecurityDisabled); 3]);
     node.stop().await;
 }
 
@@ -327,10 +257,7 @@ async fn the_local_client_can_be_given_a_principal() {
     let node = builder.start().await;
     let admin = node.node.client().await.unwrap().admin();
     let identity = admin.identity().await.unwrap().unwrap();
-    assert_eq!(
-        (&*identity.principal, identity.acl_settings),
-        ("User:billing", None)
-    );
+    assert_eq!((&*identity.principal, identity.acl_settings), ("User:billing", None));
     let error = admin.acls(&AclFilter::default()).await.unwrap_err();
     assert_eq!(error.code(), Some(ClusterAuthorizationFailed));
     node.stop().await;
@@ -340,24 +267,12 @@ async fn the_local_client_can_be_given_a_principal() {
 async fn settings_that_cannot_be_honoured_stop_the_start() {
     let acls = || Node::builder().set(CLASS_KEY, CLASS);
     let table = [
-        (
-            Node::builder().set(CLASS_KEY, "com.example.Ranger"),
-            CLASS_KEY,
-        ),
-        (
-            Node::builder().set("odeon.acl.mode", "log"),
-            "odeon.acl.mode",
-        ),
+        (Node::builder().set(CLASS_KEY, "com.example.Ranger"), CLASS_KEY),
+        (Node::builder().set("odeon.acl.mode", "log"), "odeon.acl.mode"),
         (acls().authorizer(Arc::new(NoTopics)), "custom authorizer"),
         (acls().set("super.users", "User:a;b"), "super.users"),
-        (
-            acls().set("odeon.acl.local.principal", "a"),
-            "odeon.acl.local.principal",
-        ),
-        (
-            acls().set("odeon.audit.log.file", "/dev/null/audit"),
-            "odeon.audit.log.file",
-        ),
+        (acls().set("odeon.acl.local.principal", "a"), "odeon.acl.local.principal"),
+        (acls().set("odeon.audit.log.file", "/dev/null/audit"), "odeon.audit.log.file"),
     ];
     for (builder, expected) in table {
         let error = builder.start().await.unwrap_err().to_string();

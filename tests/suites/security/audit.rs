@@ -21,9 +21,7 @@ fn audited(file: &Path) -> NodeBuilder {
 /// The events of a stopped node.
 pub fn events(file: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(file).unwrap();
-    text.lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect()
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 /// Each event's values for these keys, separated by spaces.
@@ -43,23 +41,16 @@ async fn the_states_of_a_mirrored_topic_are_logged() {
     let builder = NodeBuilder::default().set("odeon.audit.log.file", file.to_str().unwrap());
     let node = builder.start().await;
     let source = ("odeon.mirror.source", "source/AAAAAAAAAAAAAAAAAAAAAg");
-    node.create_topic("orders", 1, &[("odeon.mirror.state", "copying"), source])
-        .await;
+    node.create_topic("orders", 1, &[("odeon.mirror.state", "copying"), source]).await;
     let admin = node.node.client().await.unwrap().admin();
     for (state, is_valid) in [("promoted", false), ("sealed", true)] {
         let change = ConfigChange::Set("odeon.mirror.state".to_owned(), state.to_owned());
-        assert_eq!(
-            admin.alter_topic_configs("orders", &[change]).await.is_ok(),
-            is_valid
-        );
+        assert_eq!(admin.alter_topic_configs("orders", &[change]).await.is_ok(), is_valid);
     }
     node.stop().await;
     let mut changes = events(&file);
     changes.retain(|one| one["event"] == "mirror_state_changed");
-    assert_eq!(
-        columns(&changes, &["resource", "state"]),
-        ["orders copying", "orders sealed"]
-    );
+    assert_eq!(columns(&changes, &["resource", "state"]), ["orders copying", "orders sealed"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -68,40 +59,24 @@ async fn changes_and_denials_are_logged_and_listings_and_values_are_not() {
     let file = dir.path().join("audit.jsonl");
     let node = audited(&file).start().await;
     let admin = admin_with_topics(&node.node, &["orders"]).await;
-    admin
-        .create_acls(&[allow(Write, Topic, "orders").denied()])
-        .await
-        .unwrap();
+    admin.create_acls(&[allow(Write, Topic, "orders").denied()]).await.unwrap();
     let mut connection = node.connect().await;
-    let all = MetadataRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let all = MetadataRequest { topics: None, ..Default::default() };
     assert!(connection.call(12, &all).await.topics.is_empty());
     for topic in ["orders", "orders", "orders", "a\"\n{}"] {
-        assert_eq!(
-            write(&mut connection, topic).await,
-            ErrorCode::TopicAuthorizationFailed
-        );
+        assert_eq!(write(&mut connection, topic).await, ErrorCode::TopicAuthorizationFailed);
     }
     let change = ConfigChange::Set("retention.ms".to_owned(), "7654321000".to_owned());
-    admin
-        .alter_topic_configs("orders", &[change])
-        .await
-        .unwrap();
+    admin.alter_topic_configs("orders", &[change]).await.unwrap();
     admin.delete_acls(&[AclFilter::default()]).await.unwrap();
     admin.delete_topics(&["orders"]).await.unwrap();
     node.stop().await;
 
-    let (denials, changes): (Vec<_>, Vec<_>) = events(&file)
-        .into_iter()
-        .partition(|one| one["event"] == "denied");
+    let (denials, changes): (Vec<_>, Vec<_>) =
+        events(&file).into_iter().partition(|one| one["event"] == "denied");
     let acl = "deny User:ANONYMOUS to write topic orders";
     assert_eq!(
-        columns(
-            &changes,
-            &["event", "principal", "topic", "acl", "resource", "keys"]
-        ),
+        columns(&changes, &["event", "principal", "topic", "acl", "resource", "keys"]),
         [
             "topic_created Odeon:local orders",
             &format!("acl_created Odeon:local {acl}"),
@@ -111,35 +86,17 @@ async fn changes_and_denials_are_logged_and_listings_and_values_are_not() {
         ]
     );
     let of_orders = denials.iter().filter(|one| one["resource"] == "orders");
-    assert_eq!(
-        of_orders
-            .map(|one| one["count"].as_u64().unwrap())
-            .sum::<u64>(),
-        3
-    );
+    assert_eq!(of_orders.map(|one| one["count"].as_u64().unwrap()).sum::<u64>(), 3);
     assert_eq!(
         columns(
             &denials[..1],
-            &[
-                "principal",
-                "host",
-                "listener",
-                "client_id",
-                "operation",
-                "reason"
-            ]
+            &["principal", "host", "listener", "client_id", "operation", "reason"]
         ),
-        [format!(
-            "User:ANONYMOUS 127.0.0.1 PLAINTEXT odeon-tests write the ACL `{acl}` matches"
-        )]
+        [format!("User:ANONYMOUS 127.0.0.1 PLAINTEXT odeon-tests write the ACL `{acl}` matches")]
     );
     assert!(denials.iter().any(|one| one["resource"] == "a\"\n{}"));
     assert!(denials.iter().all(|one| one["operation"] == "write"));
-    assert!(
-        !std::fs::read_to_string(&file)
-            .unwrap()
-            .contains("7654321000")
-    );
+    assert!(!std::fs::read_to_string(&file).unwrap().contains("7654321000"));
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 }
 
@@ -157,14 +114,8 @@ async fn reassignments_deleted_groups_and_failed_handshakes_are_logged() {
     };
     admin.reassign_partitions(&[placement]).await.unwrap();
     let offsets = ["orders", "other"].map(|topic| (partition(topic), 0));
-    admin
-        .alter_group_offsets("billing", &offsets.into())
-        .await
-        .unwrap();
-    admin
-        .delete_group_offsets("billing", &[partition("other")])
-        .await
-        .unwrap();
+    admin.alter_group_offsets("billing", &offsets.into()).await.unwrap();
+    admin.delete_group_offsets("billing", &[partition("other")]).await.unwrap();
     admin.delete_group("billing").await.unwrap();
     let mut connection = node.connect().await;
     connection.send_bytes(&[0x16, 0x03, 0x01, 0x02]).await;
@@ -188,17 +139,11 @@ async fn in_log_mode_a_denied_request_is_logged_and_served() {
     let file = dir.path().join("audit.jsonl");
     let node = audited(&file).set("odeon.acl.mode", "log").start().await;
     admin_with_topics(&node.node, &["orders"]).await;
-    assert_eq!(
-        write(&mut node.connect().await, "orders").await,
-        ErrorCode::None
-    );
+    assert_eq!(write(&mut node.connect().await, "orders").await, ErrorCode::None);
     let metrics = node.node.gateway().acls.as_ref().unwrap().prometheus();
     assert!(metrics.contains("\nodeon_acls_enforced 0\n"), "{metrics}");
     node.stop().await;
-    let logged = columns(
-        &events(&file)[1..],
-        &["event", "operation", "resource", "reason"],
-    );
+    let logged = columns(&events(&file)[1..], &["event", "operation", "resource", "reason"]);
     assert_eq!(logged, ["would_deny write orders no ACL allows it"]);
 }
 
@@ -213,19 +158,12 @@ async fn a_full_file_is_rotated_and_a_failing_one_stops_no_request() {
         node.stop().await;
     }
     assert_eq!(events(&file)[0]["resource"], "b".repeat(1_000));
-    assert_eq!(
-        events(&dir.path().join("audit.jsonl.1"))[0]["resource"],
-        "a".repeat(1_000)
-    );
+    assert_eq!(events(&dir.path().join("audit.jsonl.1"))[0]["resource"], "a".repeat(1_000));
 
     let node = audited(&file).start().await;
     dir.close().unwrap();
     admin_with_topics(&node.node, &["orders"]).await;
     let audit = node.node.gateway().audit.clone();
     node.stop().await;
-    assert!(
-        audit
-            .prometheus()
-            .contains("\nodeon_audit_events_lost_total 1\n")
-    );
+    assert!(audit.prometheus().contains("\nodeon_audit_events_lost_total 1\n"));
 }

@@ -31,34 +31,20 @@ async fn a_scram_login_waits_until_a_restarted_controller_has_a_quorum() {
     }
     nodes[0].relaunch();
     let address = ([127, 0, 0, 1], ports[0]).into();
-    until("the node listens", async || {
-        TcpStream::connect(address).await.is_ok()
-    })
-    .await;
+    until("the node listens", async || TcpStream::connect(address).await.is_ok()).await;
     let mut connection = RawConnection::open(address).await;
-    assert_eq!(
-        handshake(&mut connection, "SCRAM-SHA-256").await,
-        ErrorCode::None
-    );
-    let first = SaslAuthenticateRequest {
-        auth_bytes: "n,,n=alice,r=nonce".into(),
-        ..Default::default()
-    };
+    assert_eq!(handshake(&mut connection, "SCRAM-SHA-256").await, ErrorCode::None);
+    let first =
+        SaslAuthenticateRequest { auth_bytes: "n,,n=alice,r=nonce".into(), ..Default::default() };
     connection.send(2, &first).await;
-    assert!(matches!(
-        connection.receive(Duration::from_millis(300)).await,
-        Reply::Silence
-    ));
+    assert!(matches!(connection.receive(Duration::from_millis(300)).await, Reply::Silence));
     nodes[1].relaunch();
     // On a busy machine the login's deadline can pass first, so this uses new connections.
     until("the node sends a challenge", async || {
         let mut connection = RawConnection::open(address).await;
         handshake(&mut connection, "SCRAM-SHA-256").await;
         connection.send(2, &first).await;
-        matches!(
-            connection.receive(Duration::from_secs(1)).await,
-            Reply::Frame(..)
-        )
+        matches!(connection.receive(Duration::from_secs(1)).await, Reply::Frame(..))
     })
     .await;
 }

@@ -20,9 +20,7 @@ type Token = m::CreateDelegationTokenResponse;
 fn token_node() -> NodeBuilder {
     let users =
         format!("{PLAIN_MODULE} required user_admin=pw user_alice=pw user_bob=pw user_carol=pw;");
-    sasl_node()
-        .set(JAAS_KEY, &users)
-        .set("delegation.token.secret.key", "token-secret")
+    sasl_node().set(JAAS_KEY, &users).set("delegation.token.secret.key", "token-secret")
 }
 
 async fn as_user(node: &TestNode, user: &str) -> RawConnection {
@@ -58,10 +56,7 @@ async fn renew(
         ..Default::default()
     };
     let response = connection.call(2, &request).await;
-    (
-        ErrorCode::from_code(response.error_code),
-        response.expiry_timestamp_ms,
-    )
+    (ErrorCode::from_code(response.error_code), response.expiry_timestamp_ms)
 }
 
 async fn expire(
@@ -70,24 +65,16 @@ async fn expire(
     expiry_time_period_ms: i64,
 ) -> (ErrorCode, i64) {
     let hmac = token.hmac.clone();
-    let request = m::ExpireDelegationTokenRequest {
-        hmac,
-        expiry_time_period_ms,
-        ..Default::default()
-    };
+    let request =
+        m::ExpireDelegationTokenRequest { hmac, expiry_time_period_ms, ..Default::default() };
     let response = connection.call(2, &request).await;
-    (
-        ErrorCode::from_code(response.error_code),
-        response.expiry_timestamp_ms,
-    )
+    (ErrorCode::from_code(response.error_code), response.expiry_timestamp_ms)
 }
 
 async fn with_token(node: &TestNode, token: &Token) -> Option<RawConnection> {
     let mut connection = connect(node).await;
     let exchange = Scram::begin(&mut connection, Sha512, &token.token_id, ",tokenauth=true").await;
-    let response = exchange
-        .finish(&mut connection, &BASE64_STANDARD.encode(&token.hmac))
-        .await;
+    let response = exchange.finish(&mut connection, &BASE64_STANDARD.encode(&token.hmac)).await;
     (response.error_code == 0).then_some(connection)
 }
 
@@ -96,15 +83,9 @@ async fn a_token_logs_in_as_its_owner_until_it_is_expired() {
     let (node, witness) = Witness::start(token_node()).await;
     let token = create(&mut as_user(&node, "alice").await, "").await;
     assert_eq!((token.error_code, &*token.principal_name), (0, "alice"));
-    assert_eq!(
-        token.hmac,
-        Sha512.hmac(b"token-secret", token.token_id.as_bytes())
-    );
+    assert_eq!(token.hmac, Sha512.hmac(b"token-secret", token.token_id.as_bytes()));
     assert_eq!(token.expiry_timestamp_ms - token.issue_timestamp_ms, DAY_MS);
-    assert_eq!(
-        token.max_timestamp_ms - token.issue_timestamp_ms,
-        7 * DAY_MS
-    );
+    assert_eq!(token.max_timestamp_ms - token.issue_timestamp_ms, 7 * DAY_MS);
 
     let node = node.restart().await;
     let mut delegated = with_token(&node, &token).await.unwrap();
@@ -118,10 +99,7 @@ async fn a_token_logs_in_as_its_owner_until_it_is_expired() {
         ClientConfig::new(parse_addresses(&node.address_of("CLIENT").to_string()).unwrap());
     config.sasl = Some(Sasl::delegation_token(Sha256, &token.token_id, &password));
     assert!(Client::with_config(config).await.is_ok());
-    let forged = Token {
-        hmac: vec![0; 64].into(),
-        ..token.clone()
-    };
+    let forged = Token { hmac: vec![0; 64].into(), ..token.clone() };
     assert!(with_token(&node, &forged).await.is_none());
 
     for connection in [&mut delegated, &mut node.connect().await] {
@@ -129,19 +107,13 @@ async fn a_token_logs_in_as_its_owner_until_it_is_expired() {
             create(connection, "").await.error_code,
             DelegationTokenRequestNotAllowed.code()
         );
-        assert_eq!(
-            renew(connection, &token, -1).await.0,
-            DelegationTokenRequestNotAllowed
-        );
+        assert_eq!(renew(connection, &token, -1).await.0, DelegationTokenRequestNotAllowed);
     }
     let mut alice = as_user(&node, "alice").await;
     assert_eq!(expire(&mut alice, &token, -1).await.0, ErrorCode::None);
     assert!(delegated.is_closed_by_node().await);
     assert!(with_token(&node, &token).await.is_none());
-    assert_eq!(
-        renew(&mut alice, &token, -1).await.0,
-        DelegationTokenNotFound
-    );
+    assert_eq!(renew(&mut alice, &token, -1).await.0, DelegationTokenNotFound);
     node.stop().await;
 }
 
@@ -155,41 +127,22 @@ async fn only_owner_and_renewers_change_a_token_and_only_within_its_lifetime() {
     );
     let token = create(&mut as_user(&node, "admin").await, "alice").await;
     assert_eq!(
-        (
-            &*token.principal_name,
-            &*token.token_requester_principal_name
-        ),
+        (&*token.principal_name, &*token.token_requester_principal_name),
         ("alice", "admin")
     );
     for (user, count) in [("admin", 1), ("alice", 1), ("bob", 1), ("carol", 0)] {
-        let request = m::DescribeDelegationTokenRequest {
-            owners: None,
-            ..Default::default()
-        };
+        let request = m::DescribeDelegationTokenRequest { owners: None, ..Default::default() };
         let tokens = as_user(&node, user).await.call(3, &request).await.tokens;
-        assert_eq!(
-            tokens.iter().filter(|one| one.hmac == token.hmac).count(),
-            count,
-            "{user}"
-        );
+        assert_eq!(tokens.iter().filter(|one| one.hmac == token.hmac).count(), count, "{user}");
     }
-    assert_eq!(
-        renew(&mut carol, &token, -1).await.0,
-        DelegationTokenOwnerMismatch
-    );
-    assert_eq!(
-        expire(&mut carol, &token, -1).await.0,
-        DelegationTokenOwnerMismatch
-    );
+    assert_eq!(renew(&mut carol, &token, -1).await.0, DelegationTokenOwnerMismatch);
+    assert_eq!(expire(&mut carol, &token, -1).await.0, DelegationTokenOwnerMismatch);
     let (code, expiry_ms) = renew(&mut bob, &token, i64::MAX).await;
     assert!(
         code == ErrorCode::None
             && (token.expiry_timestamp_ms..=now_ms(&node) + DAY_MS).contains(&expiry_ms)
     );
-    assert_eq!(
-        expire(&mut bob, &token, i64::MAX).await,
-        (ErrorCode::None, token.max_timestamp_ms)
-    );
+    assert_eq!(expire(&mut bob, &token, i64::MAX).await, (ErrorCode::None, token.max_timestamp_ms));
 
     let (_, expiry_ms) = expire(&mut bob, &token, 0).await;
     until(&node, expiry_ms + 1).await;
@@ -206,31 +159,17 @@ async fn only_owner_and_renewers_change_a_token_and_only_within_its_lifetime() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_controller_removes_expired_tokens() {
     let builder = token_node().set("delegation.token.expiry.time.ms", "1");
-    let node = builder
-        .set("delegation.token.expiry.check.interval.ms", "1")
-        .start()
-        .await;
-    assert_eq!(
-        create(&mut as_user(&node, "alice").await, "")
-            .await
-            .error_code,
-        0
-    );
+    let node = builder.set("delegation.token.expiry.check.interval.ms", "1").start().await;
+    assert_eq!(create(&mut as_user(&node, "alice").await, "").await.error_code, 0);
     let mut image = node.node.handle().image.clone();
     let removed = image.wait_for(|image| image.delegation_tokens().count() == 0);
-    tokio::time::timeout(odeon_tests::raw::ANSWER_LIMIT, removed)
-        .await
-        .unwrap()
-        .unwrap();
+    tokio::time::timeout(odeon_tests::raw::ANSWER_LIMIT, removed).await.unwrap().unwrap();
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_secret_key_tokens_are_disabled() {
-    let node = token_node()
-        .set("delegation.token.secret.key", "")
-        .start()
-        .await;
+    let node = token_node().set("delegation.token.secret.key", "").start().await;
     let token = create(&mut as_user(&node, "alice").await, "").await;
     assert_eq!(token.error_code, DelegationTokenAuthDisabled.code());
     node.stop().await;

@@ -26,17 +26,9 @@ impl Shell {
     /// Runs `odeon`, and returns its standard output or its error message.
     fn run(&self, arguments: &str) -> Result<String, String> {
         let mut command = Command::new(binary());
-        let output = command
-            .args(arguments.split(' '))
-            .current_dir(&self.0)
-            .output()
-            .unwrap();
+        let output = command.args(arguments.split(' ')).current_dir(&self.0).output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        if output.status.success() {
-            Ok(text(output.stdout))
-        } else {
-            Err(text(output.stderr))
-        }
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
 
     fn path(&self, file: &str) -> String {
@@ -52,9 +44,7 @@ impl Shell {
         fs::write(self.0.path().join("input"), "hello\n").unwrap();
         let client = format!("-b 127.0.0.1:{port} --command-config secure/{properties}");
         self.run(&format!("produce orders --file input {client}"))?;
-        self.run(&format!(
-            "consume orders --from beginning --until-end {client}"
-        ))
+        self.run(&format!("consume orders --from beginning --until-end {client}"))
     }
 }
 
@@ -62,55 +52,28 @@ impl Shell {
 async fn three_nodes_serve_their_administrator_and_run_connectors_over_sasl_ssl() {
     let (shell, ports) = (Shell(TempDir::new().unwrap()), free_port_pairs::<3>());
     let hosts = ports.map(|port| format!("127.0.0.1:{port}")).join(",");
-    let printed = shell
-        .run(&format!(
-            "secure init --hosts {hosts} --dir {}",
-            shell.path("")
-        ))
-        .unwrap();
+    let printed =
+        shell.run(&format!("secure init --hosts {hosts} --dir {}", shell.path(""))).unwrap();
     // The workers must choose the listener that has their protocol, although it is not the first.
     let nodes = start_all((1..=3).map(|id| {
         let settings = shell.read(&format!("node-{id}/server.properties"));
         settings.replace("\nlisteners=", "\nlisteners=SSL://127.0.0.1:0,") + TEST_SETTINGS
     }))
     .await;
-    assert_eq!(
-        shell.round_trip(ports[1], "admin.properties").unwrap(),
-        "hello\n"
-    );
+    assert_eq!(shell.round_trip(ports[1], "admin.properties").unwrap(), "hello\n");
     // Each sink stays on the node that received it, and only one of those leads the topic.
     for (number, node) in nodes.iter().enumerate() {
         let (url, name) = (node.connect_url(), format!("copy-{number}"));
         let sink = "--class FileStreamSink --set topics=orders --set file=out.txt \
                     --set value.converter=StringConverter";
         let create = format!("connector create {name} {sink} --url {url}");
-        assert!(
-            shell
-                .run(&create)
-                .unwrap_err()
-                .contains("login is required")
-        );
-        shell
-            .run(&format!(
-                "{create} --command-config secure/admin.properties"
-            ))
-            .unwrap();
+        assert!(shell.run(&create).unwrap_err().contains("login is required"));
+        shell.run(&format!("{create} --command-config secure/admin.properties")).unwrap();
     }
-    let copied = || {
-        nodes
-            .iter()
-            .map(|node| node.read("odeon-files/out.txt"))
-            .collect::<String>()
-    };
-    until("each sink has the record", async || {
-        copied() == "hello\n".repeat(3)
-    })
-    .await;
+    let copied = || nodes.iter().map(|node| node.read("odeon-files/out.txt")).collect::<String>();
+    until("each sink has the record", async || copied() == "hello\n".repeat(3)).await;
     let settings = shell.read("admin.librdkafka.conf");
-    let password = settings
-        .lines()
-        .find_map(|line| line.strip_prefix("sasl.password="))
-        .unwrap();
+    let password = settings.lines().find_map(|line| line.strip_prefix("sasl.password=")).unwrap();
     for output in nodes.iter().map(|node| node.log()).chain([printed]) {
         assert!(
             !output.contains(password)
@@ -122,38 +85,20 @@ async fn three_nodes_serve_their_administrator_and_run_connectors_over_sasl_ssl(
 #[tokio::test]
 async fn one_node_denies_an_issued_certificate_until_it_has_rights() {
     let (shell, [port, ssl_port]) = (Shell(TempDir::new().unwrap()), free_port_pairs());
-    shell
-        .run(&format!(
-            "secure init --hosts 127.0.0.1:{port} --dir {}",
-            shell.path("")
-        ))
-        .unwrap();
+    shell.run(&format!("secure init --hosts 127.0.0.1:{port} --dir {}", shell.path(""))).unwrap();
     let with_ssl = format!("\nlisteners=SSL://127.0.0.1:{ssl_port},");
-    let _node = start_all([shell
-        .read("node-1/server.properties")
-        .replace("\nlisteners=", &with_ssl)])
-    .await;
-    assert_eq!(
-        shell.round_trip(port, "admin.properties").unwrap(),
-        "hello\n"
-    );
+    let _node =
+        start_all([shell.read("node-1/server.properties").replace("\nlisteners=", &with_ssl)])
+            .await;
+    assert_eq!(shell.round_trip(port, "admin.properties").unwrap(), "hello\n");
     shell.run("secure issue alice --dir secure").unwrap();
-    let denied = shell
-        .round_trip(ssl_port, "issued/alice.properties")
-        .unwrap_err();
+    let denied = shell.round_trip(ssl_port, "issued/alice.properties").unwrap_err();
     assert!(denied.to_lowercase().contains("authoriz"), "{denied}");
     let admin = format!("-b 127.0.0.1:{port} --command-config secure/admin.properties");
     shell
-        .run(&format!(
-            "acl allow alice --produce orders --consume orders --group billing {admin}"
-        ))
+        .run(&format!("acl allow alice --produce orders --consume orders --group billing {admin}"))
         .unwrap();
-    assert_eq!(
-        shell
-            .round_trip(ssl_port, "issued/alice.properties")
-            .unwrap(),
-        "hello\nhello\n"
-    );
+    assert_eq!(shell.round_trip(ssl_port, "issued/alice.properties").unwrap(), "hello\nhello\n");
 }
 
 #[tokio::test]
@@ -164,26 +109,15 @@ async fn an_added_voter_joins_and_the_leading_voter_is_removed() {
         (1, format!("init --hosts 127.0.0.1:{first}")),
         (2, format!("add-node 2 --voter --host 127.0.0.1:{second}")),
     ] {
-        shell
-            .run(&format!("secure {command} --dir {}", shell.path("")))
-            .unwrap();
+        shell.run(&format!("secure {command} --dir {}", shell.path(""))).unwrap();
         nodes.extend(start_all([shell.read(&format!("node-{id}/server.properties"))]).await);
     }
-    let remove = |id| {
-        shell.run(&format!(
-            "node remove-voter {id} --command-config secure/admin.properties"
-        ))
-    };
-    until("node 2 votes", async || {
-        remove(7).unwrap_err().contains("the voters are [1, 2]")
-    })
-    .await;
+    let remove =
+        |id| shell.run(&format!("node remove-voter {id} --command-config secure/admin.properties"));
+    until("node 2 votes", async || remove(7).unwrap_err().contains("the voters are [1, 2]")).await;
     assert!(remove(1).unwrap().contains("the voters [2]"));
     assert!(remove(2).unwrap_err().contains("the only voter"));
-    assert_eq!(
-        shell.round_trip(second, "admin.properties").unwrap(),
-        "hello\n"
-    );
+    assert_eq!(shell.round_trip(second, "admin.properties").unwrap(), "hello\n");
 }
 
 #[test]
@@ -195,9 +129,7 @@ fn an_added_broker_has_the_operators_settings_but_not_the_first_password() {
                    num.partitions=7";
     let file = "node-1/server.properties";
     fs::write(shell.path(file), shell.read(file) + changes).unwrap();
-    shell
-        .run("secure add-node 3 --host c:8092 --dir secure")
-        .unwrap();
+    shell.run("secure add-node 3 --host c:8092 --dir secure").unwrap();
     let settings = shell.read("node-3/server.properties");
     for expected in [
         "listeners=SASL_SSL://:8092,SSL://127.0.0.1:8095",
@@ -207,10 +139,7 @@ fn an_added_broker_has_the_operators_settings_but_not_the_first_password() {
         "log.dirs=odeon-data-3",
         "num.partitions=7",
     ] {
-        assert!(
-            settings.lines().any(|line| line == expected),
-            "{expected}: {settings}"
-        );
+        assert!(settings.lines().any(|line| line == expected), "{expected}: {settings}");
     }
     assert!(!settings.contains("name=admin") && !settings.contains("node-1"));
 }
@@ -219,16 +148,8 @@ fn an_added_broker_has_the_operators_settings_but_not_the_first_password() {
 fn files_are_private_and_never_overwritten() {
     let shell = Shell(TempDir::new().unwrap());
     shell.run("secure init --dir secure").unwrap();
-    shell
-        .run("secure issue node-2 --hosts b --dir secure")
-        .unwrap();
-    for file in [
-        "",
-        "ca.key",
-        "admin.properties",
-        "node-1/keystore.pem",
-        "issued/node-2.pem",
-    ] {
+    shell.run("secure issue node-2 --hosts b --dir secure").unwrap();
+    for file in ["", "ca.key", "admin.properties", "node-1/keystore.pem", "issued/node-2.pem"] {
         assert_eq!(
             fs::metadata(shell.path(file)).unwrap().permissions().mode() & 0o077,
             0,
@@ -241,10 +162,7 @@ fn files_are_private_and_never_overwritten() {
         ("issue node-2 --dir secure", "exists already"),
         ("init --dir secure", "secure add-node"),
         ("add-node 1 --host b --dir secure", "exists already"),
-        (
-            "add-node 2 --host 127.0.0.1:9093 --dir secure",
-            "node 1 uses",
-        ),
+        ("add-node 2 --host 127.0.0.1:9093 --dir secure", "node 1 uses"),
         ("add-node 2 --host b:65535 --voter --dir secure", "65535"),
         ("issue ../x --dir secure", "NAME must have"),
         ("issue alice", "ca.key"),
@@ -282,12 +200,9 @@ fn git_stages_no_secret_and_all_of_the_users_files() {
             fs::write(root.join(own), "").unwrap();
         }
         fs::write(root.join(".gitignore"), "!*.key\n*.log").unwrap();
-        for command in [
-            "init --hosts a,b",
-            "add-node 3 --host c",
-            "issue alice",
-            "issue node-1 --hosts a",
-        ] {
+        for command in
+            ["init --hosts a,b", "add-node 3 --host c", "issue alice", "issue node-1 --hosts a"]
+        {
             shell.run(&format!("secure {command} --dir {dir}")).unwrap();
         }
         git(&["init"]);

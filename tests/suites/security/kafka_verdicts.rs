@@ -15,10 +15,7 @@ fn verdicts_and_filters_equal_those_of_kafka() {
     };
     let (mut compared, mut allowed) = (0, 0);
     for set in text.split_terminator("\n\n") {
-        let mut lines = set
-            .lines()
-            .map(|line| line.split('\t').collect::<Vec<_>>())
-            .peekable();
+        let mut lines = set.lines().map(|line| line.split('\t').collect::<Vec<_>>()).peekable();
         let policy = AclPolicy {
             super_users: vec!["User:root".to_owned()],
             allow_if_no_acl: lines.next().unwrap()[1] == "true",
@@ -31,12 +28,7 @@ fn verdicts_and_filters_equal_those_of_kafka() {
         let index = AclIndex::of(policy, acls.clone());
         for line in lines {
             let ours = evaluate(&index, &acls, &line);
-            assert_eq!(
-                ours,
-                line[8],
-                "{line:?} with {:?} and {acls:#?}",
-                index.policy()
-            );
+            assert_eq!(ours, line[8], "{line:?} with {:?} and {acls:#?}", index.policy());
             compared += 1;
             allowed += usize::from(ours == "true");
         }

@@ -28,10 +28,7 @@ struct Recorder {
 impl Recorder {
     async fn start(target: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, streams) = (
-            listener.local_addr().unwrap().port(),
-            Arc::<Mutex<_>>::default(),
-        );
+        let (port, streams) = (listener.local_addr().unwrap().port(), Arc::<Mutex<_>>::default());
         let recorded = streams.clone();
         let _task = TaskGuard::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
@@ -44,11 +41,7 @@ impl Recorder {
                 }
             }
         });
-        Self {
-            port,
-            streams,
-            _task,
-        }
+        Self { port, streams, _task }
     }
 }
 
@@ -93,38 +86,23 @@ impl Plan {
             places.push(Place {
                 roles,
                 ports: [first, first + 1, second],
-                recorders: [
-                    Recorder::start(first + 1).await,
-                    Recorder::start(second).await,
-                ],
+                recorders: [Recorder::start(first + 1).await, Recorder::start(second).await],
             });
         }
-        Self {
-            pki: Pki::new(),
-            places,
-        }
+        Self { pki: Pki::new(), places }
     }
 
     /// The properties of node `id`, whose certificate has `CN=node-<id>`. `protocols` are those of `INTERNAL` and
     /// `CONTROLLER`.
     fn properties(&self, id: usize, protocols: [&str; 2], more: &str) -> String {
-        let Place {
-            roles,
-            ports,
-            recorders,
-        } = &self.places[id - 1];
-        let voters = (1..)
-            .zip(&self.places)
-            .filter(|(_, place)| place.roles.contains("controller"));
+        let Place { roles, ports, recorders } = &self.places[id - 1];
+        let voters =
+            (1..).zip(&self.places).filter(|(_, place)| place.roles.contains("controller"));
         let voters: Vec<_> = voters
             .map(|(id, place)| format!("{id}@127.0.0.1:{}", place.recorders[1].port))
             .collect();
-        let broker = |internal| {
-            format!(
-                "CLIENT://127.0.0.1:{},INTERNAL://127.0.0.1:{internal}",
-                ports[0]
-            )
-        };
+        let broker =
+            |internal| format!("CLIENT://127.0.0.1:{},INTERNAL://127.0.0.1:{internal}", ports[0]);
         let controller = format!("CONTROLLER://127.0.0.1:{}", ports[2]);
         let advertised = format!(
             "advertised.listeners={}\ninter.broker.listener.name=INTERNAL",
@@ -144,8 +122,7 @@ impl Plan {
             voters.join(","),
             protocols[0],
             protocols[1],
-            self.pki
-                .write(&name, &self.pki.key_store(&name, Usage::Node)),
+            self.pki.write(&name, &self.pki.key_store(&name, Usage::Node)),
             self.pki.path("ca.pem"),
         )
     }
@@ -156,14 +133,9 @@ impl Plan {
 
     /// Replicates the marked record to every broker.
     async fn replicate(&self) {
-        let brokers: Vec<&Place> = self
-            .places
-            .iter()
-            .filter(|place| place.roles != "controller")
-            .collect();
-        let client = Client::connect(&format!("127.0.0.1:{}", brokers[0].ports[0]))
-            .await
-            .unwrap();
+        let brokers: Vec<&Place> =
+            self.places.iter().filter(|place| place.roles != "controller").collect();
+        let client = Client::connect(&format!("127.0.0.1:{}", brokers[0].ports[0])).await.unwrap();
         let topic = NewTopic {
             replication_factor: Some(brokers.len() as i16),
             configs: vec![("min.insync.replicas".to_owned(), brokers.len().to_string())],
@@ -178,17 +150,10 @@ impl Plan {
     /// Returns whether `text` crossed a link, after checking that the recorders saw enough bytes for the record.
     fn saw(&self, text: &str) -> bool {
         let recorders = self.places.iter().flat_map(|place| &place.recorders);
-        let streams: Vec<Vec<u8>> = recorders
-            .flat_map(|one| one.streams.lock().unwrap().clone())
-            .collect();
-        assert!(
-            streams
-                .iter()
-                .any(|bytes| bytes.len() > RECORD.len() * 10_000)
-        );
-        streams
-            .iter()
-            .any(|bytes| String::from_utf8_lossy(bytes).contains(text))
+        let streams: Vec<Vec<u8>> =
+            recorders.flat_map(|one| one.streams.lock().unwrap().clone()).collect();
+        assert!(streams.iter().any(|bytes| bytes.len() > RECORD.len() * 10_000));
+        streams.iter().any(|bytes| String::from_utf8_lossy(bytes).contains(text))
     }
 
     async fn rejects_a_plaintext_link(&self, id: usize, node: &Process) {
@@ -245,11 +210,7 @@ async fn kafkas_settings_for_plain_logins_encrypt_the_links() {
     let nodes = start_all([properties(1)].into_iter().chain(brokers)).await;
     plan.replicate().await;
     assert!(!plan.saw("marked") && !plan.saw("Odeon"));
-    assert!(
-        nodes
-            .iter()
-            .all(|node| !node.log().contains("marked-kafka"))
-    );
+    assert!(nodes.iter().all(|node| !node.log().contains("marked-kafka")));
 }
 
 #[tokio::test]
@@ -263,22 +224,12 @@ async fn records_are_encrypted_although_the_controller_listener_is_plaintext() {
 
 #[tokio::test]
 async fn a_clients_credentials_do_not_make_a_node() {
-    let by_certificate = [
-        "super.users=User:CN=node-1",
-        "super.users=User:CN=node-1;User:CN=node-2",
-    ];
+    let by_certificate =
+        ["super.users=User:CN=node-1", "super.users=User:CN=node-1;User:CN=node-2"];
     for (protocol, [cluster, intruder], cause) in [
-        (
-            "SSL",
-            by_certificate,
-            "User:CN=node-2 is not in super.users",
-        ),
+        ("SSL", by_certificate, "User:CN=node-2 is not in super.users"),
         ("SSL", [SECRET, by_certificate[1]], "failed to prove"),
-        (
-            "SASL_SSL",
-            [&plain_login("kafka"), &plain_login("alice")],
-            "failed to prove",
-        ),
+        ("SASL_SSL", [&plain_login("kafka"), &plain_login("alice")], "failed to prove"),
     ] {
         let plan = Plan::new(&["controller", "broker"]).await;
         let nodes = start_all([plan.properties(1, [protocol; 2], cluster)]).await;
@@ -295,20 +246,11 @@ async fn a_secured_cluster_needs_a_secret_unless_its_nodes_are_super_users() {
                  sasl.mechanism.controller.protocol=SCRAM-SHA-512";
     for (protocols, settings, cause) in [
         (["SSL"; 2], "", "User:CN=node-1 is not in super.users"),
-        (
-            ["SSL", "PLAINTEXT"],
-            "super.users=User:CN=node-1",
-            "it is PLAINTEXT",
-        ),
+        (["SSL", "PLAINTEXT"], "super.users=User:CN=node-1", "it is PLAINTEXT"),
         (["SASL_SSL"; 2], scram, "is not PLAIN"),
     ] {
-        let message = Process::launch(&plan.properties(1, protocols, settings))
-            .rejection()
-            .await;
-        assert!(
-            message.contains(cause) && message.contains("odeon.cluster.secret"),
-            "{message}"
-        );
+        let message = Process::launch(&plan.properties(1, protocols, settings)).rejection().await;
+        assert!(message.contains(cause) && message.contains("odeon.cluster.secret"), "{message}");
     }
 }
 
@@ -316,20 +258,15 @@ async fn a_secured_cluster_needs_a_secret_unless_its_nodes_are_super_users() {
 async fn tls_and_a_new_secret_are_introduced_node_by_node() {
     let plan = Plan::new(&["controller"; 2]).await;
     let old = "the secret before the change";
-    let mut nodes = plan
-        .start(["PLAINTEXT"; 2], &format!("odeon.cluster.secret={old}"))
-        .await;
+    let mut nodes = plan.start(["PLAINTEXT"; 2], &format!("odeon.cluster.secret={old}")).await;
     let transition = format!(
         "{SECRET}\nodeon.cluster.secret.previous={old}\nodeon.cluster.allow.plaintext=true"
     );
     for settings in [&transition, SECRET] {
         for (id, node) in (1..).zip(&mut nodes) {
-            node.restart(&plan.properties(id, ["PLAINTEXT", "SSL"], settings))
+            node.restart(&plan.properties(id, ["PLAINTEXT", "SSL"], settings)).await;
+            until("the link is up", async || node.log().contains("connected to a cluster node"))
                 .await;
-            until("the link is up", async || {
-                node.log().contains("connected to a cluster node")
-            })
-            .await;
         }
     }
     plan.rejects_a_plaintext_link(1, &nodes[0]).await;

@@ -17,10 +17,7 @@ pub const PLAIN_USERS: &str = r#"org.apache.kafka.common.security.plain.PlainLog
     username="broker" password="broker-secret" user_alice="alice-secret" user_bob="b\"o b";"#;
 pub const JAAS_KEY: &str = "listener.name.client.plain.sasl.jaas.config";
 pub const LISTENERS: [(&str, &str); 2] = [
-    (
-        "listeners",
-        "PLAINTEXT://127.0.0.1:0,CLIENT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-    ),
+    ("listeners", "PLAINTEXT://127.0.0.1:0,CLIENT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
     (
         "listener.security.protocol.map",
         "PLAINTEXT:PLAINTEXT,CLIENT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -29,16 +26,10 @@ pub const LISTENERS: [(&str, &str); 2] = [
 
 /// A node whose listener CLIENT has PLAIN and both SCRAM mechanisms, and whose listener PLAINTEXT needs no login.
 pub fn sasl_node() -> NodeBuilder {
-    let builder = LISTENERS
-        .iter()
-        .fold(NodeBuilder::default(), |node, (key, value)| {
-            node.set(key, value)
-        });
+    let builder =
+        LISTENERS.iter().fold(NodeBuilder::default(), |node, (key, value)| node.set(key, value));
     builder
-        .set(
-            "sasl.enabled.mechanisms",
-            "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
-        )
+        .set("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512")
         .set(JAAS_KEY, PLAIN_USERS)
         .set("connection.failed.authentication.delay.ms", "0")
 }
@@ -66,9 +57,7 @@ impl Witness {
 
     /// Returns the principal that the authorizer sees for a connection.
     pub async fn principal(&self, connection: &mut RawConnection) -> String {
-        connection
-            .call(0, &m::DescribeUserScramCredentialsRequest::default())
-            .await;
+        connection.call(0, &m::DescribeUserScramCredentialsRequest::default()).await;
         std::mem::take(&mut self.0.lock().unwrap())
     }
 }
@@ -78,17 +67,13 @@ pub async fn connect(node: &TestNode) -> RawConnection {
 }
 
 pub async fn handshake(connection: &mut RawConnection, mechanism: &str) -> ErrorCode {
-    let request = m::SaslHandshakeRequest {
-        mechanism: mechanism.to_owned(),
-    };
+    let request = m::SaslHandshakeRequest { mechanism: mechanism.to_owned() };
     ErrorCode::from_code(connection.call(1, &request).await.error_code)
 }
 
 pub async fn send(connection: &mut RawConnection, message: &str) -> m::SaslAuthenticateResponse {
-    let request = m::SaslAuthenticateRequest {
-        auth_bytes: message.to_owned().into(),
-        ..Default::default()
-    };
+    let request =
+        m::SaslAuthenticateRequest { auth_bytes: message.to_owned().into(), ..Default::default() };
     connection.call(2, &request).await
 }
 
@@ -132,10 +117,7 @@ impl Scram {
         let response = begin(connection, hash.mechanism(), &format!("n,,{first}")).await;
         assert_eq!(response.error_code, 0, "{response:?}");
         let challenge = String::from_utf8(response.auth_bytes.to_vec()).unwrap();
-        let values: Vec<&str> = challenge
-            .split(',')
-            .map(|attribute| &attribute[2..])
-            .collect();
+        let values: Vec<&str> = challenge.split(',').map(|attribute| &attribute[2..]).collect();
         Self {
             hash,
             first,
@@ -154,17 +136,12 @@ impl Scram {
     ) -> m::SaslAuthenticateResponse {
         let unproved = format!("c=biws,r={}", self.nonce);
         let signed = format!("{},{},{unproved}", self.first, self.challenge);
-        let salted = self
-            .hash
-            .salted_password(password.as_bytes(), &self.salt, self.iterations);
+        let salted = self.hash.salted_password(password.as_bytes(), &self.salt, self.iterations);
         let proof = BASE64_STANDARD.encode(self.hash.client_proof(&salted, signed.as_bytes()));
         let response = send(connection, &format!("{unproved},p={proof}")).await;
         if response.error_code == 0 {
             let signature = self.hash.keys(&salted).server_signature(signed.as_bytes());
-            assert_eq!(
-                response.auth_bytes,
-                format!("v={}", BASE64_STANDARD.encode(signature))
-            );
+            assert_eq!(response.auth_bytes, format!("v={}", BASE64_STANDARD.encode(signature)));
         }
         response
     }
@@ -176,18 +153,12 @@ pub async fn scram(
     user: &str,
     password: &str,
 ) -> m::SaslAuthenticateResponse {
-    Scram::begin(connection, hash, user, "")
-        .await
-        .finish(connection, password)
-        .await
+    Scram::begin(connection, hash, user, "").await.finish(connection, password).await
 }
 
 /// Whether a SCRAM login on a new connection succeeds.
 pub async fn can_log_in(node: &TestNode, hash: ScramHash, user: &str, password: &str) -> bool {
-    scram(&mut connect(node).await, hash, user, password)
-        .await
-        .error_code
-        == 0
+    scram(&mut connect(node).await, hash, user, password).await.error_code == 0
 }
 
 /// Asserts that a login failed and that the node closes the connection. Returns the message for the client.
@@ -195,10 +166,7 @@ pub async fn rejected(
     response: m::SaslAuthenticateResponse,
     connection: &mut RawConnection,
 ) -> String {
-    assert_eq!(
-        ErrorCode::from_code(response.error_code),
-        ErrorCode::SaslAuthenticationFailed
-    );
+    assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::SaslAuthenticationFailed);
     assert!(connection.is_closed_by_node().await);
     response.error_message.unwrap()
 }
@@ -209,19 +177,13 @@ pub fn upsertion(user: &str, hash: ScramHash, password: &str) -> ScramCredential
         mechanism: hash.code(),
         iterations: 4_096,
         salt: "pepper".into(),
-        salted_password: hash
-            .salted_password(password.as_bytes(), b"pepper", 4_096)
-            .into(),
+        salted_password: hash.salted_password(password.as_bytes(), b"pepper", 4_096).into(),
         ..Default::default()
     }
 }
 
 pub fn deletion(user: &str, hash: ScramHash) -> ScramCredentialDeletion {
-    ScramCredentialDeletion {
-        name: user.to_owned(),
-        mechanism: hash.code(),
-        ..Default::default()
-    }
+    ScramCredentialDeletion { name: user.to_owned(), mechanism: hash.code(), ..Default::default() }
 }
 
 /// Changes credentials over the listener PLAINTEXT, and returns each user's result.
@@ -230,21 +192,10 @@ pub async fn alter(
     upsertions: Vec<ScramCredentialUpsertion>,
     deletions: Vec<ScramCredentialDeletion>,
 ) -> Vec<(String, ErrorCode)> {
-    let request = m::AlterUserScramCredentialsRequest {
-        upsertions,
-        deletions,
-        ..Default::default()
-    };
-    let results = node
-        .connect()
-        .await
-        .call(0, &request)
-        .await
-        .results
-        .into_iter();
-    results
-        .map(|result| (result.user, ErrorCode::from_code(result.error_code)))
-        .collect()
+    let request =
+        m::AlterUserScramCredentialsRequest { upsertions, deletions, ..Default::default() };
+    let results = node.connect().await.call(0, &request).await.results.into_iter();
+    results.map(|result| (result.user, ErrorCode::from_code(result.error_code))).collect()
 }
 
 /// Waits until the node's clock shows `time_ms`. For tests of expiry, where the passing of time is the subject.

@@ -24,10 +24,7 @@ const URL: &str = "listener.name.client.oauthbearer.sasl.oauthbearer.jwks.endpoi
 const SETTINGS: [(&str, &str); 3] = [
     ("sasl.enabled.mechanisms", "OAUTHBEARER"),
     ("sasl.oauthbearer.expected.issuer", "the-issuer"),
-    (
-        "listener.name.client.sasl.oauthbearer.expected.audience",
-        "kafka, odeon",
-    ),
+    ("listener.name.client.sasl.oauthbearer.expected.audience", "kafka, odeon"),
 ];
 
 /// An identity provider's signing key.
@@ -35,10 +32,7 @@ struct Signer(&'static str, EcdsaKeyPair);
 
 impl Signer {
     fn new(id: &'static str) -> Self {
-        Self(
-            id,
-            EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap(),
-        )
+        Self(id, EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap())
     }
 
     fn key_set(&self) -> String {
@@ -49,20 +43,13 @@ impl Signer {
 
     fn sign(&self, claims: &Value) -> String {
         let signed = encode(&json!({"alg": "ES256", "kid": self.0}), claims);
-        let signature = self
-            .1
-            .sign(&SystemRandom::new(), signed.as_bytes())
-            .unwrap();
+        let signature = self.1.sign(&SystemRandom::new(), signed.as_bytes()).unwrap();
         format!("{signed}.{}", BASE64.encode(signature))
     }
 }
 
 fn encode(header: &Value, claims: &Value) -> String {
-    format!(
-        "{}.{}",
-        BASE64.encode(header.to_string()),
-        BASE64.encode(claims.to_string())
-    )
+    format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()))
 }
 
 fn unsigned(claims: &Value) -> String {
@@ -75,20 +62,12 @@ fn claims(node: &TestNode, lifetime_ms: i64) -> Value {
 }
 
 fn oauth_node(url: &str) -> NodeBuilder {
-    SETTINGS
-        .iter()
-        .fold(sasl_node().set(URL, url), |node, (key, value)| {
-            node.set(key, value)
-        })
+    SETTINGS.iter().fold(sasl_node().set(URL, url), |node, (key, value)| node.set(key, value))
 }
 
 async fn bearer(connection: &mut RawConnection, token: &str) -> m::SaslAuthenticateResponse {
-    begin(
-        connection,
-        "OAUTHBEARER",
-        &format!("n,,\x01auth=Bearer {token}\x01trace=1\x01\x01"),
-    )
-    .await
+    begin(connection, "OAUTHBEARER", &format!("n,,\x01auth=Bearer {token}\x01trace=1\x01\x01"))
+        .await
 }
 
 /// Logs in on a new connection. A rejection must be a JSON challenge, followed by the error.
@@ -121,11 +100,7 @@ impl Provider {
                 respond(stream, &shared).await;
             }
         });
-        let provider = Self {
-            url,
-            state,
-            _serving: serving,
-        };
+        let provider = Self { url, state, _serving: serving };
         provider.set(status, body);
         provider
     }
@@ -146,11 +121,7 @@ async fn respond(
     (response, requests): &(Mutex<String>, AtomicUsize),
 ) {
     let mut lines = BufReader::new(stream).lines();
-    while lines
-        .next_line()
-        .await
-        .is_ok_and(|line| line.is_some_and(|line| !line.is_empty()))
-    {}
+    while lines.next_line().await.is_ok_and(|line| line.is_some_and(|line| !line.is_empty())) {}
     requests.fetch_add(1, Ordering::SeqCst);
     let (response, mut stream) = (response.lock().unwrap().clone(), lines.into_inner());
     // The node may hang up on a response that is too large.
@@ -163,18 +134,13 @@ async fn respond(
 async fn only_a_valid_token_logs_in_and_its_session_ends_with_it() {
     let (signer, dir) = (Signer::new("one"), tempfile::tempdir().unwrap());
     std::fs::write(dir.path().join("key set.json"), signer.key_set()).unwrap();
-    let (node, witness) = Witness::start(oauth_node(&format!(
-        "file://{}/key%20set.json",
-        dir.path().display()
-    )))
-    .await;
+    let (node, witness) =
+        Witness::start(oauth_node(&format!("file://{}/key%20set.json", dir.path().display())))
+            .await;
     let valid = claims(&node, 600_000);
     let mut connection = connect(&node).await;
     let response = bearer(&mut connection, &signer.sign(&valid)).await;
-    assert!(
-        (500_000..=600_000).contains(&response.session_lifetime_ms),
-        "{response:?}"
-    );
+    assert!((500_000..=600_000).contains(&response.session_lifetime_ms), "{response:?}");
     assert_eq!(witness.principal(&mut connection).await, "User:alice");
 
     assert!(!is_accepted(&node, &unsigned(&valid)).await);
@@ -255,9 +221,7 @@ async fn the_last_good_key_set_outlasts_failed_refreshes() {
     // The same key id with another key: only a scheduled refresh notices.
     provider.set("200 OK", &Signer::new("one").key_set());
     let revoked = async { while is_accepted(&node, &token).await {} };
-    tokio::time::timeout(odeon_tests::raw::ANSWER_LIMIT, revoked)
-        .await
-        .unwrap();
+    tokio::time::timeout(odeon_tests::raw::ANSWER_LIMIT, revoked).await.unwrap();
     node.stop().await;
 }
 
@@ -266,43 +230,26 @@ async fn the_node_does_not_start_without_key_set_issuer_or_audience() {
     let keys = Signer::new("one").key_set();
     let provider = Provider::start("200 OK", &keys).await;
     let complete = [&SETTINGS[..], &[(URL, &provider.url)]].concat();
-    for (missing, name) in [
-        (1, "expected.issuer"),
-        (2, "expected.audience"),
-        (3, "jwks.endpoint.url"),
-    ] {
+    for (missing, name) in
+        [(1, "expected.issuer"), (2, "expected.audience"), (3, "jwks.endpoint.url")]
+    {
         let mut settings = complete.clone();
         settings[missing].1 = "";
         assert!(start_error(&settings).await.contains(name));
     }
     let switch = ("odeon.sasl.oauthbearer.allow.unsigned", "true");
-    assert!(
-        start_error(&[&complete[..], &[switch]].concat())
-            .await
-            .contains(switch.0)
-    );
+    assert!(start_error(&[&complete[..], &[switch]].concat()).await.contains(switch.0));
 
     let target = Provider::start("200 OK", &keys).await;
     for (status, body, expected) in [
-        (
-            &*format!("302 Found\r\nlocation: {}", target.url),
-            "",
-            "redirect",
-        ),
+        (&*format!("302 Found\r\nlocation: {}", target.url), "", "redirect"),
         ("404 Not Found", &*keys, "status 404"),
-        (
-            "200 OK",
-            &(" ".repeat(1 << 20) + &keys),
-            "larger than the limit",
-        ),
+        ("200 OK", &(" ".repeat(1 << 20) + &keys), "larger than the limit"),
         ("200 OK", "hunter2", "not valid JSON"),
     ] {
         provider.set(status, body);
         let error = start_error(&complete).await;
-        assert!(
-            error.contains(expected) && !error.contains("hunter2"),
-            "{error}"
-        );
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
     }
     assert_eq!(target.requests(), 0);
 }
@@ -310,20 +257,14 @@ async fn the_node_does_not_start_without_key_set_issuer_or_audience() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unsigned_tokens_need_their_own_switch() {
     let builder = sasl_node().set(SETTINGS[0].0, SETTINGS[0].1);
-    let node = builder
-        .set("odeon.sasl.oauthbearer.allow.unsigned", "true")
-        .start()
-        .await;
+    let node = builder.set("odeon.sasl.oauthbearer.allow.unsigned", "true").start().await;
     assert!(is_accepted(&node, &unsigned(&claims(&node, 600_000))).await);
     assert!(!is_accepted(&node, &unsigned(&claims(&node, -60_000))).await);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the server's thread is the test's own"
-)]
+#[expect(clippy::disallowed_methods, reason = "the server's thread is the test's own")]
 async fn a_key_set_comes_over_https_only_from_a_trusted_server() {
     use std::io::{BufRead, Write};
 
@@ -336,10 +277,8 @@ async fn a_key_set_comes_over_https_only_from_a_trusted_server() {
     let context = TlsContext::load(&settings, &settings.read_files().unwrap()).unwrap();
     let tls = Arc::new(context.server_config(ClientAuth::None).unwrap());
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let (url, keys) = (
-        format!("https://{}/keys", listener.local_addr().unwrap()),
-        signer.key_set(),
-    );
+    let (url, keys) =
+        (format!("https://{}/keys", listener.local_addr().unwrap()), signer.key_set());
     let server = std::thread::spawn(move || {
         for socket in listener.incoming().take(2) {
             let session = rustls::ServerConnection::new(tls.clone()).unwrap();
@@ -349,22 +288,15 @@ async fn a_key_set_comes_over_https_only_from_a_trusted_server() {
                 .map_while(Result::ok)
                 .any(|line| line.is_empty())
             {
-                write!(
-                    stream,
-                    "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{keys}",
-                    keys.len()
-                )
-                .unwrap();
+                write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{keys}", keys.len())
+                    .unwrap();
                 stream.flush().unwrap();
             }
         }
     });
     let key = "listener.name.client.oauthbearer.sasl.jaas.config";
     let trusting = |pki: &Pki| {
-        format!(
-            "{OAUTHBEARER_MODULE} required ssl.truststore.location=\"{}\";",
-            pki.path("ca.pem")
-        )
+        format!("{OAUTHBEARER_MODULE} required ssl.truststore.location=\"{}\";", pki.path("ca.pem"))
     };
     let error =
         start_error(&[&SETTINGS[..], &[(URL, &url), (key, &trusting(&other))]].concat()).await;
@@ -382,13 +314,7 @@ async fn a_key_set_comes_over_https_only_from_a_trusted_server() {
     let (config, _) =
         ClientConfig::from_properties(&parse_properties(&properties).unwrap()).unwrap();
     assert_eq!(
-        Client::with_config(config)
-            .await
-            .unwrap()
-            .admin()
-            .scram_credentials()
-            .await
-            .unwrap(),
+        Client::with_config(config).await.unwrap().admin().scram_credentials().await.unwrap(),
         []
     );
     node.stop().await;

@@ -48,17 +48,12 @@ impl Pki {
 
     /// Returns a PEM key store for `CN=<name>` at 127.0.0.1.
     pub fn key_store(&self, name: &str, usage: Usage) -> String {
-        self.authority
-            .issue(name, &["127.0.0.1"], usage, VALID)
-            .unwrap()
-            .key_store()
+        self.authority.issue(name, &["127.0.0.1"], usage, VALID).unwrap().key_store()
     }
 
     /// Trusts this authority, and presents no certificate.
     pub fn anonymous(&self) -> TlsConfig {
-        TlsConfig::default()
-            .trust_store(self.authority.certificate().as_bytes(), None)
-            .unwrap()
+        TlsConfig::default().trust_store(self.authority.certificate().as_bytes(), None).unwrap()
     }
 
     /// Trusts this authority, and presents a certificate from `issuer`.
@@ -70,10 +65,7 @@ impl Pki {
 }
 
 pub fn config(address: impl Display, tls: Option<TlsConfig>) -> ClientConfig {
-    ClientConfig {
-        tls,
-        ..ClientConfig::new(parse_addresses(&address.to_string()).unwrap())
-    }
+    ClientConfig { tls, ..ClientConfig::new(parse_addresses(&address.to_string()).unwrap()) }
 }
 
 pub async fn connect(address: impl Display, tls: TlsConfig) -> Result<Client, ClientError> {
@@ -84,24 +76,14 @@ pub async fn connect(address: impl Display, tls: TlsConfig) -> Result<Client, Cl
 pub async fn round_trip(client: &Client, topic: &str, values: &[Vec<u8>]) {
     let producer = client.producer(Default::default()).unwrap();
     for value in values {
-        producer
-            .send(Record::to(topic).partition(0).value(value.clone()))
-            .await
-            .unwrap();
+        producer.send(Record::to(topic).partition(0).value(value.clone())).await.unwrap();
     }
     let mut consumer = client.consumer(Default::default());
-    consumer.assign([(
-        TopicPartition::new(topic, 0),
-        Start::Find(OffsetSpec::Earliest),
-    )]);
+    consumer.assign([(TopicPartition::new(topic, 0), Start::Find(OffsetSpec::Earliest))]);
     let mut consumed = Vec::new();
     while consumed.len() < values.len() {
         let records = consumer.poll(LIMIT).await.unwrap();
-        assert!(
-            !records.is_empty(),
-            "only {} records arrived",
-            consumed.len()
-        );
+        assert!(!records.is_empty(), "only {} records arrived", consumed.len());
         consumed.extend(records.into_iter().map(|record| record.value.unwrap()));
     }
     assert!(consumed == values, "the records changed");

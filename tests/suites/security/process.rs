@@ -25,11 +25,7 @@ impl Process {
     pub fn launch(properties: &str) -> Self {
         let home = TempDir::new().unwrap();
         let child = spawn(home.path(), properties);
-        Self {
-            child,
-            home,
-            ready: Value::Null,
-        }
+        Self { child, home, ready: Value::Null }
     }
 
     /// Stops the node cleanly, and starts it with other properties on the same data.
@@ -57,9 +53,7 @@ impl Process {
         event: fn(&mut odeon_launcher::Process) -> std::io::Result<T>,
     ) -> T {
         let mut child = self.child.take().unwrap();
-        let (result, child) = spawn_blocking(move || (event(&mut child), child))
-            .await
-            .unwrap();
+        let (result, child) = spawn_blocking(move || (event(&mut child), child)).await.unwrap();
         self.child = Some(child);
         result.unwrap_or_else(|error| panic!("{error}"))
     }
@@ -88,10 +82,8 @@ impl Process {
 
 /// Starts the nodes and waits until all are ready.
 pub async fn start_all(properties: impl IntoIterator<Item = String>) -> Vec<Process> {
-    let mut nodes: Vec<Process> = properties
-        .into_iter()
-        .map(|text| Process::launch(&text))
-        .collect();
+    let mut nodes: Vec<Process> =
+        properties.into_iter().map(|text| Process::launch(&text)).collect();
     for node in &mut nodes {
         node.ready().await;
     }

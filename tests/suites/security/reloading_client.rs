@@ -9,10 +9,7 @@ use super::pki::Pki;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_connection_uses_the_last_stores_that_loaded() {
     let (old, new) = (Pki::new(), Pki::new());
-    let node = super::tls::node(&new)
-        .set("ssl.client.auth", "required")
-        .start()
-        .await;
+    let node = super::tls::node(&new).set("ssl.client.auth", "required").start().await;
     let properties = format!(
         "bootstrap.servers={}\nsecurity.protocol=SSL\nssl.truststore.location={}\nssl.keystore.location={}",
         node.address_of("A"),

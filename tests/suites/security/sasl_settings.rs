@@ -27,43 +27,21 @@ async fn a_setting_that_cannot_be_honoured_stops_the_start_and_is_named() {
         "{error}"
     );
     assert!(start_error(&[plain]).await.contains(JAAS_KEY));
-    assert!(
-        start_error(&[plain, ("sasl.jaas.config", PLAIN_USERS)])
-            .await
-            .contains(JAAS_KEY)
-    );
+    assert!(start_error(&[plain, ("sasl.jaas.config", PLAIN_USERS)]).await.contains(JAAS_KEY));
     for (key, value) in [
         ("sasl.enabled.mechanisms", "PLAIN,GSSAPI"),
         ("listener.name.client.sasl.enabled.mechanisms", "DIGEST-MD5"),
-        (
-            JAAS_KEY,
-            "com.example.LdapLoginModule required password=\"hunter2\";",
-        ),
-        (
-            JAAS_KEY,
-            &format!("{PLAIN_MODULE} required user_a=\"hunter2;"),
-        ),
-        (
-            "listener.name.client.plain.sasl.server.callback.handler.class",
-            "com.example.Handler",
-        ),
-        (
-            "listener.name.client.plian.connections.max.reauth.ms",
-            "1000",
-        ),
+        (JAAS_KEY, "com.example.LdapLoginModule required password=\"hunter2\";"),
+        (JAAS_KEY, &format!("{PLAIN_MODULE} required user_a=\"hunter2;")),
+        ("listener.name.client.plain.sasl.server.callback.handler.class", "com.example.Handler"),
+        ("listener.name.client.plian.connections.max.reauth.ms", "1000"),
         ("principal.builder.class", "com.example.Builder"),
         ("sasl.login.class", "com.example.Login"),
         ("odeon.sasl.jaas.file", "no-such-jaas.conf"),
-        (
-            "odeon.sasl.add.scram",
-            "SCRAM-SHA-256=[name=a,pasword=hunter2]",
-        ),
+        ("odeon.sasl.add.scram", "SCRAM-SHA-256=[name=a,pasword=hunter2]"),
     ] {
         let error = start_error(&[plain, (JAAS_KEY, PLAIN_USERS), (key, value)]).await;
-        assert!(
-            error.contains(key) && !error.contains("hunter2"),
-            "{key}: {error}"
-        );
+        assert!(error.contains(key) && !error.contains("hunter2"), "{key}: {error}");
     }
 }
 
@@ -75,11 +53,8 @@ async fn a_listeners_section_of_the_jaas_file_hides_the_general_one() {
     let section = |name, user| {
         format!("{name} {{\r\n  {PLAIN_MODULE} required\r\n  user_{user}=\"pencil\";\r\n}};\r\n")
     };
-    std::fs::write(
-        &path,
-        section("KafkaServer", "general") + &section("own.KafkaServer", "own"),
-    )
-    .unwrap();
+    std::fs::write(&path, section("KafkaServer", "general") + &section("own.KafkaServer", "own"))
+        .unwrap();
     let node = Node::builder()
         .set("listeners", "OWN://127.0.0.1:0,OTHER://127.0.0.1:0")
         .set(
@@ -116,10 +91,7 @@ async fn a_request_cannot_set_users_mechanisms_key_sets_or_providers() {
         (JAAS_KEY, PLAIN_USERS),
         ("listener.name.client.sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.client.connections.max.reauth.ms", "1000"),
-        (
-            "listener.name.client.oauthbearer.sasl.oauthbearer.jwks.endpoint.url",
-            "file:keys.json",
-        ),
+        ("listener.name.client.oauthbearer.sasl.oauthbearer.jwks.endpoint.url", "file:keys.json"),
         ("sasl.oauthbearer.jwks.endpoint.url", "file:keys.json"),
         ("principal.builder.class", "com.example.Builder"),
         ("config.providers", "file"),
@@ -139,22 +111,10 @@ async fn a_request_cannot_set_users_mechanisms_key_sets_or_providers() {
             configs: vec![config],
             ..Default::default()
         };
-        let request = m::IncrementalAlterConfigsRequest {
-            resources: vec![resource],
-            ..Default::default()
-        };
-        let response = node
-            .connect()
-            .await
-            .call(1, &request)
-            .await
-            .responses
-            .remove(0);
-        assert_eq!(
-            ErrorCode::from_code(response.error_code),
-            ErrorCode::InvalidRequest,
-            "{name}"
-        );
+        let request =
+            m::IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
+        let response = node.connect().await.call(1, &request).await.responses.remove(0);
+        assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::InvalidRequest, "{name}");
         assert!(!format!("{response:?}").contains("alice-secret"));
     }
     node.stop().await;

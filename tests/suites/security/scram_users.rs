@@ -9,37 +9,20 @@ use odeon_tests::TestNode;
 
 use super::login::*;
 
-const FIRST_USER: (&str, &str) = (
-    "odeon.sasl.add.scram",
-    "SCRAM-SHA-256=[name=first,password=pencil]",
-);
+const FIRST_USER: (&str, &str) =
+    ("odeon.sasl.add.scram", "SCRAM-SHA-256=[name=first,password=pencil]");
 
 async fn describe(node: &TestNode, names: &[&str]) -> Vec<(String, ErrorCode, Vec<(i8, i32)>)> {
-    let users = names.iter().map(|name| UserName {
-        name: (*name).to_owned(),
-        ..Default::default()
-    });
+    let users =
+        names.iter().map(|name| UserName { name: (*name).to_owned(), ..Default::default() });
     let request = m::DescribeUserScramCredentialsRequest {
         users: Some(users.collect()),
         ..Default::default()
     };
-    let results = node
-        .connect()
-        .await
-        .call(0, &request)
-        .await
-        .results
-        .into_iter();
+    let results = node.connect().await.call(0, &request).await.results.into_iter();
     let results = results.map(|result| {
-        let infos = result
-            .credential_infos
-            .iter()
-            .map(|info| (info.mechanism, info.iterations));
-        (
-            result.user,
-            ErrorCode::from_code(result.error_code),
-            infos.collect(),
-        )
+        let infos = result.credential_infos.iter().map(|info| (info.mechanism, info.iterations));
+        (result.user, ErrorCode::from_code(result.error_code), infos.collect())
     });
     results.collect()
 }
@@ -49,50 +32,23 @@ async fn each_mechanism_has_its_own_credential_and_a_change_applies_to_the_next_
     let (node, witness) = Witness::start(sasl_node()).await;
     let (user, password) = ("a=b,c é", "pa\u{301}ss wörd");
     let done = [(user.to_owned(), ErrorCode::None)];
-    assert_eq!(
-        alter(&node, vec![upsertion(user, Sha256, password)], vec![]).await,
-        done
-    );
+    assert_eq!(alter(&node, vec![upsertion(user, Sha256, password)], vec![]).await, done);
     let mut connection = connect(&node).await;
-    assert_eq!(
-        scram(&mut connection, Sha256, user, password)
-            .await
-            .error_code,
-        0
-    );
-    assert_eq!(
-        witness.principal(&mut connection).await,
-        format!("User:{user}")
-    );
-    assert!(
-        !can_log_in(&node, Sha256, user, "páss wörd").await,
-        "passwords are not normalized"
-    );
+    assert_eq!(scram(&mut connection, Sha256, user, password).await.error_code, 0);
+    assert_eq!(witness.principal(&mut connection).await, format!("User:{user}"));
+    assert!(!can_log_in(&node, Sha256, user, "páss wörd").await, "passwords are not normalized");
     assert!(!can_log_in(&node, Sha512, user, password).await);
 
-    assert_eq!(
-        alter(&node, vec![upsertion(user, Sha512, "other")], vec![]).await,
-        done
-    );
-    assert_eq!(
-        alter(&node, vec![upsertion(user, Sha256, "new")], vec![]).await,
-        done
-    );
+    assert_eq!(alter(&node, vec![upsertion(user, Sha512, "other")], vec![]).await, done);
+    assert_eq!(alter(&node, vec![upsertion(user, Sha256, "new")], vec![]).await, done);
     assert!(!can_log_in(&node, Sha256, user, password).await);
     assert!(can_log_in(&node, Sha256, user, "new").await);
-    let both = (
-        user.to_owned(),
-        ErrorCode::None,
-        vec![(1, 4_096), (2, 4_096)],
-    );
+    let both = (user.to_owned(), ErrorCode::None, vec![(1, 4_096), (2, 4_096)]);
     assert_eq!(describe(&node, &[]).await, [both]);
 
     let mut late = connect(&node).await;
     let exchange = Scram::begin(&mut late, Sha256, user, "").await;
-    assert_eq!(
-        alter(&node, vec![], vec![deletion(user, Sha256)]).await,
-        done
-    );
+    assert_eq!(alter(&node, vec![], vec![deletion(user, Sha256)]).await, done);
     rejected(exchange.finish(&mut late, "new").await, &mut late).await;
     assert!(can_log_in(&node, Sha512, user, "other").await);
     node.stop().await;
@@ -108,20 +64,11 @@ async fn an_unknown_user_looks_like_a_wrong_password() {
         }
         let mut connection = connect(&node).await;
         let exchange = Scram::begin(&mut connection, Sha256, user, "").await;
-        let message = rejected(
-            exchange.finish(&mut connection, "wrong").await,
-            &mut connection,
-        )
-        .await;
-        seen.push((
-            (message, exchange.salt.len(), exchange.iterations),
-            exchange.salt,
-        ));
+        let message =
+            rejected(exchange.finish(&mut connection, "wrong").await, &mut connection).await;
+        seen.push(((message, exchange.salt.len(), exchange.iterations), exchange.salt));
     }
-    assert!(
-        seen.iter().all(|(visible, _)| *visible == seen[0].0),
-        "{seen:?}"
-    );
+    assert!(seen.iter().all(|(visible, _)| *visible == seen[0].0), "{seen:?}");
     assert_eq!(seen[1].1, seen[3].1, "a name keeps its salt");
     assert_ne!(seen[1].1, seen[2].1);
     let cluster_id = &node.node.handle().cluster_id;
@@ -142,19 +89,11 @@ async fn a_valid_proof_over_another_nonce_or_for_another_authorization_id_fails(
         let mut connection = connect(&node).await;
         let mut exchange = Scram::begin(&mut connection, Sha256, "first", "").await;
         exchange.nonce = change(&exchange.nonce);
-        rejected(
-            exchange.finish(&mut connection, "pencil").await,
-            &mut connection,
-        )
-        .await;
+        rejected(exchange.finish(&mut connection, "pencil").await, &mut connection).await;
     }
     let mut connection = connect(&node).await;
     let response = begin(&mut connection, "SCRAM-SHA-256", "n,a=admin,n=first,r=abc").await;
-    assert!(
-        rejected(response, &mut connection)
-            .await
-            .contains("authorization id")
-    );
+    assert!(rejected(response, &mut connection).await.contains("authorization id"));
     node.stop().await;
 }
 
@@ -162,19 +101,13 @@ async fn a_valid_proof_over_another_nonce_or_for_another_authorization_id_fails(
 async fn each_invalid_change_gets_its_error_and_the_others_are_made() {
     let node = sasl_node().start().await;
     let valid = |user| upsertion(user, Sha256, "pencil");
-    let counted = |user, iterations| ScramCredentialUpsertion {
-        iterations,
-        ..valid(user)
-    };
+    let counted = |user, iterations| ScramCredentialUpsertion { iterations, ..valid(user) };
     let upsertions = vec![
         valid(""),
         counted("few", 4_095),
         counted("many", 16_385),
         counted("most", 16_384),
-        ScramCredentialUpsertion {
-            mechanism: 0,
-            ..valid("odd")
-        },
+        ScramCredentialUpsertion { mechanism: 0, ..valid("odd") },
         valid("twice"),
         upsertion("twice", Sha512, "pencil"),
     ];
@@ -188,19 +121,13 @@ async fn each_invalid_change_gets_its_error_and_the_others_are_made() {
         ("twice", DuplicateResource),
     ];
     let results = alter(&node, upsertions, vec![deletion("absent", Sha256)]).await;
-    assert_eq!(
-        results,
-        expected.map(|(user, code)| (user.to_owned(), code))
-    );
+    assert_eq!(results, expected.map(|(user, code)| (user.to_owned(), code)));
     let expected = [
         ("few".to_owned(), ResourceNotFound, vec![]),
         ("most".to_owned(), ErrorCode::None, vec![(1, 16_384)]),
         ("twice".to_owned(), DuplicateResource, vec![]),
     ];
-    assert_eq!(
-        describe(&node, &["few", "most", "twice", "twice"]).await,
-        expected
-    );
+    assert_eq!(describe(&node, &["few", "most", "twice", "twice"]).await, expected);
     node.stop().await;
 }
 
@@ -208,12 +135,7 @@ async fn each_invalid_change_gets_its_error_and_the_others_are_made() {
 async fn a_restart_keeps_credentials_and_does_not_restore_a_deleted_first_user() {
     let node = sasl_node().set(FIRST_USER.0, FIRST_USER.1).start().await;
     assert!(can_log_in(&node, Sha256, "first", "pencil").await);
-    alter(
-        &node,
-        vec![upsertion("second", Sha256, "pen")],
-        vec![deletion("first", Sha256)],
-    )
-    .await;
+    alter(&node, vec![upsertion("second", Sha256, "pen")], vec![deletion("first", Sha256)]).await;
     let node = node.restart().await;
     assert!(!can_log_in(&node, Sha256, "first", "pencil").await);
     assert!(can_log_in(&node, Sha256, "second", "pen").await);
@@ -224,13 +146,7 @@ async fn a_restart_keeps_credentials_and_does_not_restore_a_deleted_first_user()
 async fn removing_a_user_closes_only_that_users_connections_and_ends_a_waiting_fetch() {
     let node = sasl_node().set(FIRST_USER.0, FIRST_USER.1).start().await;
     alter(&node, vec![upsertion("other", Sha256, "pencil")], vec![]).await;
-    node.node
-        .client()
-        .await
-        .unwrap()
-        .topic("orders", true)
-        .await
-        .unwrap();
+    node.node.client().await.unwrap().topic("orders", true).await.unwrap();
     let log_in = async |user| {
         let mut connection = connect(&node).await;
         let response = scram(&mut connection, Sha256, user, "pencil").await;
@@ -250,10 +166,7 @@ async fn removing_a_user_closes_only_that_users_connections_and_ends_a_waiting_f
         ..Default::default()
     };
     let is_served = async || {
-        let immediate = m::FetchRequest {
-            max_wait_ms: 0,
-            ..fetch.clone()
-        };
+        let immediate = m::FetchRequest { max_wait_ms: 0, ..fetch.clone() };
         fetching.call(11, &immediate).await.responses[0].partitions[0].error_code == 0
     };
     super::pki::until("the partition has a leader", is_served).await;
@@ -267,13 +180,6 @@ async fn removing_a_user_closes_only_that_users_connections_and_ends_a_waiting_f
     for connection in [&mut idle, &mut fetching, &mut removing] {
         assert!(connection.is_closed_by_node().await);
     }
-    assert_eq!(
-        other
-            .call(12, &m::MetadataRequest::default())
-            .await
-            .brokers
-            .len(),
-        1
-    );
+    assert_eq!(other.call(12, &m::MetadataRequest::default()).await.brokers.len(), 1);
     node.stop().await;
 }

@@ -69,10 +69,7 @@ impl Site {
             ("server.properties", server),
             ("secrets", format!("alice={MARK}-alice")),
             ("token-key", format!("{MARK}-key\n")),
-            (
-                "first",
-                format!("SCRAM-SHA-256=[name=admin,password={MARK}-a]\r\n"),
-            ),
+            ("first", format!("SCRAM-SHA-256=[name=admin,password={MARK}-a]\r\n")),
             ("admin", client(&admin)),
             (
                 "carol",
@@ -89,11 +86,7 @@ impl Site {
             .current_dir(&dir)
             .envs([("RUST_LOG", "trace"), ("BOB", &format!("{MARK}-bob"))]);
         let node = odeon_launcher::Process::start(&mut command, &dir.path().join("log")).unwrap();
-        Self {
-            dir,
-            ready: node.ready().unwrap(),
-            _node: node,
-        }
+        Self { dir, ready: node.ready().unwrap(), _node: node }
     }
 
     fn log(&self) -> String {
@@ -118,11 +111,7 @@ impl Site {
         let [out, errors] = [output.stdout, output.stderr]
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         assert_unmarked(&line, &format!("{out}{errors}"));
-        if output.status.success() {
-            Ok(out)
-        } else {
-            Err(errors)
-        }
+        if output.status.success() { Ok(out) } else { Err(errors) }
     }
 }
 
@@ -132,25 +121,13 @@ fn the_user_commands_manage_who_can_log_in() {
     let as_carol =
         |password: &str| site.run("topic list -b ADDRESS --command-config carol", password);
     let carol = format!("{MARK}-carol");
-    assert!(
-        as_carol(&carol)
-            .unwrap_err()
-            .contains("invalid credentials")
-    );
-    site.run("user add carol -b ADDRESS --password-file new-password", "")
-        .unwrap();
+    assert!(as_carol(&carol).unwrap_err().contains("invalid credentials"));
+    site.run("user add carol -b ADDRESS --password-file new-password", "").unwrap();
     as_carol(&carol).unwrap();
-    site.run(
-        "user add carol -b ADDRESS --password-env PASSWORD",
-        &format!("{MARK}-2"),
-    )
-    .unwrap();
+    site.run("user add carol -b ADDRESS --password-env PASSWORD", &format!("{MARK}-2")).unwrap();
     as_carol(&format!("{MARK}-2")).unwrap();
     let random = site
-        .run(
-            "user add carol -b ADDRESS --mechanism scram-sha-512 --iterations 8192",
-            "",
-        )
+        .run("user add carol -b ADDRESS --mechanism scram-sha-512 --iterations 8192", "")
         .unwrap();
     as_carol(random.trim()).unwrap();
     let listed: Value =
@@ -162,11 +139,7 @@ fn the_user_commands_manage_who_can_log_in() {
     );
     site.run("user remove carol -b ADDRESS", "").unwrap();
     assert!(as_carol(random.trim()).is_err());
-    assert!(
-        site.run("user remove carol -b ADDRESS", "")
-            .unwrap_err()
-            .contains("no such")
-    );
+    assert!(site.run("user remove carol -b ADDRESS", "").unwrap_err().contains("no such"));
     assert_unmarked("the log", &site.log());
 }
 
@@ -174,28 +147,11 @@ fn the_user_commands_manage_who_can_log_in() {
 async fn no_secret_leaves_a_node() {
     let site = Site::start();
     let connect = || RawConnection::open(site.address("bootstrap"));
-    assert_ne!(
-        plain(&mut connect().await, "bob", &format!("{MARK}-wrong"))
-            .await
-            .error_code,
-        0
-    );
-    assert_eq!(
-        plain(&mut connect().await, "bob", &format!("{MARK}-bob"))
-            .await
-            .error_code,
-        0
-    );
+    assert_ne!(plain(&mut connect().await, "bob", &format!("{MARK}-wrong")).await.error_code, 0);
+    assert_eq!(plain(&mut connect().await, "bob", &format!("{MARK}-bob")).await.error_code, 0);
     let mut connection = connect().await;
-    assert_eq!(
-        plain(&mut connection, "alice", &format!("{MARK}-alice"))
-            .await
-            .error_code,
-        0
-    );
-    let token = connection
-        .call(3, &m::CreateDelegationTokenRequest::default())
-        .await;
+    assert_eq!(plain(&mut connection, "alice", &format!("{MARK}-alice")).await.error_code, 0);
+    let token = connection.call(3, &m::CreateDelegationTokenRequest::default()).await;
     assert_eq!(token.hmac.len(), 64);
 
     let config = |name: &str, value: &str| AlterableConfig {
@@ -203,20 +159,16 @@ async fn no_secret_leaves_a_node() {
         value: Some(value.to_owned()),
         ..Default::default()
     };
-    let configs = vec![
-        config("plugin.token", &format!("{MARK}-dynamic")),
-        config("plugin.user", "${e:BOB}"),
-    ];
+    let configs =
+        vec![config("plugin.token", &format!("{MARK}-dynamic")), config("plugin.user", "${e:BOB}")];
     let resource = AlterConfigsResource {
         resource_type: 4,
         resource_name: "1".to_owned(),
         configs,
         ..Default::default()
     };
-    let alter = m::IncrementalAlterConfigsRequest {
-        resources: vec![resource],
-        ..Default::default()
-    };
+    let alter =
+        m::IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
     assert_eq!(connection.call(1, &alter).await.responses[0].error_code, 0);
     let resource = DescribeConfigsResource {
         resource_type: 4,
@@ -234,9 +186,7 @@ async fn no_secret_leaves_a_node() {
     assert_unmarked("DescribeConfigs", &described);
 
     for path in ["/", "/metrics", "/tree", "/clients"] {
-        let mut stream = RawConnection::open(site.address("console"))
-            .await
-            .into_stream();
+        let mut stream = RawConnection::open(site.address("console")).await.into_stream();
         let credentials = BASE64_STANDARD.encode(format!("alice:{MARK}-alice"));
         let request = format!(
             "GET {path} HTTP/1.0\r\nhost: localhost\r\nauthorization: Basic {credentials}\r\n\r\n"
@@ -249,26 +199,16 @@ async fn no_secret_leaves_a_node() {
     }
 
     let metadata = site.dir.path().join("data/__cluster_metadata-0");
-    let files: Vec<_> = fs::read_dir(&metadata)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
-    let stored = files
-        .iter()
-        .filter_map(|file| fs::read(file).ok())
-        .collect::<Vec<_>>()
-        .concat();
+    let files: Vec<_> =
+        fs::read_dir(&metadata).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let stored = files.iter().filter_map(|file| fs::read(file).ok()).collect::<Vec<_>>().concat();
     let stored = String::from_utf8_lossy(&stored);
     assert!(
         stored.contains("${e:BOB}") && !stored.contains("-bob"),
         "a request's reference is not resolved"
     );
     for path in files.iter().chain([&metadata]) {
-        assert_eq!(
-            fs::metadata(path).unwrap().permissions().mode() & 0o077,
-            0,
-            "{path:?}"
-        );
+        assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o077, 0, "{path:?}");
         // Only the output matters, which `run` checks.
         let _ = site.run(&format!("dump-log --deep {}", path.display()), "");
     }
@@ -281,26 +221,17 @@ async fn no_secret_leaves_a_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn debug_output_and_provider_errors_hide_secrets() {
-    let builder = Node::builder()
-        .set("delegation.token.secret.key", MARK)
-        .set("plugin.password", MARK);
+    let builder =
+        Node::builder().set("delegation.token.secret.key", MARK).set("plugin.password", MARK);
     let shown = format!("{builder:?}");
     let node = builder.start().await.unwrap();
-    let login = m::SaslAuthenticateRequest {
-        auth_bytes: MARK.into(),
-        ..Default::default()
-    };
+    let login = m::SaslAuthenticateRequest { auth_bytes: MARK.into(), ..Default::default() };
     let mut user = upsertion("alice", Sha256, "pencil");
     user.salted_password = MARK.into();
-    let record = odeon_schema::metadata::ConfigRecord {
-        value: Some(MARK.to_owned()),
-        ..Default::default()
-    };
+    let record =
+        odeon_schema::metadata::ConfigRecord { value: Some(MARK.to_owned()), ..Default::default() };
     let config = odeon::NodeOptions::new(odeon::BrokerConfig::clone(&node.handle().config));
-    assert_unmarked(
-        "Debug",
-        &format!("{shown} {node:?} {config:?} {login:?} {user:?} {record:?}"),
-    );
+    assert_unmarked("Debug", &format!("{shown} {node:?} {config:?} {login:?} {user:?} {record:?}"));
     node.stop().await;
 
     let dir = tempfile::tempdir().unwrap();
@@ -310,18 +241,11 @@ async fn debug_output_and_provider_errors_hide_secrets() {
         "config.providers.directory.class",
         "org.apache.kafka.common.config.provider.DirectoryConfigProvider",
     );
-    for (key, name) in [
-        ("num.partitions", "secret"),
-        ("process.roles", "secret"),
-        ("broker.rack", "absent"),
-    ] {
-        let error = builder
-            .clone()
-            .set(key, reference(name))
-            .start()
-            .await
-            .unwrap_err()
-            .to_string();
+    for (key, name) in
+        [("num.partitions", "secret"), ("process.roles", "secret"), ("broker.rack", "absent")]
+    {
+        let error =
+            builder.clone().set(key, reference(name)).start().await.unwrap_err().to_string();
         assert!(error.contains(key), "{error}");
         assert_unmarked(key, &error);
     }
@@ -329,10 +253,6 @@ async fn debug_output_and_provider_errors_hide_secrets() {
         "config.providers.directory.param.allowed.paths",
         dir.path().join("other").to_str().unwrap(),
     );
-    let error = limited
-        .set("broker.rack", reference("secret"))
-        .start()
-        .await
-        .unwrap_err();
+    let error = limited.set("broker.rack", reference("secret")).start().await.unwrap_err();
     assert!(error.to_string().contains("allowed.paths"), "{error}");
 }

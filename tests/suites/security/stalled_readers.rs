@@ -36,10 +36,7 @@ fn call<R: Request>(stream: &mut dyn Stream, version: i16, request: &R) -> R::Re
 }
 
 fn fetch(offset: i64) -> FetchRequest {
-    FetchRequest {
-        max_bytes: 50 << 20,
-        ..fetch_request(("t", 0), offset, 30_000, 50 << 20)
-    }
+    FetchRequest { max_bytes: 50 << 20, ..fetch_request(("t", 0), offset, 30_000, 50 << 20) }
 }
 
 /// Reads the whole topic, and checks each record.
@@ -47,12 +44,7 @@ fn consume(stream: &mut dyn Stream, value: &str) {
     let mut next = 0;
     while next < (TOPIC_BYTES / value.len()) as i64 {
         let response = call(stream, 11, &fetch(next));
-        let records = read(
-            response.responses[0].partitions[0]
-                .records
-                .as_ref()
-                .unwrap(),
-        );
+        let records = read(response.responses[0].partitions[0].records.as_ref().unwrap());
         assert!(!records.is_empty(), "no records at {next}");
         for (offset, _, text) in records {
             assert!(offset == next && text == value, "wrong record at {next}");
@@ -70,14 +62,8 @@ async fn stall(uses_tls: bool, batch_bytes: usize, clients: usize, request: Vec<
     let node = NodeProcess::start_with_memory_limit(
         1 << 30,
         &[
-            (
-                "listeners",
-                &format!("{{listeners}},SSL://127.0.0.1:{port}"),
-            ),
-            (
-                "listener.security.protocol.map",
-                "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL",
-            ),
+            ("listeners", &format!("{{listeners}},SSL://127.0.0.1:{port}")),
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL"),
             ("ssl.keystore.type", "PEM"),
             ("ssl.keystore.location", &store),
             ("odeon.cluster.secret", "0123456789abcdef0123456789abcdef"),
@@ -156,10 +142,8 @@ async fn large_responses_to_queries_wait_for_the_budget() {
         resource_name: format!("{index:030000}"),
         ..Default::default()
     };
-    let request = DescribeConfigsRequest {
-        resources: (0..60).map(resource).collect(),
-        ..Default::default()
-    };
+    let request =
+        DescribeConfigsRequest { resources: (0..60).map(resource).collect(), ..Default::default() };
     let log = stall(false, 1_000_000, 50, frame_of(1, 4, &request)).await;
     assert!(log.contains("reads its response too slowly"), "{log}");
 }

@@ -24,10 +24,7 @@ const KEY_STORE: &str = "listener.name.a.ssl.keystore.location";
 const TRUST_STORE: &str = "listener.name.a.ssl.truststore.location";
 
 fn fixture(name: &str) -> String {
-    format!(
-        "{}/../client/tls/fixtures/{name}",
-        env!("CARGO_MANIFEST_DIR")
-    )
+    format!("{}/../client/tls/fixtures/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// A node with the SSL listeners `A` and `B`, and a plaintext one.
@@ -37,14 +34,8 @@ pub fn node(pki: &Pki) -> NodeBuilder {
             "listeners",
             "PLAINTEXT://127.0.0.1:0,A://127.0.0.1:0,B://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
         )
-        .set(
-            "listener.security.protocol.map",
-            "PLAINTEXT:PLAINTEXT,A:SSL,B:SSL,CONTROLLER:SSL",
-        )
-        .set(
-            "ssl.keystore.location",
-            &pki.write("node.pem", &pki.key_store("node", Usage::Node)),
-        )
+        .set("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,A:SSL,B:SSL,CONTROLLER:SSL")
+        .set("ssl.keystore.location", &pki.write("node.pem", &pki.key_store("node", Usage::Node)))
         .set("ssl.truststore.location", &pki.path("ca.pem"))
 }
 
@@ -63,9 +54,7 @@ async fn is_served(node: &TestNode, listener: &str, tls: TlsConfig) -> bool {
 
 fn metric(node: &TestNode, name: &str) -> i64 {
     let text = node.node.gateway().tls.prometheus();
-    let value = text
-        .lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap().parse().unwrap()
 }
 
@@ -83,17 +72,8 @@ async fn set(node: &TestNode, broker: &str, key: &str, value: &str) -> (ErrorCod
         }],
         ..Default::default()
     };
-    let response = node
-        .connect()
-        .await
-        .call(1, &request)
-        .await
-        .responses
-        .remove(0);
-    (
-        ErrorCode::from_code(response.error_code),
-        response.error_message.unwrap_or_default(),
-    )
+    let response = node.connect().await.call(1, &request).await.responses.remove(0);
+    (ErrorCode::from_code(response.error_code), response.error_message.unwrap_or_default())
 }
 
 /// Allows everything, and records the principals.
@@ -102,10 +82,7 @@ struct Principals(Mutex<BTreeSet<String>>);
 
 impl Authorizer for Principals {
     fn allows(&self, requester: Requester<'_>, _: Operation, _: Resource<'_>) -> bool {
-        self.0
-            .lock()
-            .unwrap()
-            .insert(requester.principal.to_owned());
+        self.0.lock().unwrap().insert(requester.principal.to_owned());
         true
     }
 }
@@ -122,49 +99,26 @@ impl Principals {
 async fn large_records_cross_listeners_with_different_stores_unchanged() {
     let pki = Pki::new();
     let builder = node(&pki)
-        .set(
-            "listener.name.b.ssl.keystore.location",
-            &fixture("server.jks"),
-        )
+        .set("listener.name.b.ssl.keystore.location", &fixture("server.jks"))
         .set("listener.name.b.ssl.keystore.password", "store-secret")
         .set("listener.name.b.ssl.key.password", "schlüssel-secret");
     let node = builder.start().await;
     let properties = BTreeMap::from([
-        (
-            "ssl.truststore.location".to_owned(),
-            fixture("trust-keytool.p12"),
-        ),
-        (
-            "ssl.truststore.password".to_owned(),
-            "store-secret".to_owned(),
-        ),
+        ("ssl.truststore.location".to_owned(), fixture("trust-keytool.p12")),
+        ("ssl.truststore.password".to_owned(), "store-secret".to_owned()),
     ]);
-    let values: Vec<Vec<u8>> = (1..5)
-        .map(|n| (0..900_000u32).map(|i| (i * n % 251) as u8).collect())
-        .collect();
-    for (listener, tls) in [
-        ("A", pki.anonymous()),
-        ("B", TlsConfig::from_properties(&properties).unwrap()),
-    ] {
-        round_trip(
-            &connect(node.address_of(listener), tls).await.unwrap(),
-            listener,
-            &values,
-        )
-        .await;
+    let values: Vec<Vec<u8>> =
+        (1..5).map(|n| (0..900_000u32).map(|i| (i * n % 251) as u8).collect()).collect();
+    for (listener, tls) in
+        [("A", pki.anonymous()), ("B", TlsConfig::from_properties(&properties).unwrap())]
+    {
+        round_trip(&connect(node.address_of(listener), tls).await.unwrap(), listener, &values)
+            .await;
     }
-    let distrusted = connect(node.address_of("B"), pki.anonymous())
-        .await
-        .unwrap_err();
-    assert!(
-        matches!(distrusted, ClientError::Distrusted { .. }),
-        "{distrusted}"
-    );
+    let distrusted = connect(node.address_of("B"), pki.anonymous()).await.unwrap_err();
+    assert!(matches!(distrusted, ClientError::Distrusted { .. }), "{distrusted}");
     assert_eq!(
-        metric(
-            &node,
-            r#"odeon_tls_certificate_expiry_timestamp_seconds{listener="A"}"#
-        ),
+        metric(&node, r#"odeon_tls_certificate_expiry_timestamp_seconds{listener="A"}"#),
         VALID.end
     );
     node.stop().await;
@@ -173,24 +127,11 @@ async fn large_records_cross_listeners_with_different_stores_unchanged() {
 #[tokio::test]
 async fn the_client_checks_the_host_name_unless_told_not_to() {
     let pki = Pki::new();
-    let other = pki
-        .authority
-        .issue("node", &["other"], Usage::Server, VALID)
-        .unwrap();
-    let node = node(&pki)
-        .set(KEY_STORE, &pki.write("other.pem", &other.key_store()))
-        .start()
-        .await;
-    let error = connect(node.address_of("A"), pki.anonymous())
-        .await
-        .unwrap_err();
+    let other = pki.authority.issue("node", &["other"], Usage::Server, VALID).unwrap();
+    let node = node(&pki).set(KEY_STORE, &pki.write("other.pem", &other.key_store())).start().await;
+    let error = connect(node.address_of("A"), pki.anonymous()).await.unwrap_err();
     assert!(matches!(error, ClientError::Distrusted { .. }), "{error}");
-    connect(
-        node.address_of("A"),
-        pki.anonymous().without_host_name_check(),
-    )
-    .await
-    .unwrap();
+    connect(node.address_of("A"), pki.anonymous().without_host_name_check()).await.unwrap();
     node.stop().await;
 }
 
@@ -200,10 +141,7 @@ async fn a_certificate_names_the_principal() {
     let builder = node(&pki)
         .set("ssl.client.auth", "requested")
         .set("listener.name.a.ssl.client.auth", "required")
-        .set(
-            "listener.name.a.ssl.principal.mapping.rules",
-            "RULE:^CN=user-(.*)$/$1/U",
-        );
+        .set("listener.name.a.ssl.principal.mapping.rules", "RULE:^CN=user-(.*)$/$1/U");
     let node = builder.authorizer(principals.clone()).start().await;
     for (listener, tls, expected) in [
         ("A", pki.user(&pki, "user-alice"), "User:ALICE"),
@@ -239,12 +177,7 @@ async fn with_sasl_the_login_names_the_principal_and_only_a_prefixed_key_require
     for (listener, tls) in [("A", pki.user(&pki, "alice")), ("B", pki.anonymous())] {
         let mut config = config(node.address_of(listener), Some(tls));
         config.sasl = Some(Sasl::plain("bob", "secret"));
-        assert_eq!(
-            principals
-                .of(Client::with_config(config).await.unwrap())
-                .await,
-            ["User:bob"]
-        );
+        assert_eq!(principals.of(Client::with_config(config).await.unwrap()).await, ["User:bob"]);
     }
     assert!(!is_served(&node, "A", pki.anonymous()).await);
     node.stop().await;
@@ -253,24 +186,17 @@ async fn with_sasl_the_login_names_the_principal_and_only_a_prefixed_key_require
 #[tokio::test]
 async fn unfinished_handshakes_are_limited_and_do_not_lock_out_clients() {
     let pki = Pki::new();
-    let node = node(&pki)
-        .set("odeon.connections.max.unauthenticated", "4")
-        .start()
-        .await;
+    let node = node(&pki).set("odeon.connections.max.unauthenticated", "4").start().await;
     let mut silent = Vec::new();
     for _ in 0..20 {
         silent.push(RawConnection::open(node.address_of("A")).await);
     }
     let open = &node.node.gateway().metrics.connections_open;
     let accepted = &node.node.gateway().metrics.connections_accepted;
-    until("only four remain", async || {
-        (accepted.load(Relaxed), open.load(Relaxed)) == (20, 4)
-    })
-    .await;
+    until("only four remain", async || (accepted.load(Relaxed), open.load(Relaxed)) == (20, 4))
+        .await;
     round_trip(
-        &connect(node.address_of("A"), pki.anonymous())
-            .await
-            .unwrap(),
+        &connect(node.address_of("A"), pki.anonymous()).await.unwrap(),
         "t",
         &[b"x".to_vec()],
     )
@@ -283,17 +209,10 @@ async fn the_wrong_protocol_is_reported_in_both_directions() {
     let pki = Pki::new();
     let node = node(&pki).start().await;
     let mut plaintext = RawConnection::open(node.address_of("A")).await;
-    plaintext
-        .send(0, &odeon_protocol::messages::ApiVersionsRequest::default())
-        .await;
-    until("it is counted", async || {
-        metric(&node, "odeon_tls_handshake_failures_total") == 1
-    })
-    .await;
+    plaintext.send(0, &odeon_protocol::messages::ApiVersionsRequest::default()).await;
+    until("it is counted", async || metric(&node, "odeon_tls_handshake_failures_total") == 1).await;
     assert!(!is_served(&node, "PLAINTEXT", pki.anonymous()).await);
-    Client::with_config(config(node.address(), None))
-        .await
-        .unwrap();
+    Client::with_config(config(node.address(), None)).await.unwrap();
     node.stop().await;
 }
 
@@ -303,21 +222,14 @@ async fn a_store_that_does_not_load_stops_the_start() {
         Node::builder()
             .set("listeners", "SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0")
             .set("advertised.listeners", "SSL://127.0.0.1:0")
-            .set(
-                "listener.security.protocol.map",
-                "SSL:SSL,CONTROLLER:PLAINTEXT",
-            )
+            .set("listener.security.protocol.map", "SSL:SSL,CONTROLLER:PLAINTEXT")
             .set("inter.broker.listener.name", "SSL")
     };
     let missing = builder().start().await.unwrap_err().to_string();
-    assert!(
-        missing.starts_with("listener SSL: ssl.keystore.location: not set"),
-        "{missing}"
-    );
+    assert!(missing.starts_with("listener SSL: ssl.keystore.location: not set"), "{missing}");
     let path = fixture("server.jks");
-    let wrong = builder()
-        .set("ssl.keystore.location", &path)
-        .set("ssl.keystore.password", "hunter2");
+    let wrong =
+        builder().set("ssl.keystore.location", &path).set("ssl.keystore.password", "hunter2");
     assert_eq!(
         wrong.start().await.unwrap_err().to_string(),
         format!(
@@ -330,45 +242,23 @@ async fn a_store_that_does_not_load_stops_the_start() {
 async fn a_config_change_replaces_the_key_store_only_with_a_valid_one() {
     let (pki, next) = (Pki::new(), Pki::new());
     let node = node(&pki).start().await;
-    let open = connect(node.address_of("A"), pki.anonymous())
-        .await
-        .unwrap();
+    let open = connect(node.address_of("A"), pki.anonymous()).await.unwrap();
     round_trip(&open, "before", &[b"x".to_vec()]).await;
-    let no_names = next
-        .authority
-        .issue("node", &[], Usage::Node, VALID)
-        .unwrap()
-        .key_store();
+    let no_names = next.authority.issue("node", &[], Usage::Node, VALID).unwrap().key_store();
     for (broker, text, cause) in [
-        (
-            "1",
-            "marked garbage".to_owned(),
-            "not in PEM, PKCS#12 or JKS format",
-        ),
-        (
-            "1",
-            next.key_store("renamed", Usage::Node),
-            "ssl.allow.dn.changes",
-        ),
+        ("1", "marked garbage".to_owned(), "not in PEM, PKCS#12 or JKS format"),
+        ("1", next.key_store("renamed", Usage::Node), "ssl.allow.dn.changes"),
         ("1", no_names, "ssl.allow.san.changes"),
         ("2", next.key_store("node", Usage::Node), "reached broker 1"),
     ] {
         let (code, message) = set(&node, broker, KEY_STORE, &next.write("node.pem", &text)).await;
         assert_eq!(code, ErrorCode::InvalidRequest, "{message}");
-        assert!(
-            message.contains(cause) && !message.contains("marked"),
-            "{message}"
-        );
+        assert!(message.contains(cause) && !message.contains("marked"), "{message}");
     }
     assert!(is_served(&node, "A", pki.anonymous()).await);
-    assert_eq!(
-        set(&node, "1", KEY_STORE, &next.path("node.pem")).await.0,
-        ErrorCode::None
-    );
+    assert_eq!(set(&node, "1", KEY_STORE, &next.path("node.pem")).await.0, ErrorCode::None);
     until("the new certificate is served", async || {
-        connect(node.address_of("A"), next.anonymous())
-            .await
-            .is_ok()
+        connect(node.address_of("A"), next.anonymous()).await.is_ok()
     })
     .await;
     // This client would reject the new certificate, so it still has its connection.
@@ -381,20 +271,11 @@ async fn a_config_change_replaces_the_key_store_only_with_a_valid_one() {
 async fn a_changed_trust_store_holds_for_one_listener_and_after_a_restart() {
     let (pki, next) = (Pki::new(), Pki::new());
     let node = node(&pki).set("ssl.client.auth", "required").start().await;
-    assert_eq!(
-        set(&node, "1", TRUST_STORE, &next.path("ca.pem")).await.0,
-        ErrorCode::None
-    );
+    assert_eq!(set(&node, "1", TRUST_STORE, &next.path("ca.pem")).await.0, ErrorCode::None);
     let node = node.restart().await;
     for (listener, trusted, distrusted) in [("A", &next, &pki), ("B", &pki, &next)] {
-        assert!(
-            is_served(&node, listener, pki.user(trusted, "alice")).await,
-            "{listener}"
-        );
-        assert!(
-            !is_served(&node, listener, pki.user(distrusted, "alice")).await,
-            "{listener}"
-        );
+        assert!(is_served(&node, listener, pki.user(trusted, "alice")).await, "{listener}");
+        assert!(!is_served(&node, listener, pki.user(distrusted, "alice")).await, "{listener}");
     }
     node.stop().await;
 }

@@ -15,22 +15,11 @@ use crate::cli::odeon;
 /// Starts a worker with these properties, and waits until it is ready. Dropping the child kills it.
 fn start(pki: &Pki, properties: &str) -> (Process, Http) {
     let mut command = Command::new(binary());
-    command.args([
-        "connect",
-        "--json",
-        "--config",
-        &pki.write("worker.properties", properties),
-    ]);
-    let child = Process::start(
-        command.current_dir(pki.path("")),
-        pki.path("worker.log").as_ref(),
-    )
-    .unwrap();
+    command.args(["connect", "--json", "--config", &pki.write("worker.properties", properties)]);
+    let child =
+        Process::start(command.current_dir(pki.path("")), pki.path("worker.log").as_ref()).unwrap();
     let ready: Value = child.ready().unwrap();
-    (
-        child,
-        Http::to(ready["connect"].as_str().unwrap().parse().unwrap()),
-    )
+    (child, Http::to(ready["connect"].as_str().unwrap().parse().unwrap()))
 }
 
 /// The settings of a worker that logs in to `bootstrap` over TLS.
@@ -63,35 +52,21 @@ async fn a_worker_runs_a_connector_for_a_user_over_https_and_reloads_its_certifi
     );
     let (_worker, plain) = start(&pki, &properties);
     let https = plain.tls(&pki, None);
-    for (client, status) in [
-        (plain.user("ops"), 400),
-        (https.clone(), 401),
-        (https.user("bob"), 401),
-    ] {
+    for (client, status) in
+        [(plain.user("ops"), 400), (https.clone(), 401), (https.user("bob"), 401)]
+    {
         assert_eq!(client.get("/connectors").await.status, status);
     }
     pki.write("in.txt", "line\n");
     let source = json!({"connector.class": "FileStreamSource", "file": "in.txt", "topic": "lines"});
     let sink = json!({"connector.class": "FileStreamSink", "file": "out.txt", "topics": "lines"});
-    for (path, config) in [
-        ("/connectors/in/config", source),
-        ("/connectors/out/config", sink),
-    ] {
-        assert_eq!(
-            https.user("ops").send("PUT", path, config).await.status,
-            201
-        );
+    for (path, config) in [("/connectors/in/config", source), ("/connectors/out/config", sink)] {
+        assert_eq!(https.user("ops").send("PUT", path, config).await.status, 201);
     }
-    until("the line is copied", async || {
-        pki.read("out.txt") == "line\n"
-    })
-    .await;
+    until("the line is copied", async || pki.read("out.txt") == "line\n").await;
     pki.write("rest.pem", &next.key_store("rest", Usage::Server));
     let renewed = plain.tls(&next, None).user("ops");
-    until("the certificate is replaced", async || {
-        renewed.get("/").await.status == 200
-    })
-    .await;
+    until("the certificate is replaced", async || renewed.get("/").await.status == 200).await;
     node.stop().await;
 }
 
@@ -117,50 +92,29 @@ async fn a_required_certificate_is_a_login() {
 async fn a_rest_api_that_is_less_safe_than_its_settings_say_stops_the_start() {
     let pki = Pki::new();
     let node = secured_node(&pki).await;
-    let users = format!(
-        "odeon.connect.rest.credentials.file={}",
-        pki.write("users", "ops:x")
-    );
+    let users = format!("odeon.connect.rest.credentials.file={}", pki.write("users", "ops:x"));
     let https = format!(
         "{users}\nlisteners=https://127.0.0.1:0\nlisteners.https.ssl.keystore.location={}",
         pki.path("node.pem")
     );
     for (more, expected) in [
-        (
-            "listeners=http://127.0.0.1:0".to_owned(),
-            "requires no login",
-        ),
-        (
-            format!("{users}\nlisteners=http://0.0.0.0:0"),
-            "without TLS",
-        ),
-        (
-            format!("{users}\nlisteners=https://127.0.0.1:0"),
-            "needs a key store",
-        ),
+        ("listeners=http://127.0.0.1:0".to_owned(), "requires no login"),
+        (format!("{users}\nlisteners=http://0.0.0.0:0"), "without TLS"),
+        (format!("{users}\nlisteners=https://127.0.0.1:0"), "needs a key store"),
         (
             format!("{https}\nlisteners.https.ssl.client.auht=required"),
             "client.auht is not a TLS setting",
         ),
-        (
-            format!("{https}\nlisteners.https.ssl.client.auth=required"),
-            "ssl.truststore.location",
-        ),
+        (format!("{https}\nlisteners.https.ssl.client.auth=required"), "ssl.truststore.location"),
         (
             format!("{https}\nauthorizer.class.name=a.B"),
             "authorizer.class.name is a security setting",
         ),
     ] {
-        let file = pki.write(
-            "worker.properties",
-            &(client(&pki, &node.bootstrap()) + &more),
-        );
+        let file = pki.write("worker.properties", &(client(&pki, &node.bootstrap()) + &more));
         let output = odeon(&["connect", "--config", &file], "");
         let message = String::from_utf8(output.stderr).unwrap();
-        assert!(
-            output.status.code() == Some(2) && message.contains(expected),
-            "{more}: {message}"
-        );
+        assert!(output.status.code() == Some(2) && message.contains(expected), "{more}: {message}");
     }
     node.stop().await;
 }

@@ -31,18 +31,9 @@ fn a_lock_expires_unless_it_is_renewed() {
         assert_eq!(a.acknowledge(0, 0, &[RENEW]).await, OK);
         let (response, _b) = queue.member("b").await.wait(9).await.unwrap();
         assert_eq!(delivered(&response).unwrap(), [(1, 1, 2)]);
-        assert_eq!(
-            a.acknowledge(0, 1, &[ACCEPT]).await,
-            ErrorCode::InvalidRecordState
-        );
-        assert_eq!(
-            queue.set("share.renew.acknowledge.enable", "false").await,
-            OK
-        );
-        assert_eq!(
-            a.acknowledge(0, 0, &[RENEW]).await,
-            ErrorCode::InvalidRecordState
-        );
+        assert_eq!(a.acknowledge(0, 1, &[ACCEPT]).await, ErrorCode::InvalidRecordState);
+        assert_eq!(queue.set("share.renew.acknowledge.enable", "false").await, OK);
+        assert_eq!(a.acknowledge(0, 0, &[RENEW]).await, ErrorCode::InvalidRecordState);
         assert_eq!(a.acknowledge(0, 0, &[ACCEPT]).await, OK);
     });
 }
@@ -56,11 +47,7 @@ fn a_failover_in_mid_batch_keeps_acceptances_and_delivers_the_rest_once() {
             queue.produce(10).await;
             let mut a = queue.member("a").await;
             assert_eq!(a.fetch(6).await, [(at, at + 5, 1)]);
-            assert_eq!(
-                a.acknowledge(at + 2, at + 4, &[ACCEPT, RELEASE, ACCEPT])
-                    .await,
-                OK
-            );
+            assert_eq!(a.acknowledge(at + 2, at + 4, &[ACCEPT, RELEASE, ACCEPT]).await, OK);
             queue.cluster.power_cut_losing_all(node);
             let mut expected = vec![(at + 3, at + 3, 2), (at + 6, at + 9, 1)];
             if node == a.node {
@@ -94,10 +81,7 @@ fn a_deposed_leader_does_not_deliver_what_its_successor_has_finished() {
             current.node = queue.cluster.leader_of(TOPIC, 0).unwrap().0;
             queue.pass(100).await;
         }
-        assert_eq!(
-            delivered(&current.send_fetch(9, 1_000).await).unwrap(),
-            [(0, 1, 1)]
-        );
+        assert_eq!(delivered(&current.send_fetch(9, 1_000).await).unwrap(), [(0, 1, 1)]);
         assert_eq!(current.acknowledge(0, 1, &[ACCEPT]).await, OK);
         assert!(delivered(&stale.send_fetch(9, 0).await).is_err());
     });
@@ -129,10 +113,7 @@ fn a_record_that_crashes_every_consumer_exhausts_no_other() {
 #[test]
 fn markers_and_aborted_transactions_are_skipped_and_leave_no_lag() {
     simulate(ClusterBuilder::new(1), |queue| async move {
-        assert_eq!(
-            queue.set("share.isolation.level", "read_committed").await,
-            OK
-        );
+        assert_eq!(queue.set("share.isolation.level", "read_committed").await, OK);
         let mut producer = TransactionalProducer::new(&queue.cluster, "id", Protocol::Second);
         producer.take_over(60_000).await.unwrap();
         let mut member = queue.member("a").await;
@@ -145,10 +126,7 @@ fn markers_and_aborted_transactions_are_skipped_and_leave_no_lag() {
         assert_eq!(member.acknowledge(2, 2, &[ACCEPT]).await, OK);
         assert_eq!(member.acknowledge(6, 6, &[ACCEPT]).await, OK);
         producer.end(false).await.unwrap();
-        assert_eq!(
-            delivered(&member.send_fetch(99, 1_000).await).unwrap(),
-            NOTHING
-        );
+        assert_eq!(delivered(&member.send_fetch(99, 1_000).await).unwrap(), NOTHING);
         queue.await_lag(0).await;
     });
 }
@@ -165,17 +143,9 @@ fn compacted_records_are_skipped_and_leave_no_lag() {
         for (offset, key) in [b"a", b"a", b"a", b"a", b"z"].into_iter().enumerate() {
             let mut batch = BatchBuilder::new();
             batch
-                .push(
-                    queue.cluster.clock().now_ms(),
-                    Some(&key[..]),
-                    Some(&key[..]),
-                    &[],
-                )
+                .push(queue.cluster.clock().now_ms(), Some(&key[..]), Some(&key[..]), &[])
                 .unwrap();
-            queue
-                .topic
-                .produce_batch(0, batch.build().unwrap().into())
-                .await;
+            queue.topic.produce_batch(0, batch.build().unwrap().into()).await;
             if offset == 0 {
                 assert_eq!(member.fetch(9).await, [(0, 0, 1)]);
                 assert_eq!(member.acknowledge(0, 0, &[RELEASE]).await, OK);
@@ -197,11 +167,7 @@ fn deleting_records_past_locked_ones_skips_nothing_after_them() {
         assert_eq!(a.fetch(4).await, [(0, 3, 1)]);
         queue.delete_records(13).await;
         assert_eq!(b.fetch(2).await, [(13, 14, 1)]);
-        assert_eq!(
-            a.acknowledge(0, 3, &[ACCEPT, RELEASE, RELEASE, ACCEPT])
-                .await,
-            OK
-        );
+        assert_eq!(a.acknowledge(0, 3, &[ACCEPT, RELEASE, RELEASE, ACCEPT]).await, OK);
         assert_eq!(b.fetch(99).await, [(15, 19, 1)]);
         assert_eq!(queue.statistics(1).deleted, 11);
         assert_eq!(b.acknowledge(13, 19, &[ACCEPT]).await, OK);
@@ -212,10 +178,7 @@ fn deleting_records_past_locked_ones_skips_nothing_after_them() {
 #[test]
 fn freed_capacity_completes_waiting_fetches_in_arrival_order() {
     simulate(ClusterBuilder::new(1), |queue| async move {
-        assert_eq!(
-            queue.set("share.partition.max.record.locks", "100").await,
-            OK
-        );
+        assert_eq!(queue.set("share.partition.max.record.locks", "100").await, OK);
         queue.produce(200).await;
         let mut holder = queue.member("holder").await;
         assert_eq!(holder.fetch(500).await, [(0, 99, 1)]);
@@ -238,25 +201,14 @@ fn freed_capacity_completes_waiting_fetches_in_arrival_order() {
 fn a_leader_change_completes_waiting_fetches_and_names_the_new_leader() {
     simulate(ClusterBuilder::new(3), |queue| async move {
         let old = queue.topic.leader(0).await;
-        let waiting = [
-            queue.member("a").await.wait(1),
-            queue.member("b").await.wait(1),
-        ];
+        let waiting = [queue.member("a").await.wait(1), queue.member("b").await.wait(1)];
         queue.pass(500).await;
         let (moved_at, new) = (queue.now(), old % 3 + 1);
-        queue
-            .cluster
-            .client("admin")
-            .reassign(old, TOPIC, 0, &[new])
-            .await
-            .unwrap();
+        queue.cluster.client("admin").reassign(old, TOPIC, 0, &[new]).await.unwrap();
         for fetch in waiting {
             let (response, _) = fetch.await.unwrap();
             assert_eq!(delivered(&response), Err(ErrorCode::NotLeaderOrFollower));
-            assert_eq!(
-                response.responses[0].partitions[0].current_leader.leader_id,
-                new
-            );
+            assert_eq!(response.responses[0].partitions[0].current_leader.leader_id, new);
             assert_eq!(response.node_endpoints[0].node_id, new);
         }
         assert!(queue.now() - moved_at < Duration::from_secs(1));
@@ -284,10 +236,7 @@ fn a_fetch_honours_its_minimum_and_maximum_bytes() {
 #[test]
 fn a_new_group_starts_where_its_offset_reset_says() {
     simulate(ClusterBuilder::new(1), |queue| async move {
-        queue
-            .topic
-            .produce_batch(0, batch(1_700_000_000_000 - 7_200_000, &["old"]))
-            .await;
+        queue.topic.produce_batch(0, batch(1_700_000_000_000 - 7_200_000, &["old"])).await;
         queue.produce(1).await;
         for (reset, lag) in [("latest", 0), ("by_duration:PT1H", 1), ("earliest", 2)] {
             let delete = m::DeleteGroupsRequest {

@@ -16,11 +16,8 @@ use crate::security::acls::{CLASS, CLASS_KEY, allow};
 fn closing_an_old_connection_does_not_end_the_new_session() {
     simulate(ClusterBuilder::new(1), |queue| async move {
         queue.produce(2).await;
-        let (mut old, mut new, mut other) = (
-            queue.member("a").await,
-            queue.member("a").await,
-            queue.member("b").await,
-        );
+        let (mut old, mut new, mut other) =
+            (queue.member("a").await, queue.member("a").await, queue.member("b").await);
         assert_eq!(old.fetch(9).await, [(0, 1, 1)]);
         let abandoned = old.wait(9);
         queue.pass(100).await;
@@ -31,10 +28,7 @@ fn closing_an_old_connection_does_not_end_the_new_session() {
         assert_eq!(other.fetch(9).await, [(2, 2, 1)]);
         assert_eq!(new.acknowledge(0, 0, &[ACCEPT]).await, OK);
         drop(new);
-        assert_eq!(
-            delivered(&other.send_fetch(9, 100).await).unwrap(),
-            [(1, 1, 2)]
-        );
+        assert_eq!(delivered(&other.send_fetch(9, 100).await).unwrap(), [(1, 1, 2)]);
     });
 }
 
@@ -47,10 +41,7 @@ fn a_reset_reaches_an_actor_that_an_old_session_keeps_running() {
         queue.reset(1).await;
         assert_eq!(b.fetch(9).await, [(1, 2, 1)]);
         queue.reset(0).await;
-        assert_eq!(
-            b.acknowledge(1, 2, &[ACCEPT]).await,
-            ErrorCode::NotLeaderOrFollower
-        );
+        assert_eq!(b.acknowledge(1, 2, &[ACCEPT]).await, ErrorCode::NotLeaderOrFollower);
         assert_eq!(a.fetch(9).await, [(0, 2, 1)]);
     });
 }
@@ -73,15 +64,9 @@ fn invalid_requests_and_exceeded_limits_are_rejected() {
             (0, 1, vec![1, 5]),
         ];
         for (first, last, types) in invalid {
-            assert_eq!(
-                a.acknowledge(first, last, &types).await,
-                ErrorCode::InvalidRequest
-            );
+            assert_eq!(a.acknowledge(first, last, &types).await, ErrorCode::InvalidRequest);
         }
-        assert_eq!(
-            a.acknowledge(0, i64::MAX - 1, &[ACCEPT]).await,
-            ErrorCode::InvalidRecordState
-        );
+        assert_eq!(a.acknowledge(0, i64::MAX - 1, &[ACCEPT]).await, ErrorCode::InvalidRecordState);
         for (member, share_session_epoch, code) in [
             ("a", 1, ErrorCode::InvalidShareSessionEpoch),
             ("b", 1, ErrorCode::ShareSessionNotFound),
@@ -95,15 +80,9 @@ fn invalid_requests_and_exceeded_limits_are_rejected() {
             assert_eq!(delivered(&queue.call(2, request).await), Err(code));
         }
         assert_eq!(a.acknowledge(0, 2, &[ACCEPT]).await, OK);
-        let partition = |partition_index| FetchPartition {
-            partition_index,
-            ..Default::default()
-        };
+        let partition = |partition_index| FetchPartition { partition_index, ..Default::default() };
         a.request.topics[0].partitions = (1..=10_000).map(partition).collect();
-        assert_eq!(
-            delivered(&a.send_fetch(9, 0).await),
-            Err(ErrorCode::ShareSessionLimitReached)
-        );
+        assert_eq!(delivered(&a.send_fetch(9, 0).await), Err(ErrorCode::ShareSessionLimitReached));
     });
 }
 
@@ -120,20 +99,8 @@ fn fetched_records_count_against_the_consumer_quota() {
             value: 100.0,
             ..Default::default()
         }];
-        let entries = vec![EntryData {
-            entity,
-            ops,
-            ..Default::default()
-        }];
-        queue
-            .call(
-                1,
-                m::AlterClientQuotasRequest {
-                    entries,
-                    ..Default::default()
-                },
-            )
-            .await;
+        let entries = vec![EntryData { entity, ops, ..Default::default() }];
+        queue.call(1, m::AlterClientQuotasRequest { entries, ..Default::default() }).await;
         queue.produce(200).await;
         queue.produce(200).await;
         let response = queue.member("a").await.send_fetch(500, 0).await;
@@ -144,31 +111,21 @@ fn fetched_records_count_against_the_consumer_quota() {
 
 #[test]
 fn every_request_needs_read_on_the_topic_and_a_dead_letter_topic_needs_write() {
-    let builder = ClusterBuilder::new(1)
-        .set(CLASS_KEY, CLASS)
-        .set("allow.everyone.if.no.acl.found", "true");
+    let builder =
+        ClusterBuilder::new(1).set(CLASS_KEY, CLASS).set("allow.everyone.if.no.acl.found", "true");
     simulate(builder, |queue| async move {
         queue.produce(2).await;
         let mut member = queue.member("a").await;
         assert_eq!(member.fetch(1).await, [(0, 0, 1)]);
-        let node = queue
-            .cluster
-            .with_node(1, |node| node.handle().clone())
-            .unwrap();
+        let node = queue.cluster.with_node(1, |node| node.handle().clone()).unwrap();
         let only_describe = allow(AclOperation::Describe, AclResourceType::Topic, "*");
-        node.controller
-            .create_acls(vec![only_describe])
-            .await
-            .unwrap();
+        node.controller.create_acls(vec![only_describe]).await.unwrap();
         let denied = ErrorCode::TopicAuthorizationFailed;
         assert_eq!(queue.set(dead_letters::NAME_KEY, "dlq.jobs").await, denied);
         assert_eq!(member.acknowledge(0, 0, &[ACCEPT]).await, denied);
         member.request.topics.clear();
         assert_eq!(delivered(&member.send_fetch(1, 0).await), Err(denied));
-        node.controller
-            .delete_acls(vec![AclFilter::default()])
-            .await
-            .unwrap();
+        node.controller.delete_acls(vec![AclFilter::default()]).await.unwrap();
         assert_eq!(member.fetch(9).await, [(1, 1, 1)]);
     });
 }
@@ -194,28 +151,17 @@ fn another_principal_cannot_use_replace_or_close_a_session() {
             in_flight_requests: 1,
             idle: Duration::from_secs(60),
         };
-        let gateway = queue
-            .cluster
-            .with_node(1, |node| node.gateway().clone())
-            .unwrap();
+        let gateway = queue.cluster.with_node(1, |node| node.gateway().clone()).unwrap();
         let (mut near, far) = tokio::io::duplex(4_096);
-        odeon_kernel::spawn(Box::pin(odeon_gateway::connection::serve(
-            far, gateway, peer, limits,
-        )));
+        odeon_kernel::spawn(Box::pin(odeon_gateway::connection::serve(far, gateway, peer, limits)));
         for share_session_epoch in [1, 0, -1] {
-            let request = m::ShareFetchRequest {
-                share_session_epoch,
-                ..member.request.clone()
-            };
+            let request = m::ShareFetchRequest { share_session_epoch, ..member.request.clone() };
             near.write_all(&frame_of(1, 2, &request)).await.unwrap();
             let mut frame = vec![0u8; near.read_u32().await.unwrap() as usize];
             near.read_exact(&mut frame).await.unwrap();
             let (_, response) =
                 odeon_protocol::decode_response::<m::ShareFetchRequest>(frame.into(), 2).unwrap();
-            assert_eq!(
-                delivered(&response),
-                Err(ErrorCode::GroupAuthorizationFailed)
-            );
+            assert_eq!(delivered(&response), Err(ErrorCode::GroupAuthorizationFailed));
         }
         assert_eq!(member.acknowledge(0, 0, &[ACCEPT]).await, OK);
     });
@@ -236,14 +182,8 @@ fn a_fetch_that_removes_a_partition_or_closes_the_session_acknowledges_but_acqui
             }]
         };
         member.request.topics[0].partitions[0].acknowledgement_batches = accept(0);
-        let reopening = m::ShareFetchRequest {
-            share_session_epoch: 0,
-            ..member.request.clone()
-        };
-        assert_eq!(
-            delivered(&queue.call(2, reopening).await),
-            Err(ErrorCode::InvalidRequest)
-        );
+        let reopening = m::ShareFetchRequest { share_session_epoch: 0, ..member.request.clone() };
+        assert_eq!(delivered(&queue.call(2, reopening).await), Err(ErrorCode::InvalidRequest));
         member.request.forgotten_topics_data = vec![ForgottenTopic {
             topic_id: queue.topic_id,
             partitions: vec![0],
@@ -254,9 +194,6 @@ fn a_fetch_that_removes_a_partition_or_closes_the_session_acknowledges_but_acqui
         member.request.topics[0].partitions[0].acknowledgement_batches = accept(1);
         member.request.share_session_epoch = -1;
         assert_eq!(member.fetch(9).await, NOTHING);
-        assert_eq!(
-            queue.member("b").await.fetch(9).await,
-            [(2, 2, 2), (3, 3, 1)]
-        );
+        assert_eq!(queue.member("b").await.fetch(9).await, [(2, 2, 2), (3, 3, 1)]);
     });
 }

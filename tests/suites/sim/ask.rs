@@ -43,25 +43,16 @@ pub async fn create_topic(
 }
 
 pub async fn delete_topic(client: &mut Client, name: &str) -> Answer<()> {
-    let topic = DeleteTopicState {
-        name: Some(name.to_owned()),
-        ..Default::default()
-    };
-    let request = DeleteTopicsRequest {
-        topics: vec![topic],
-        timeout_ms: 10_000,
-        ..Default::default()
-    };
+    let topic = DeleteTopicState { name: Some(name.to_owned()), ..Default::default() };
+    let request =
+        DeleteTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
     let answer = client.call(6, &request).await?.responses.remove(0);
     Ok(code(answer.error_code, ()))
 }
 
 /// The names, ids and leader epochs of all topics.
 pub async fn topics(client: &mut Client) -> Done<Vec<(String, String, Vec<i32>)>> {
-    let request = MetadataRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let request = MetadataRequest { topics: None, ..Default::default() };
     let answer = client.call(12, &request).await?;
     let topics = answer.topics.into_iter().map(|mut topic| {
         let partitions = &mut topic.partitions;
@@ -81,10 +72,7 @@ pub async fn quorum(client: &mut Client) -> Done<(i32, i64)> {
         partitions: vec![PartitionData::default()],
         ..Default::default()
     };
-    let request = DescribeQuorumRequest {
-        topics: vec![topic],
-        ..Default::default()
-    };
+    let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
     let mut answer = client.call(2, &request).await?;
     let found = answer.topics.remove(0).partitions.remove(0);
     Ok((found.leader_epoch, found.high_watermark))
@@ -118,21 +106,15 @@ pub async fn fetch(
 }
 
 pub async fn delete_records(client: &mut Client, place: &Place, offset: i64) -> Answer<i64> {
-    let partition = DeleteRecordsPartition {
-        partition_index: place.1,
-        offset,
-        ..Default::default()
-    };
+    let partition =
+        DeleteRecordsPartition { partition_index: place.1, offset, ..Default::default() };
     let topic = DeleteRecordsTopic {
         name: place.0.clone(),
         partitions: vec![partition],
         ..Default::default()
     };
-    let request = DeleteRecordsRequest {
-        topics: vec![topic],
-        timeout_ms: 10_000,
-        ..Default::default()
-    };
+    let request =
+        DeleteRecordsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
     let mut answer = client.call(2, &request).await?;
     let done = answer.topics.remove(0).partitions.remove(0);
     Ok(code(done.error_code, done.low_watermark))

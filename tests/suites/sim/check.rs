@@ -58,15 +58,9 @@ async fn check_topics(world: &World, client: &mut Client) -> Done<()> {
                 if epochs.len() != topic.partitions as usize {
                     return wrong(format!("topic {name} has {} partitions", epochs.len()));
                 }
-                if epochs
-                    .iter()
-                    .zip(&topic.epochs)
-                    .any(|(now, seen)| now <= seen)
-                {
+                if epochs.iter().zip(&topic.epochs).any(|(now, seen)| now <= seen) {
                     let seen = &topic.epochs;
-                    return wrong(format!(
-                        "topic {name} is in epochs {epochs:?} after {seen:?}"
-                    ));
+                    return wrong(format!("topic {name} is in epochs {epochs:?} after {seen:?}"));
                 }
                 topic.epochs.clone_from(epochs);
                 if topic.id.as_ref().is_some_and(|known| known != id) {
@@ -84,9 +78,8 @@ async fn check_topics(world: &World, client: &mut Client) -> Done<()> {
             known.topics.remove(lost);
         }
     }
-    let stranger = found
-        .iter()
-        .find(|(name, ..)| !name.starts_with("__") && !known.topics.contains_key(name));
+    let stranger =
+        found.iter().find(|(name, ..)| !name.starts_with("__") && !known.topics.contains_key(name));
     match stranger {
         Some((name, ..)) => wrong(format!("nobody asked for topic {name}")),
         None => Ok(()),
@@ -124,11 +117,7 @@ async fn check_partition(world: &World, client: &mut Client, place: &Place) -> D
             Err(error) => return wrong(format!("{place:?} cannot be read at {next}: {error:?}")),
         }
     }
-    let found = Found {
-        start,
-        end: next,
-        records,
-    };
+    let found = Found { start, end: next, records };
     let now = world.clock.monotonic();
     let mut known = world.known();
     if let Err(what) = known.check(place, &found) {
@@ -145,11 +134,7 @@ async fn check_commit(world: &World, client: &mut Client, index: i32) -> Done<()
         match ask::committed(client, GROUP, index).await? {
             Ok(offset) => break offset,
             // No coordinator yet: the topic may not have come to be.
-            Err(_)
-                if world.known().commits[&(GROUP, index)]
-                    .acknowledged
-                    .is_none() =>
-            {
+            Err(_) if world.known().commits[&(GROUP, index)].acknowledged.is_none() => {
                 return Ok(());
             }
             Err(error) if world.clock.monotonic() > until => {
@@ -162,9 +147,7 @@ async fn check_commit(world: &World, client: &mut Client, index: i32) -> Done<()
     let commit = known.commits.entry((GROUP, index)).or_default();
     let acknowledged = commit.acknowledged.unwrap_or(-1);
     if found != acknowledged && !commit.unanswered.contains(&found) {
-        return wrong(format!(
-            "the commit of {index} was {acknowledged}, not {found}"
-        ));
+        return wrong(format!("the commit of {index} was {acknowledged}, not {found}"));
     }
     commit.acknowledged = (found != -1).then_some(found);
     commit.unanswered.clear();

@@ -41,13 +41,7 @@ impl Client {
     pub fn connect(node: &Node, name: &'static str, end: &End, history: &History) -> Self {
         let (stream, far) = tokio::io::duplex(64 << 10);
         spawn(node.serve(far, name));
-        Self {
-            name,
-            stream,
-            end: end.clone(),
-            history: history.clone(),
-            correlation_id: 0,
-        }
+        Self { name, stream, end: end.clone(), history: history.clone(), correlation_id: 0 }
     }
 
     pub async fn send<R: Request>(&mut self, version: i16, request: &R) -> Done<()> {
@@ -57,8 +51,7 @@ impl Client {
             return Err(Stop::Gone);
         }
         let (name, sum) = (self.name, digest(&frame));
-        self.history
-            .note(format!("{name} asks {} {sum:x}", R::NAME));
+        self.history.note(format!("{name} asks {} {sum:x}", R::NAME));
         let sent = self.stream.write_all(&frame).await;
         sent.map_err(|_| Stop::Gone)
     }
@@ -70,8 +63,7 @@ impl Client {
             return Err(Stop::Gone);
         }
         let (name, sum) = (self.name, digest(&frame));
-        self.history
-            .note(format!("{name} hears {} {sum:x}", R::NAME));
+        self.history.note(format!("{name} hears {} {sum:x}", R::NAME));
         match decode_response::<R>(frame, version) {
             Ok((_, response)) => Ok(response),
             Err(error) => wrong(format!("{} v{version}: {error}", R::NAME)),

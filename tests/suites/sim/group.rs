@@ -20,10 +20,7 @@ pub async fn member(world: &World, mut client: Client, index: i32, until: Durati
     let mut id = String::new();
     while world.clock.monotonic() < until {
         world.pause(50_000).await;
-        let find = FindCoordinatorRequest {
-            key: GROUP.to_owned(),
-            ..Default::default()
-        };
+        let find = FindCoordinatorRequest { key: GROUP.to_owned(), ..Default::default() };
         if client.call(3, &find).await?.error_code != 0 {
             continue;
         }

@@ -138,9 +138,9 @@ impl Known {
             return Err(format!("{place:?}: nobody sent record {value} at {offset}"));
         }
         match partition.witnessed.insert(offset, value) {
-            Some(before) if before != value => Err(format!(
-                "{place:?}: {value} is at {offset}, where {before} was"
-            )),
+            Some(before) if before != value => {
+                Err(format!("{place:?}: {value} is at {offset}, where {before} was"))
+            }
             _ => Ok(()),
         }
     }
@@ -166,9 +166,7 @@ impl Known {
         let (start, end) = (found.start, found.end);
         if start < partition.start_promised {
             let promised = partition.start_promised;
-            return Err(format!(
-                "{place:?}: starts at {start}, and {promised} was durable"
-            ));
+            return Err(format!("{place:?}: starts at {start}, and {promised} was durable"));
         }
         if !retained && start > partition.start_asked {
             let asked = partition.start_asked;
@@ -177,9 +175,7 @@ impl Known {
         let dense = (start..end).eq(found.records.iter().map(|(offset, _)| *offset));
         if !dense {
             let offsets: Vec<i64> = found.records.iter().map(|(offset, _)| *offset).collect();
-            return Err(format!(
-                "{place:?}: {start}..{end}, but the offsets are {offsets:?}"
-            ));
+            return Err(format!("{place:?}: {start}..{end}, but the offsets are {offsets:?}"));
         }
         let mut seen = BTreeSet::new();
         for (offset, value) in &found.records {

@@ -47,18 +47,9 @@ async fn create(
     if world.known().topics.contains_key(name) {
         return Ok(());
     }
-    let topic = Topic {
-        life: Life::Creating,
-        id: None,
-        partitions,
-        epochs: Vec::new(),
-        retained,
-    };
+    let topic = Topic { life: Life::Creating, id: None, partitions, epochs: Vec::new(), retained };
     world.known().topics.insert(name.to_owned(), topic);
-    let mut configs = vec![
-        ("internal.segment.bytes", "2000"),
-        ("index.interval.bytes", "300"),
-    ];
+    let mut configs = vec![("internal.segment.bytes", "2000"), ("index.interval.bytes", "300")];
     if retained {
         configs.extend([("retention.bytes", "5000"), ("file.delete.delay.ms", "100")]);
     }
@@ -161,16 +152,10 @@ async fn new_id(
     }
     let mut known = world.known();
     if !known.producer_ids.insert(answer.producer_id) {
-        return wrong(format!(
-            "producer id {} was given out before",
-            answer.producer_id
-        ));
+        return wrong(format!("producer id {} was given out before", answer.producer_id));
     }
     let id = Some((answer.producer_id, answer.producer_epoch));
-    let producer = Producer {
-        id,
-        ..Producer::default()
-    };
+    let producer = Producer { id, ..Producer::default() };
     known.producers.insert(name, producer);
     Ok(id)
 }
@@ -232,10 +217,7 @@ fn batch_at(world: &World, name: &'static str, place: &Place, position: usize) -
     }
     let next = producer.next_sequence.entry(place.clone()).or_default();
     let count = 1 + world.rng.below(12);
-    let batch = Batch {
-        sequence: *next,
-        values: (first..first + count).collect(),
-    };
+    let batch = Batch { sequence: *next, values: (first..first + count).collect() };
     *next += count as i32;
     pending.push_back(batch.clone());
     known.next_value += count;

@@ -15,9 +15,7 @@ pub fn encode(producer: (i64, i16), batch: &Batch, now_ms: i64) -> Bytes {
     let mut builder = BatchBuilder::new().producer(id, epoch, batch.sequence);
     for number in &batch.values {
         let value = value_of(*number);
-        builder
-            .push(now_ms, None, Some(value.as_bytes()), &[])
-            .unwrap();
+        builder.push(now_ms, None, Some(value.as_bytes()), &[]).unwrap();
     }
     builder.build().unwrap().into()
 }

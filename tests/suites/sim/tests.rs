@@ -107,18 +107,8 @@ fn missing_syncs_are_found_in_the_checkpoints() {
     // With intact summaries, recovery restores a lost start offset from the leader epochs.
     let checkpoints =
         |path: &str| path.contains("-offset-checkpoint") || path.contains("-summaries");
-    find(
-        "checkpoint",
-        IgnoredSync::Files,
-        checkpoints,
-        &["was durable"],
-    );
-    find(
-        "checkpoint",
-        IgnoredSync::Renames,
-        checkpoints,
-        &["was durable"],
-    );
+    find("checkpoint", IgnoredSync::Files, checkpoints, &["was durable"]);
+    find("checkpoint", IgnoredSync::Renames, checkpoints, &["was durable"]);
     let directory = |path: &str| path == "/one" || path == "/two";
     find("checkpoint", IgnoredSync::Dirs, directory, &["was durable"]);
 }
@@ -127,11 +117,6 @@ fn missing_syncs_are_found_in_the_checkpoints() {
 fn missing_syncs_are_found_in_the_raft_store() {
     for bug in ALL {
         let of = |path: &str| path.contains("__cluster_metadata");
-        find(
-            "Raft store",
-            bug,
-            of,
-            &["does not start", "quorum", "topic"],
-        );
+        find("Raft store", bug, of, &["does not start", "quorum", "topic"]);
     }
 }

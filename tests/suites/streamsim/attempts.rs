@@ -59,11 +59,7 @@ impl DurableActor for Sleeper {
 }
 
 async fn host(simulation: &Simulation, name: &str, call: Sleep) -> (Process, Caller<Sleeper>) {
-    let sleepers = || {
-        Durable::<Sleeper>::new("sleepers")
-            .partitions(2)
-            .output(&copies())
-    };
+    let sleepers = || Durable::<Sleeper>::new("sleepers").partitions(2).output(&copies());
     let start = move |client: Client, config| async move {
         let clock = client.config().clock.clone();
         let actors = sleepers().service(&call, move |seconds, _| async move {
@@ -74,19 +70,13 @@ async fn host(simulation: &Simulation, name: &str, call: Sleep) -> (Process, Cal
         actors.configure(|_| config).start(&client).await
     };
     let config = Config::default().commit_interval(SECOND / 200);
-    let host = simulation
-        .site(name)
-        .start_with(config, start)
-        .await
-        .unwrap();
+    let host = simulation.site(name).start_with(config, start).await.unwrap();
     (host, sleepers().connect(&simulation.client).await.unwrap())
 }
 
 async fn until_started(simulation: &Simulation, count: usize) {
     let have_started = || async { STARTS.with_borrow(Vec::len) >= count };
-    simulation
-        .until("the attempts have started", have_started)
-        .await;
+    simulation.until("the attempts have started", have_started).await;
 }
 
 #[test]
@@ -116,11 +106,7 @@ fn a_move_and_a_stop_wait_ten_seconds_for_attempts_and_interrupt_none() {
         let (third, _) = host(&simulation, "third", SLEEP).await;
         until_started(&simulation, 1).await;
         let tasks = third.application.status().tasks;
-        assert!(
-            tasks
-                .values()
-                .all(|task| task.counters.interrupted_attempts == 0)
-        );
+        assert!(tasks.values().all(|task| task.counters.interrupted_attempts == 0));
     });
 }
 
@@ -139,10 +125,7 @@ fn an_attempt_continues_while_the_brokers_reject_records_and_is_dropped_when_it_
             actors.ask("a", Command::Print(6_000)).await.unwrap_err();
             simulation.clock.sleep(2 * SECOND).await;
         }
-        assert_eq!(
-            actors.ask("a", Command::Print(0)).await.unwrap(),
-            [false, true]
-        );
+        assert_eq!(actors.ask("a", Command::Print(0)).await.unwrap(), [false, true]);
         assert_eq!(STARTS.take().len(), 2);
     });
 }
@@ -167,9 +150,7 @@ fn a_call_that_is_cancelled_while_no_host_runs_is_not_attempted_again() {
             max_bytes: usize::MAX,
             ..Query::default()
         };
-        let listing = Box::pin(query.run(&simulation.client, "sleepers"))
-            .await
-            .unwrap();
+        let listing = Box::pin(query.run(&simulation.client, "sleepers")).await.unwrap();
         let request = listing.items[0].request("sleepers", Action::Cancel);
         let producer = simulation.client.producer(Default::default()).unwrap();
         producer.send(request).await.unwrap();
@@ -190,19 +171,11 @@ fn the_partitions_of_a_host_together_reach_and_keep_a_rate_limit() {
     simulate(1, 0, async |simulation| {
         let (_host, actors) = host(&simulation, "host", SLEEP.rate_limit(10, SECOND)).await;
         for key in 0..41 {
-            actors
-                .tell(key.to_string(), Command::Sleep(0))
-                .await
-                .unwrap();
+            actors.tell(key.to_string(), Command::Sleep(0)).await.unwrap();
         }
         until_started(&simulation, 41).await;
         let starts = STARTS.take();
-        assert!(
-            starts
-                .windows(2)
-                .all(|pair| (pair[1] - pair[0]).as_millis() >= 99),
-            "{starts:?}"
-        );
+        assert!(starts.windows(2).all(|pair| (pair[1] - pair[0]).as_millis() >= 99), "{starts:?}");
         assert!((starts[40] - starts[0]).as_millis() < 4_400, "{starts:?}");
     });
 }

@@ -40,12 +40,7 @@ impl Run {
             .checkpoint_interval(SECOND)
             .maintenance_interval(3 * SECOND)
             .memory_bytes(1 << 20);
-        let mut run = Self {
-            simulation,
-            workload,
-            processes: Vec::new(),
-            config,
-        };
+        let mut run = Self { simulation, workload, processes: Vec::new(), config };
         for number in 0..instances {
             let mut site = run.simulation.site(&format!("i{number}"));
             site.tamper = tamper;
@@ -75,27 +70,21 @@ impl Run {
         let simulation = &mut self.simulation;
         let end = simulation.clock.monotonic()
             + Duration::from_millis(least_ms + simulation.rng.below(most_ms - least_ms + 1));
-        while let Some(left) = end
-            .checked_sub(simulation.clock.monotonic())
-            .filter(|left| !left.is_zero())
+        while let Some(left) =
+            end.checked_sub(simulation.clock.monotonic()).filter(|left| !left.is_zero())
         {
             if self.workload == Workload::WordCount {
                 simulation.send_lines(3).await;
             }
-            simulation
-                .clock
-                .sleep(left.min(Duration::from_millis(150)))
-                .await;
+            simulation.clock.sleep(left.min(Duration::from_millis(150))).await;
         }
     }
 
     /// One fault, which has ended when this returns.
     pub(super) async fn fault(&mut self, kind: u64) {
         let (rng, cluster) = (self.simulation.rng.clone(), self.simulation.cluster.clone());
-        let (victim, node) = (
-            rng.below(self.processes.len() as u64) as usize,
-            1 + rng.below(3) as i32,
-        );
+        let (victim, node) =
+            (rng.below(self.processes.len() as u64) as usize, 1 + rng.below(3) as i32);
         match kind {
             0..=2 => {
                 let mut site = self.processes.remove(victim).kill();
@@ -140,38 +129,23 @@ impl Run {
     /// Checks the results, and that the instances' stores have them too. Returns a summary of the history.
     async fn check(&self) -> Result<Vec<(u64, u64, u64)>, String> {
         self.simulation.check().await?;
-        let running = || {
-            self.processes
-                .iter()
-                .map(|process| process.tasks_in(Phase::Running))
-                .sum::<usize>()
-        };
-        self.simulation
-            .until("all tasks run", || async { running() == 4 })
-            .await;
+        let running =
+            || self.processes.iter().map(|process| process.tasks_in(Phase::Running)).sum::<usize>();
+        self.simulation.until("all tasks run", || async { running() == 4 }).await;
         for (word, count) in self.simulation.expected_counts() {
             let has_count = || async {
                 let mut found = Vec::new();
                 for process in &self.processes {
-                    let store = process
-                        .application
-                        .key_value_store::<String, i64>("counts")
-                        .unwrap();
+                    let store =
+                        process.application.key_value_store::<String, i64>("counts").unwrap();
                     found.extend(store.get(word.clone()).await.unwrap().here());
                 }
                 found == [Some(count)]
             };
-            self.simulation
-                .until("one store has the count", has_count)
-                .await;
+            self.simulation.until("one store has the count", has_count).await;
         }
-        let statuses = self
-            .processes
-            .iter()
-            .map(|process| process.application.status());
-        Ok(statuses
-            .map(|status| (status.rebalances, status.commits, status.processed()))
-            .collect())
+        let statuses = self.processes.iter().map(|process| process.application.status());
+        Ok(statuses.map(|status| (status.rebalances, status.commits, status.processed())).collect())
     }
 }
 
@@ -203,21 +177,14 @@ fn no_seed_loses_or_repeats_a_result() {
     let (faults, seeds) = seeds(3);
     for seed in seeds {
         println!("seed {seed}");
-        assert_eq!(
-            run_seed(seed, faults, |_| {}).map(drop),
-            Ok(()),
-            "seed {seed}"
-        );
+        assert_eq!(run_seed(seed, faults, |_| {}).map(drop), Ok(()), "seed {seed}");
     }
 }
 
 #[test]
 #[ignore = "slow"]
 fn the_same_seed_gives_the_same_history() {
-    assert_eq!(
-        run_seed(1, 4, |_| {}).unwrap(),
-        run_seed(1, 4, |_| {}).unwrap()
-    );
+    assert_eq!(run_seed(1, 4, |_| {}).unwrap(), run_seed(1, 4, |_| {}).unwrap());
 }
 
 /// An instance loses its group and continues to work while the other one takes its tasks.
@@ -239,19 +206,11 @@ fn a_zombie_commits_nothing() {
 fn a_commit_without_the_group_generation_is_found() {
     let outcome = run_zombie(|request| {
         if let Some(commit) = request.body.downcast_mut::<TxnOffsetCommitRequest>() {
-            (
-                commit.generation_id_or_member_epoch,
-                commit.group_instance_id,
-            ) = (-1, None);
+            (commit.generation_id_or_member_epoch, commit.group_instance_id) = (-1, None);
             commit.member_id.clear();
         }
     });
-    assert!(
-        outcome
-            .as_ref()
-            .is_err_and(|error| error.starts_with("wrong result")),
-        "{outcome:?}"
-    );
+    assert!(outcome.as_ref().is_err_and(|error| error.starts_with("wrong result")), "{outcome:?}");
 }
 
 #[test]

@@ -35,9 +35,7 @@ impl Migration {
         drop(self.copier);
         self.pair.source.kill(1);
         simulation.cluster = self.pair.target;
-        simulation.client = Client::with_config(observer(&simulation.cluster))
-            .await
-            .unwrap();
+        simulation.client = Client::with_config(observer(&simulation.cluster)).await.unwrap();
         simulation.producer = simulation.client.producer(Default::default()).unwrap();
         let mut site = simulation.site("moved");
         site.disk = old.disk;

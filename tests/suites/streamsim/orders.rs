@@ -76,25 +76,19 @@ fn shop(name: &str) -> Durable<Shop> {
 pub async fn start_host(site: &Site, config: Config) -> Result<Process, Error> {
     let start = |client, config| async move {
         let orders =
-            shop("shop")
-                .asks(&RESERVE, &shop("shop"))
-                .service(&CHARGE, async |order, attempt| {
-                    CHARGES.with_borrow_mut(|charges| {
-                        charges
-                            .entry(order)
-                            .or_default()
-                            .insert(attempt.idempotency_key)
-                    });
-                    match attempt.number {
-                        1 => Err("the response was lost".into()),
-                        2 => std::future::pending().await,
-                        _ => Ok(()),
-                    }
+            shop("shop").asks(&RESERVE, &shop("shop")).service(&CHARGE, async |order, attempt| {
+                CHARGES.with_borrow_mut(|charges| {
+                    charges.entry(order).or_default().insert(attempt.idempotency_key)
                 });
+                match attempt.number {
+                    1 => Err("the response was lost".into()),
+                    2 => std::future::pending().await,
+                    _ => Ok(()),
+                }
+            });
         orders.configure(|_| config).start(&client).await
     };
-    site.start_with(config.commit_interval(SECOND / 200), start)
-        .await
+    site.start_with(config.commit_interval(SECOND / 200), start).await
 }
 
 #[test]
@@ -121,10 +115,7 @@ fn no_seed_loses_or_repeats_a_reservation_or_a_charge() {
                 simulation.read("copies").await.len() >= expected.len()
             };
             simulation.until("all orders have ended", have_ended).await;
-            assert_eq!(
-                orders.ask("stock", Command::Reserve(0)).await,
-                Ok(expected.len() as u32)
-            );
+            assert_eq!(orders.ask("stock", Command::Reserve(0)).await, Ok(expected.len() as u32));
             let records = simulation.read("copies").await.into_iter();
             let mut ended = Vec::from_iter(
                 records.map(|one| (text(one.key.as_ref()), text(one.value.as_ref()))),
@@ -133,10 +124,7 @@ fn no_seed_loses_or_repeats_a_reservation_or_a_charge() {
             expected.sort();
             assert_eq!(ended, expected);
             let keys = Vec::from_iter(CHARGES.take().into_values().flatten());
-            assert_eq!(
-                (keys.len(), BTreeSet::from_iter(&keys).len()),
-                (ended.len(), ended.len())
-            );
+            assert_eq!((keys.len(), BTreeSet::from_iter(&keys).len()), (ended.len(), ended.len()));
         });
     }
 }
@@ -148,47 +136,24 @@ fn records_that_the_brokers_reject_fail_only_their_commands() {
         let host = start_host(&site, Config::default()).await.unwrap();
         let actors = shop("shop").connect(client).await.unwrap();
         let limit = ConfigChange::Set("max.message.bytes".into(), "5000".into());
-        client
-            .admin()
-            .alter_topic_configs("copies", &[limit])
-            .await
-            .unwrap();
+        client.admin().alter_topic_configs("copies", &[limit]).await.unwrap();
         let is_large = |number| number % 33 == 7;
-        let print = |number| {
-            actors.ask(
-                "ann",
-                Command::Print(if is_large(number) { 6_000 } else { 100 }),
-            )
-        };
+        let print =
+            |number| actors.ask("ann", Command::Print(if is_large(number) { 6_000 } else { 100 }));
         let replies = futures_util::future::join_all((0..100).map(print)).await;
         for (number, reply) in replies.iter().enumerate() {
             let is_rejected = matches!(reply, Err(AskError::Failed(reason)) if reason.contains("MESSAGE_TOO_LARGE"));
             assert!(
-                if is_large(number) {
-                    is_rejected
-                } else {
-                    reply.is_ok()
-                },
+                if is_large(number) { is_rejected } else { reply.is_ok() },
                 "{number}: {reply:?}"
             );
         }
         assert_eq!(actors.ask("ann", Command::Reserve(0)).await, Ok(97));
         assert_eq!(simulation.read("copies").await.len(), 97);
         let tasks = host.application.status().tasks;
-        let problem = tasks
-            .values()
-            .flat_map(|task| &task.problems)
-            .next()
-            .unwrap();
-        assert_eq!(
-            (problem.kind, &*problem.key),
-            (ProblemKind::Rejected, "ann")
-        );
-        assert!(
-            host.application
-                .metrics()
-                .contains(r#"kind="rejected",key="ann"} 1"#)
-        );
+        let problem = tasks.values().flat_map(|task| &task.problems).next().unwrap();
+        assert_eq!((problem.kind, &*problem.key), (ProblemKind::Rejected, "ann"));
+        assert!(host.application.metrics().contains(r#"kind="rejected",key="ann"} 1"#));
     });
 }
 
@@ -198,18 +163,10 @@ fn two_types_that_send_to_each_other_start_in_any_order() {
         let (client, mut hosts) = (&simulation.client, Vec::new());
         // Neither side knows the other's number of partitions.
         for (name, partitions, other) in [("a", 1, "b"), ("b", 3, "a")] {
-            let actors = shop(name)
-                .partitions(partitions)
-                .output(&shop(other).commands());
+            let actors = shop(name).partitions(partitions).output(&shop(other).commands());
             let start =
                 |client, config| async move { actors.configure(|_| config).start(&client).await };
-            hosts.push(
-                simulation
-                    .site(name)
-                    .start_with(Config::default(), start)
-                    .await
-                    .unwrap(),
-            );
+            hosts.push(simulation.site(name).start_with(Config::default(), start).await.unwrap());
         }
         for name in ["a", "b"] {
             let actors = shop(name).connect(client).await.unwrap();

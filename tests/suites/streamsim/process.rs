@@ -38,9 +38,10 @@ impl Site {
     }
 
     pub async fn start(&self, topology: &Topology, config: Config) -> Result<Process, Error> {
-        self.start_with(config, |client, config| async move {
-            topology.start(&client, config).await
-        })
+        self.start_with(
+            config,
+            |client, config| async move { topology.start(&client, config).await },
+        )
         .await
     }
 
@@ -52,10 +53,7 @@ impl Site {
         let (sender, mode) = watch::channel(Mode::Up);
         let machine = Machine {
             is_control: |_, api| {
-                matches!(
-                    api,
-                    ApiKey::Heartbeat | ApiKey::JoinGroup | ApiKey::SyncGroup
-                )
+                matches!(api, ApiKey::Heartbeat | ApiKey::JoinGroup | ApiKey::SyncGroup)
             },
             tamper: self.tamper,
             ..Machine::new(&self.name, &self.cluster, mode)
@@ -70,11 +68,7 @@ impl Site {
         };
         let config = config.state_dir("/state").address(&self.name).seams(seams);
         let application = Box::pin(start(client, config)).await?;
-        Ok(Process {
-            site: self.clone(),
-            application,
-            mode: sender,
-        })
+        Ok(Process { site: self.clone(), application, mode: sender })
     }
 }
 
@@ -89,12 +83,7 @@ impl Process {
 
     /// The changelog offsets that its tasks have read.
     pub fn restored(&self) -> u64 {
-        self.application
-            .status()
-            .tasks
-            .values()
-            .map(|task| task.restored)
-            .sum()
+        self.application.status().tasks.values().map(|task| task.restored).sum()
     }
 
     /// As `kill -9`. The site gets a copy of the disk, which what is left of the process cannot change.

@@ -53,15 +53,11 @@ impl DurableActor for Order {
 }
 
 fn orders() -> Durable<Order> {
-    Durable::new("orders")
-        .partitions(1)
-        .service(&CHARGE, async |(), _| Ok(()))
+    Durable::new("orders").partitions(1).service(&CHARGE, async |(), _| Ok(()))
 }
 
 async fn start_host(site: Site) -> Process {
-    let config = Config::default()
-        .session_timeout(SECOND)
-        .commit_interval(SECOND / 200);
+    let config = Config::default().session_timeout(SECOND).commit_interval(SECOND / 200);
     let start = |client, config| async move { orders().configure(|_| config).start(&client).await };
     site.start_with(config, start).await.unwrap()
 }
@@ -70,26 +66,15 @@ async fn start_host(site: Site) -> Process {
 fn one_ask_gets_its_receipt_through_ten_kills_and_so_does_a_caller_that_reconnects() {
     simulate(1, 0, async |simulation| {
         let mut host = start_host(simulation.site("host")).await;
-        let caller = orders()
-            .connect(&simulation.client)
-            .await
-            .unwrap()
-            .with_timeout(HOUR);
+        let caller = orders().connect(&simulation.client).await.unwrap().with_timeout(HOUR);
         let kills = async {
             for number in 0..KILLS {
                 simulation.until_running(&host, 1).await;
                 caller.tell("a", Command::Pay(number)).await.unwrap();
-                simulation
-                    .clock
-                    .sleep(Duration::from_millis(simulation.rng.below(200)))
-                    .await;
+                simulation.clock.sleep(Duration::from_millis(simulation.rng.below(200))).await;
                 host = start_host(host.kill()).await;
             }
-            let other = orders()
-                .connect(&simulation.client)
-                .await
-                .unwrap()
-                .with_timeout(HOUR);
+            let other = orders().connect(&simulation.client).await.unwrap().with_timeout(HOUR);
             let (receipt, paid) = futures_util::future::join(
                 other.ask_with_id("place", "a", Command::Place),
                 other.tell("a", Command::Pay(KILLS)),
@@ -100,9 +85,6 @@ fn one_ask_gets_its_receipt_through_ten_kills_and_so_does_a_caller_that_reconnec
         };
         let place = || caller.ask_with_id("place", "a", Command::Place);
         let (first, (second, _host)) = futures_util::future::join(place(), Box::pin(kills)).await;
-        assert_eq!(
-            [first, second, place().await].map(Result::unwrap),
-            [(1, KILLS + 1); 3]
-        );
+        assert_eq!([first, second, place().await].map(Result::unwrap), [(1, KILLS + 1); 3]);
     });
 }

@@ -49,10 +49,7 @@ struct Order<I> {
 
 impl<I> Default for Order<I> {
     fn default() -> Self {
-        Self {
-            stage: Stage::Empty,
-            results: 0,
-        }
+        Self { stage: Stage::Empty, results: 0 }
     }
 }
 
@@ -135,28 +132,14 @@ impl Run {
         let attempts = Arc::clone(&self.attempts);
         let actors = Order::<I>::actors().asks(&Order::ASK, &Order::<I>::actors());
         let actors = actors.service(&Order::CHARGE, move |(name, item), attempt| {
-            attempts
-                .lock()
-                .unwrap()
-                .push((attempt.idempotency_key, name, json!(item)));
+            attempts.lock().unwrap().push((attempt.idempotency_key, name, json!(item)));
             let is_lost = attempt.number < 3 && Ambient::current().rng.below(2) == 0;
-            std::future::ready(if is_lost {
-                Err("the response was lost".into())
-            } else {
-                Ok(())
-            })
+            std::future::ready(if is_lost { Err("the response was lost".into()) } else { Ok(()) })
         });
-        let config = Config::default()
-            .session_timeout(2 * SECOND)
-            .commit_interval(SECOND / 20);
+        let config = Config::default().session_timeout(2 * SECOND).commit_interval(SECOND / 20);
         let start =
             |client, config| async move { actors.configure(|_| config).start(&client).await };
-        let host = self
-            .simulation
-            .site("host")
-            .start_with(config, start)
-            .await
-            .unwrap();
+        let host = self.simulation.site("host").start_with(config, start).await.unwrap();
         self.simulation.until_running(&host, 2).await;
         self.host = Some(host);
     }
@@ -171,9 +154,7 @@ impl Run {
     }
 
     async fn connect(&mut self) {
-        let client = Client::with_config(observer(&self.simulation.cluster))
-            .await
-            .unwrap();
+        let client = Client::with_config(observer(&self.simulation.cluster)).await.unwrap();
         self.caller = Some(Order::actors().connect(&client).await.unwrap());
         self.simulation.client = client;
     }
@@ -183,14 +164,8 @@ impl Run {
         if order.is_multiple_of(2) {
             caller = caller.with_header("request-id", "place");
         }
-        let item = Item {
-            order,
-            currency: "JPY".into(),
-        };
-        caller
-            .tell(order.to_string(), Command::Place(item))
-            .await
-            .unwrap();
+        let item = Item { order, currency: "JPY".into() };
+        caller.tell(order.to_string(), Command::Place(item)).await.unwrap();
         self.orders.push(order);
     }
 
@@ -253,10 +228,8 @@ impl Run {
     async fn fail_over(&mut self) {
         self.end_host(false).await;
         self.work(1).await;
-        let (source, target) = (
-            self.simulation.cluster.clone(),
-            self.simulation.builder.clone().start().await,
-        );
+        let (source, target) =
+            (self.simulation.cluster.clone(), self.simulation.builder.clone().start().await);
         let pair = Pair { source, target };
         let copier = pair.copier(MirrorConfig::default());
         let is_copied = || async {
@@ -264,8 +237,7 @@ impl Run {
             let first = client.committed(1, "orders", "orders-commands", 0).await;
             first.is_ok_and(|offset| offset >= 0)
         };
-        pair.until("the offsets are copied, after all records", is_copied)
-            .await;
+        pair.until("the offsets are copied, after all records", is_copied).await;
         drop(copier);
         let lost = self.lose_cluster().await;
         pair.hand_over(HandOver::Failover).await;
@@ -278,50 +250,29 @@ impl Run {
         let mut broken = BTreeSet::new();
         let mut require = |holds: bool, rule| broken.extend((!holds).then_some(rule));
         for order in &self.orders {
-            let show = || {
-                self.caller
-                    .as_ref()
-                    .unwrap()
-                    .ask(order.to_string(), Command::Show)
-            };
+            let show = || self.caller.as_ref().unwrap().ask(order.to_string(), Command::Show);
             let has_ended = || async {
                 let has_ended =
                     show().await.unwrap()["results"].as_u64() >= Some(CHARGES.len() as u64);
-                self.simulation
-                    .clock
-                    .sleep(SECOND * u32::from(!has_ended))
-                    .await;
+                self.simulation.clock.sleep(SECOND * u32::from(!has_ended)).await;
                 has_ended
             };
-            self.simulation
-                .until("the order has ended", has_ended)
-                .await;
+            self.simulation.until("the order has ended", has_ended).await;
             let state = show().await.unwrap();
             require(state["results"] == CHARGES.len(), "a result arrived twice");
-            require(
-                state["stage"]["Paid"]["currency"] == "JPY",
-                "a state lost a field",
-            );
+            require(state["stage"]["Paid"]["currency"] == "JPY", "a state lost a field");
         }
         let (mut keys, mut charges) = (BTreeMap::new(), BTreeMap::new());
         let attempts = self.attempts.lock().unwrap();
         for (key, name, item) in attempts.iter() {
             let charge = (item["order"].as_u64().unwrap() as u32, &**name);
             require(item["currency"] == "JPY", "a charge lost a field");
-            require(
-                *keys.entry(charge).or_insert(key) == key,
-                "a charge has two keys",
-            );
-            require(
-                *charges.entry(key).or_insert(charge) == charge,
-                "two charges share a key",
-            );
+            require(*keys.entry(charge).or_insert(key) == key, "a charge has two keys");
+            require(*charges.entry(key).or_insert(charge) == charge, "two charges share a key");
         }
         for order in &self.orders {
             require(
-                CHARGES
-                    .iter()
-                    .all(|name| keys.contains_key(&(*order, *name))),
+                CHARGES.iter().all(|name| keys.contains_key(&(*order, *name))),
                 "a charge is missing",
             );
         }
@@ -372,11 +323,7 @@ impl<I: Stored + Default> Shelf<I> {
             .asks(&Self::ASK, &Durable::<Self>::new("catalog"));
         let start =
             |client, config| async move { actors.configure(|_| config).start(&client).await };
-        simulation
-            .site(name)
-            .start_with(Config::default(), start)
-            .await
-            .unwrap()
+        simulation.site(name).start_with(Config::default(), start).await.unwrap()
     }
 }
 
@@ -398,15 +345,11 @@ fn an_old_host_does_not_take_the_reply_of_an_actor_without_its_new_field() {
     simulate(1, 0, async |simulation| {
         let _catalog = Shelf::<Item>::start(&simulation, "catalog").await;
         let shop = Shelf::<OldItem>::start(&simulation, "shop").await;
-        let caller = Durable::<Shelf<OldItem>>::new("shop")
-            .connect(&simulation.client)
-            .await
-            .unwrap();
+        let caller =
+            Durable::<Shelf<OldItem>>::new("shop").connect(&simulation.client).await.unwrap();
         caller.tell("a", true).await.unwrap();
         let names_field =
             || async { format!("{:?}", shop.application.status()).contains("/ok/currency") };
-        simulation
-            .until("the attempt has failed", names_field)
-            .await;
+        simulation.until("the attempt has failed", names_field).await;
     });
 }

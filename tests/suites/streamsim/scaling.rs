@@ -32,25 +32,15 @@ fn a_new_instance_warms_up_and_takes_half_while_the_other_tasks_keep_running() {
         simulation.check().await.unwrap();
         let second = simulation.start("b", config).await;
         simulation
-            .until("a copy warms up", || async {
-                second.tasks_in(Phase::Standby) == 1
-            })
+            .until("a copy warms up", || async { second.tasks_in(Phase::Standby) == 1 })
             .await;
         let has_moved = || async {
             assert!(first.tasks_in(Phase::Running) >= 2);
             second.tasks_in(Phase::Running) == 2
         };
-        assert!(
-            simulation
-                .until("half of the tasks have moved", has_moved)
-                .await
-                < 4 * SECOND
-        );
+        assert!(simulation.until("half of the tasks have moved", has_moved).await < 4 * SECOND);
 
-        let store = first
-            .application
-            .key_value_store::<String, i64>("counts")
-            .unwrap();
+        let store = first.application.key_value_store::<String, i64>("counts").unwrap();
         let mut elsewhere = 0;
         for (word, count) in simulation.expected_counts() {
             match store.get(word).await.unwrap() {
@@ -73,24 +63,17 @@ fn a_new_instance_warms_up_and_takes_half_while_the_other_tasks_keep_running() {
 fn a_standby_serves_stale_reads_and_takes_over_within_seven_seconds() {
     simulate(1, 0, async |mut simulation| {
         let config = Config::default().standbys(1);
-        let (first, second) = (
-            simulation.start("a", config.clone()).await,
-            simulation.start("b", config).await,
-        );
+        let (first, second) =
+            (simulation.start("a", config.clone()).await, simulation.start("b", config).await);
         simulation.until_running(&second, 2).await;
         simulation.send_lines(50).await;
         simulation.check().await.unwrap();
-        let store = second
-            .application
-            .key_value_store::<String, i64>("counts")
-            .unwrap()
-            .allow_stale();
+        let store =
+            second.application.key_value_store::<String, i64>("counts").unwrap().allow_stale();
         for (word, count) in simulation.expected_counts() {
             let has_count =
                 || async { store.get(word.clone()).await.unwrap().here() == Some(Some(count)) };
-            simulation
-                .until("the active task or the standby has the count", has_count)
-                .await;
+            simulation.until("the active task or the standby has the count", has_count).await;
         }
         let restored = second.restored();
         first.kill();
@@ -114,9 +97,7 @@ fn at_least_once_loses_nothing_across_a_crash() {
         let expected = simulation.expected_counts();
         let has_all = || async {
             let counts = simulation.counts().await;
-            expected
-                .iter()
-                .all(|(word, count)| counts.get(word) >= Some(count))
+            expected.iter().all(|(word, count)| counts.get(word) >= Some(count))
         };
         simulation.until("every word is counted", has_all).await;
     });

@@ -11,10 +11,7 @@ use super::{SECOND, Simulation, lines, simulate};
 
 fn counts_by_second() -> Topology {
     let plan = Plan::new("app");
-    plan.stream(&lines())
-        .group_by_key()
-        .windowed(Tumbling::of(SECOND))
-        .count("seconds");
+    plan.stream(&lines()).group_by_key().windowed(Tumbling::of(SECOND)).count("seconds");
     plan.build().unwrap()
 }
 
@@ -25,10 +22,8 @@ async fn until_windows(simulation: &Simulation, process: &Process, expected: &[(
     let are_there = || async {
         let found = store.fetch_all(0, 0..i64::MAX, 100).await.unwrap().here();
         found.is_some_and(|found| {
-            let windows: Vec<_> = found
-                .into_iter()
-                .map(|(window, count)| (window.start, count))
-                .collect();
+            let windows: Vec<_> =
+                found.into_iter().map(|(window, count)| (window.start, count)).collect();
             windows == expected
         })
     };
@@ -37,11 +32,7 @@ async fn until_windows(simulation: &Simulation, process: &Process, expected: &[(
 
 async fn send(simulation: &Simulation, time: i64) {
     let record = Record::to("lines").partition(0).key("k").value("v");
-    simulation
-        .producer
-        .send(record.timestamp_ms(time))
-        .await
-        .unwrap();
+    simulation.producer.send(record.timestamp_ms(time)).await.unwrap();
 }
 
 #[test]
@@ -95,15 +86,9 @@ fn windows_after_a_repartition_wait_for_a_lagging_task_but_not_for_an_idle_one()
     for hops in [1, 2] {
         simulate(1, 0, async move |simulation| {
             let send = async |partition: i32, second: i64, line: &'static str| {
-                let record = Record::to("lines")
-                    .partition(partition)
-                    .key(second.to_string())
-                    .value(line);
-                simulation
-                    .producer
-                    .send(record.timestamp_ms(second * 1000))
-                    .await
-                    .unwrap();
+                let record =
+                    Record::to("lines").partition(partition).key(second.to_string()).value(line);
+                simulation.producer.send(record.timestamp_ms(second * 1000)).await.unwrap();
             };
             let expect = async |expected: &[i64]| {
                 simulation
@@ -111,18 +96,11 @@ fn windows_after_a_repartition_wait_for_a_lagging_task_but_not_for_an_idle_one()
                         simulation.counts().await.len() >= expected.len()
                     })
                     .await;
-                assert_eq!(
-                    Vec::from_iter(simulation.counts().await.into_values()),
-                    expected
-                );
+                assert_eq!(Vec::from_iter(simulation.counts().await.into_values()), expected);
             };
             let is_open = Arc::new(AtomicBool::new(false));
             let topology = regrouped(hops, Arc::clone(&is_open));
-            let first = simulation
-                .site("a")
-                .start(&topology, Config::default())
-                .await
-                .unwrap();
+            let first = simulation.site("a").start(&topology, Config::default()).await.unwrap();
             for second in 1..=2 {
                 send(1, second, "").await;
             }
@@ -132,9 +110,7 @@ fn windows_after_a_repartition_wait_for_a_lagging_task_but_not_for_an_idle_one()
                 send(0, second, "").await;
             }
             simulation
-                .until("a task has stopped", || async {
-                    first.tasks_in(Phase::Failed) == 1
-                })
+                .until("a task has stopped", || async { first.tasks_in(Phase::Failed) == 1 })
                 .await;
             simulation.clock.sleep(2 * SECOND).await;
             expect(&[1]).await;

@@ -73,23 +73,15 @@ async fn strike(cluster: &TestCluster, bank: &Bank, round: usize) {
 fn money_moves_whole_or_not_at_all_whoever_fails() {
     threads(async {
         let cluster = ClusterBuilder::new(3)
-            .set(
-                "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-                "200",
-            )
+            .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200")
             .start()
             .await;
-        let (bank, closed) = (
-            Bank::open(&cluster, "bank", ACCOUNTS).await,
-            Arc::new(AtomicBool::new(false)),
-        );
+        let (bank, closed) =
+            (Bank::open(&cluster, "bank", ACCOUNTS).await, Arc::new(AtomicBool::new(false)));
         let clerks: Vec<_> = (0..CLERKS)
             .map(|number| {
                 let protocol = [Protocol::Second, Protocol::Classic][number % 2];
-                spawn(work(
-                    bank.clerk(&clerk_id(number), protocol),
-                    closed.clone(),
-                ))
+                spawn(work(bank.clerk(&clerk_id(number), protocol), closed.clone()))
             })
             .collect();
         for round in 0..rounds() {

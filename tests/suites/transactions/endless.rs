@@ -13,10 +13,8 @@ const NODE: NodeId = 1;
 const ROUNDS: i64 = 3;
 /// Transactions of a round. They write more than 15 kB to either log.
 const TRANSACTIONS: i64 = 60;
-const SETTINGS: [(&str, &str); 2] = [
-    ("cleanup.policy", "compact"),
-    ("internal.segment.bytes", "2000"),
-];
+const SETTINGS: [(&str, &str); 2] =
+    [("cleanup.policy", "compact"), ("internal.segment.bytes", "2000")];
 /// What is left of any number of rounds: the active segment, which is never compacted, and the markers of
 /// one round, which the next compaction drops.
 const LEFT_BYTES: u64 = 10_000;

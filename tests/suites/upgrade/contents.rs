@@ -30,10 +30,7 @@ pub async fn read_partition(
         let found = admin.list_offsets(&wanted, isolation).await.unwrap();
         found[&partition].as_ref().unwrap().offset
     };
-    let (start, end) = (
-        offset(OffsetSpec::Earliest).await,
-        offset(OffsetSpec::Latest).await,
-    );
+    let (start, end) = (offset(OffsetSpec::Earliest).await, offset(OffsetSpec::Latest).await);
     let mut consumer = client.consumer(ConsumerConfig {
         isolation,
         check_crcs: true,
@@ -56,16 +53,10 @@ fn record_line(record: &ConsumedRecord) -> String {
         None => "null".to_owned(),
     };
     let (key, value) = (text(record.key.as_deref()), text(record.value.as_deref()));
-    let mut line = format!(
-        "offset {} time {} key {key} value {value}",
-        record.offset, record.timestamp_ms
-    );
+    let mut line =
+        format!("offset {} time {} key {key} value {value}", record.offset, record.timestamp_ms);
     for header in &record.headers {
-        line += &format!(
-            " header {}={}",
-            text(Some(&header.key)),
-            text(header.value.as_deref())
-        );
+        line += &format!(" header {}={}", text(Some(&header.key)), text(header.value.as_deref()));
     }
     line
 }
@@ -82,10 +73,7 @@ pub async fn describe(client: &Client) -> Vec<String> {
     assert!(deleted.is_err(), "a deleted topic exists");
     for group in GROUPS {
         for (partition, committed) in admin.group_offsets(group).await.unwrap() {
-            lines.push(format!(
-                "group {group} {partition} offset {}",
-                committed.offset
-            ));
+            lines.push(format!("group {group} {partition} offset {}", committed.offset));
         }
     }
     let mut quotas = admin.client_quotas().await.unwrap();
@@ -98,22 +86,12 @@ pub async fn describe(client: &Client) -> Vec<String> {
 
 async fn describe_topic(client: &Client, name: &str, lines: &mut Vec<String>) {
     let admin = client.admin();
-    let topic = admin
-        .describe_topics(&[name])
-        .await
-        .unwrap()
-        .remove(0)
-        .1
-        .unwrap();
+    let topic = admin.describe_topics(&[name]).await.unwrap().remove(0).1.unwrap();
     lines.push(format!("topic {name} id {}", topic.id));
     let mut configs = admin.topic_configs(name).await.unwrap();
     configs.sort_by(|one, other| one.name.cmp(&other.name));
     for config in configs.into_iter().filter(|config| config.is_set) {
-        lines.push(format!(
-            "topic {name} config {}={}",
-            config.name,
-            config.value.unwrap()
-        ));
+        lines.push(format!("topic {name} config {}={}", config.name, config.value.unwrap()));
     }
     for partition in &topic.partitions {
         let index = partition.index;

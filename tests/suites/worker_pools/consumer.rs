@@ -33,27 +33,19 @@ pub(super) async fn an_expired_lock_fails_the_commit(queue: Queue) {
     let expired = receive(&mut consumer, &[(0, 1)]).await;
     let current = receive(&mut consumer, &[(0, 2)]).await;
     consumer.acknowledge(&expired[0], Accept);
-    assert_eq!(
-        consumer.commit().await.unwrap_err().code(),
-        Some(ErrorCode::InvalidRecordState)
-    );
+    assert_eq!(consumer.commit().await.unwrap_err().code(), Some(ErrorCode::InvalidRecordState));
     consumer.acknowledge(&current[0], Accept);
     consumer.commit().await.unwrap();
 }
 
 pub(super) async fn markers_and_aborted_records_are_skipped(queue: Queue) {
     queue.set("share.isolation.level", "read_committed").await;
-    let mut producer = queue
-        .client
-        .transactional_producer(TransactionalConfig::new("writer"))
-        .await
-        .unwrap();
+    let mut producer =
+        queue.client.transactional_producer(TransactionalConfig::new("writer")).await.unwrap();
     for commits in [true, false, true] {
         let transaction = producer.begin().await.unwrap();
-        let mut delivery = transaction
-            .enqueue(Record::to(queue.name.as_str()).value("job"))
-            .await
-            .unwrap();
+        let mut delivery =
+            transaction.enqueue(Record::to(queue.name.as_str()).value("job")).await.unwrap();
         delivery.wait().await.unwrap();
         match commits {
             true => transaction.commit().await.unwrap(),
@@ -73,27 +65,13 @@ pub(super) async fn markers_and_aborted_records_are_skipped(queue: Queue) {
 
 pub(super) async fn a_member_that_stops_polling_leaves_and_rejoins(queue: Queue) {
     queue.fill(2).await;
-    let mut consumer = queue
-        .client
-        .share_consumer(queue.config().max_processing_time(LOCK))
-        .unwrap();
+    let mut consumer =
+        queue.client.share_consumer(queue.config().max_processing_time(LOCK)).unwrap();
     let records = receive(&mut consumer, &[(0, 1)]).await;
     consumer.acknowledge(&records[0], Accept);
     let deadline = queue.clock.monotonic() + LIMIT;
-    while !queue
-        .client
-        .admin()
-        .group_status(&queue.name)
-        .await
-        .unwrap()
-        .group
-        .members
-        .is_empty()
-    {
-        assert!(
-            queue.clock.monotonic() < deadline,
-            "the member stays in its group"
-        );
+    while !queue.client.admin().group_status(&queue.name).await.unwrap().group.members.is_empty() {
+        assert!(queue.clock.monotonic() < deadline, "the member stays in its group");
         queue.clock.sleep(LOCK).await;
     }
     receive(&mut consumer, &[(1, 1)]).await;

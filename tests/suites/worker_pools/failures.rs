@@ -26,11 +26,7 @@ impl Queue {
     /// Starts a pool whose jobs fail while `is_down`.
     async fn pool(&self, is_down: &Arc<AtomicBool>, done: &Seen) -> Subscription {
         let (is_down, done) = (Arc::clone(is_down), done.clone());
-        let pool = self
-            .client
-            .worker_pool(self.config())
-            .timeout(LOCK)
-            .concurrency(4);
+        let pool = self.client.worker_pool(self.config()).timeout(LOCK).concurrency(4);
         let pool = pool.start_with_error(async move |number: i64| {
             if is_down.load(Ordering::Relaxed) {
                 return Err(std::io::Error::other("the database is down"));
@@ -106,37 +102,27 @@ fn jobs_that_fail_quickly_or_slowly_or_cannot_be_decoded_are_kept_and_leave_the_
             let pool = queue.client.worker_pool(queue.config()).concurrency(2);
             let handled = done.clone();
             // The numbers from 256 on are no `u8`.
-            let pool = pool
-                .backoff(SECOND / 10, SECOND)
-                .start_async(async move |number: u8| {
-                    match number {
-                        0..10 => clock.sleep(2 * SECOND).await,
-                        10..20 => {}
-                        _ => {
-                            handled.add(number.into());
-                            clock.sleep(SECOND / 10).await;
-                            return Ok(());
-                        }
+            let pool = pool.backoff(SECOND / 10, SECOND).start_async(async move |number: u8| {
+                match number {
+                    0..10 => clock.sleep(2 * SECOND).await,
+                    10..20 => {}
+                    _ => {
+                        handled.add(number.into());
+                        clock.sleep(SECOND / 10).await;
+                        return Ok(());
                     }
-                    Err("the receiver is down".into())
-                });
+                }
+                Err("the receiver is down".into())
+            });
             let pool = pool.await.unwrap();
             queue.until_seen(&done, 236, LIMIT).await;
             queue.clock.sleep(LIMIT / 2).await;
-            let status = queue
-                .client
-                .admin()
-                .group_status(&queue.name)
-                .await
-                .unwrap();
+            let status = queue.client.admin().group_status(&queue.name).await.unwrap();
             assert_eq!(status.share_lags.unwrap().into_values().sum::<u64>(), 64);
             // A job is not listed while it is back in the queue.
             let deadline = queue.clock.monotonic() + LIMIT;
             while !format!("{:?}", pool.blocked_records()).contains("cannot decode") {
-                assert!(
-                    queue.clock.monotonic() < deadline,
-                    "no undecodable job is listed"
-                );
+                assert!(queue.clock.monotonic() < deadline, "no undecodable job is listed");
                 queue.clock.sleep(SECOND / 10).await;
             }
         })
@@ -174,9 +160,8 @@ fn a_new_group_misses_no_job_after_the_start_even_if_its_topic_was_missing() {
             for (topic, partitions) in [("jobs", 3), ("missing", 1)] {
                 let done = Seen::default();
                 let handled = done.clone();
-                let pool = queue
-                    .client
-                    .worker_pool(QueueConfig::new(format!("new-{topic}"), [topic]));
+                let pool =
+                    queue.client.worker_pool(QueueConfig::new(format!("new-{topic}"), [topic]));
                 let pool = pool.start_async(async move |number: i64| {
                     handled.add(number);
                     Ok(())
@@ -188,9 +173,7 @@ fn a_new_group_misses_no_job_after_the_start_even_if_its_topic_was_missing() {
                 }
                 queue.until_seen(&done, partitions as usize, LIMIT).await;
             }
-            let invalid = queue
-                .client
-                .worker_pool(QueueConfig::new("g", ["no topic"]));
+            let invalid = queue.client.worker_pool(QueueConfig::new("g", ["no topic"]));
             let error = invalid.start(async |_: i64| Ok(())).await.unwrap_err();
             assert_eq!(error.code(), Some(ErrorCode::InvalidTopicException));
         })
@@ -211,26 +194,11 @@ async fn fail_jobs(
     topic: Option<&str>,
     retries: Option<u32>,
 ) -> (usize, Vec<ConsumedRecord>) {
-    let configs = [(
-        "errors.deadletterqueue.group.enable".to_owned(),
-        "true".to_owned(),
-    )];
-    let letters = NewTopic {
-        configs: configs.into(),
-        ..NewTopic::named("dlq.jobs")
-    };
-    queue
-        .client
-        .admin()
-        .create_topics(&[letters], false)
-        .await
-        .unwrap();
-    queue
-        .set("errors.deadletterqueue.topic.name", "dlq.jobs")
-        .await;
-    queue
-        .set("errors.deadletterqueue.copy.record.enable", "true")
-        .await;
+    let configs = [("errors.deadletterqueue.group.enable".to_owned(), "true".to_owned())];
+    let letters = NewTopic { configs: configs.into(), ..NewTopic::named("dlq.jobs") };
+    queue.client.admin().create_topics(&[letters], false).await.unwrap();
+    queue.set("errors.deadletterqueue.topic.name", "dlq.jobs").await;
+    queue.set("errors.deadletterqueue.copy.record.enable", "true").await;
     queue.fill(3).await;
     let mut pool = queue.client.worker_pool(queue.config());
     if let Some(topic) = topic {
@@ -254,10 +222,7 @@ async fn fail_jobs(
     pool.stop().await;
     let calls = seen.sorted();
     assert!(calls.ends_with(&[0, 1, 2]), "{calls:?}");
-    (
-        calls.len() - 2,
-        queue.read(topic.unwrap_or("dlq.jobs"), 2).await,
-    )
+    (calls.len() - 2, queue.read(topic.unwrap_or("dlq.jobs"), 2).await)
 }
 
 #[test]
@@ -265,13 +230,9 @@ fn the_pools_dead_letters_have_the_handlers_error() {
     simulate(1, |queue, _| {
         Box::pin(async move {
             let (attempts, letters) = fail_jobs(&queue, Some("dead"), None).await;
-            let messages = letters
-                .iter()
-                .map(|one| one.header("__consumer.errors.message").unwrap());
-            assert!(messages.eq([
-                "the receiver is down",
-                "the job is invalid: it has no address"
-            ]));
+            let messages =
+                letters.iter().map(|one| one.header("__consumer.errors.message").unwrap());
+            assert!(messages.eq(["the receiver is down", "the job is invalid: it has no address"]));
             assert_eq!(attempts, 4);
         })
     });
@@ -305,31 +266,20 @@ fn the_trace_context_reaches_the_span_the_outputs_and_the_dead_letter_of_pools_a
 {
     let log = Log::default();
     let writer = log.clone();
-    let subscriber = tracing_subscriber::fmt()
-        .with_ansi(false)
-        .with_writer(move || writer.clone());
+    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone());
     // With only one dispatcher, another test's thread can disable the span's callsite for the whole process.
     let _second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
     let _default = tracing::subscriber::set_default(subscriber.finish());
     simulate(1, |queue, _| {
         Box::pin(async move {
             let producer = queue.client.producer(Default::default()).unwrap();
-            let job = Record::to("jobs")
-                .value("job")
-                .header("traceparent", "00-a-b-01");
-            producer
-                .send(job.header("tracestate", "v=1").header("tenant", "ann"))
-                .await
-                .unwrap();
+            let job = Record::to("jobs").value("job").header("traceparent", "00-a-b-01");
+            producer.send(job.header("tracestate", "v=1").header("tenant", "ann")).await.unwrap();
             let handler = async move |job: ConsumedRecord| {
                 tracing::info!(tenant = ?job.header("tenant"), "in the handler");
                 producer.send(Record::to("out").value("copied")).await?;
                 producer
-                    .send(
-                        Record::to("out")
-                            .value("own")
-                            .header("traceparent", "00-c-d-01"),
-                    )
+                    .send(Record::to("out").value("own").header("traceparent", "00-c-d-01"))
                     .await?;
                 Err(Reject::because("it fails"))
             };
@@ -345,10 +295,7 @@ fn the_trace_context_reaches_the_span_the_outputs_and_the_dead_letter_of_pools_a
                     b"own" => [Some("00-c-d-01"), None, None],
                     _ => [Some("00-a-b-01"), Some("v=1"), Some("ann")],
                 };
-                assert_eq!(
-                    ["traceparent", "tracestate", "tenant"].map(header),
-                    expected
-                );
+                assert_eq!(["traceparent", "tracestate", "tenant"].map(header), expected);
             }
         })
     });

@@ -1,9 +1,6 @@
 //! Pools of functions and of ractor actors.
 
-#![allow(
-    clippy::disallowed_methods,
-    reason = "the actors of a test have no supervisor"
-)]
+#![allow(clippy::disallowed_methods, reason = "the actors of a test have no supervisor")]
 
 use std::time::Duration;
 
@@ -17,10 +14,7 @@ pub(super) async fn a_failing_handler_repeats_only_its_own_record(queue: Queue) 
     queue.fill(7).await;
     let seen = Seen::default();
     let calls = seen.clone();
-    let pool = queue
-        .client
-        .worker_pool(queue.config().max_processing_time(LOCK))
-        .concurrency(4);
+    let pool = queue.client.worker_pool(queue.config().max_processing_time(LOCK)).concurrency(4);
     let pool = pool.start(move |number: i64| {
         let is_first = calls.add(number);
         let count = calls.sorted().iter().filter(|one| **one == number).count();
@@ -38,10 +32,7 @@ pub(super) async fn a_failing_handler_repeats_only_its_own_record(queue: Queue) 
     let pool = pool.await.unwrap();
     queue.until_finished().await;
     pool.stop().await;
-    assert_eq!(
-        seen.sorted(),
-        [0, 1, 1, 2, 2, 3, 3, 4, 5, 5, 5, 5, 5, 5, 5, 6]
-    );
+    assert_eq!(seen.sorted(), [0, 1, 1, 2, 2, 3, 3, 4, 5, 5, 5, 5, 5, 5, 5, 6]);
 }
 
 /// Crashes at the first delivery of offset 1, and hangs at that of offset 2.
@@ -75,40 +66,28 @@ impl Actor for Fragile {
 pub(super) async fn a_crashed_or_hung_actor_repeats_only_its_own_record(queue: Queue) {
     queue.fill(8).await;
     let (workers, seen, removed) = (Workers::new(), Seen::default(), Seen::default());
-    let (actor, _) = Actor::spawn(None, Fragile(removed.clone()), ())
-        .await
-        .unwrap();
+    let (actor, _) = Actor::spawn(None, Fragile(removed.clone()), ()).await.unwrap();
     workers.remove(workers.add(actor));
-    let pool = queue
-        .client
-        .work(queue.config().max_processing_time(LOCK), &workers)
-        .unwrap();
+    let pool = queue.client.work(queue.config().max_processing_time(LOCK), &workers).unwrap();
     for _ in 0..3 {
         let (actor, _) = Actor::spawn(None, Fragile(seen.clone()), ()).await.unwrap();
         workers.add(actor);
     }
     queue.until_finished().await;
     pool.stop().await;
-    assert_eq!(
-        (seen.sorted(), removed.sorted()),
-        (vec![0, 1, 1, 2, 2, 3, 4, 5, 6, 7], vec![])
-    );
+    assert_eq!((seen.sorted(), removed.sorted()), (vec![0, 1, 1, 2, 2, 3, 4, 5, 6, 7], vec![]));
 }
 
 pub(super) async fn a_stop_finishes_the_acquired_records(queue: Queue) {
     queue.fill(200).await;
     let ((finished, mut numbers), clock) = (mpsc::unbounded_channel(), queue.clock.clone());
-    let pool = queue
-        .client
-        .worker_pool(queue.config())
-        .concurrency(4)
-        .start(move |number: i64| {
-            let (work, finished) = (clock.sleep(Duration::from_millis(20)), finished.clone());
-            async move {
-                work.await;
-                Ok(finished.send(number)?)
-            }
-        });
+    let pool = queue.client.worker_pool(queue.config()).concurrency(4).start(move |number: i64| {
+        let (work, finished) = (clock.sleep(Duration::from_millis(20)), finished.clone());
+        async move {
+            work.await;
+            Ok(finished.send(number)?)
+        }
+    });
     let pool = pool.await.unwrap();
     for _ in 0..20 {
         numbers.recv().await.unwrap();
@@ -123,19 +102,12 @@ pub(super) async fn a_record_that_kills_the_process_exhausts_no_other(queue: Que
     let (accepted, mut crashes, mut consumer) = (Seen::default(), 0, queue.consumer());
     while crashes < 5 || accepted.sorted().len() < 7 {
         let mut held = consumer.poll(LIMIT).await.unwrap();
-        assert!(
-            !held.is_empty(),
-            "{:?} after {crashes} crashes",
-            accepted.sorted()
-        );
+        assert!(!held.is_empty(), "{:?} after {crashes} crashes", accepted.sorted());
         for _ in 0..8 {
             held.extend(consumer.poll(Duration::from_millis(20)).await.unwrap());
         }
         if held.iter().any(|one| one.record.offset == 3) {
-            std::mem::replace(&mut consumer, queue.consumer())
-                .close()
-                .await
-                .unwrap();
+            std::mem::replace(&mut consumer, queue.consumer()).close().await.unwrap();
             crashes += 1;
             continue;
         }

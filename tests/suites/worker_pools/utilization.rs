@@ -13,11 +13,8 @@ async fn measure(queue: &Queue, jobs: usize, duration: fn(i64) -> Duration) -> (
     queue.fill(jobs as i64).await;
     let spans = Arc::new(Mutex::new(Vec::<(Duration, Duration)>::new()));
     let (clock, shared) = (queue.clock.clone(), spans.clone());
-    let pool = queue
-        .client
-        .worker_pool(queue.config())
-        .concurrency(WORKERS)
-        .start(move |number: i64| {
+    let pool =
+        queue.client.worker_pool(queue.config()).concurrency(WORKERS).start(move |number: i64| {
             let (clock, spans) = (clock.clone(), shared.clone());
             async move {
                 let start = clock.monotonic();
@@ -33,15 +30,10 @@ async fn measure(queue: &Queue, jobs: usize, duration: fn(i64) -> Duration) -> (
     assert_eq!(spans.len(), jobs);
     spans.sort_unstable();
     let (from, to) = (spans[jobs / 5].0, spans[jobs - 1].0);
-    let busy: Duration = spans
-        .iter()
-        .map(|&(start, end)| end.min(to).saturating_sub(start.max(from)))
-        .sum();
+    let busy: Duration =
+        spans.iter().map(|&(start, end)| end.min(to).saturating_sub(start.max(from))).sum();
     let seconds = (to - from).as_secs_f64();
-    (
-        100.0 * busy.as_secs_f64() / seconds / WORKERS as f64,
-        (jobs - jobs / 5) as f64 / seconds,
-    )
+    (100.0 * busy.as_secs_f64() / seconds / WORKERS as f64, (jobs - jobs / 5) as f64 / seconds)
 }
 
 #[test]
@@ -51,17 +43,10 @@ fn one_busy_partition_among_idle_brokers_keeps_the_workers_busy_while_a_job_outl
             // More jobs follow the long one than the partition has locks.
             queue.set("share.partition.max.record.locks", "500").await;
             let duration = |number: i64| {
-                if number == 0 {
-                    LOCK * 2
-                } else {
-                    Duration::from_millis(30)
-                }
+                if number == 0 { LOCK * 2 } else { Duration::from_millis(30) }
             };
             let (busy, _) = measure(&queue, 2_000, duration).await;
-            assert!(
-                busy >= 90.0,
-                "the workers were busy {busy:.1} % of the time"
-            );
+            assert!(busy >= 90.0, "the workers were busy {busy:.1} % of the time");
         })
     });
 }

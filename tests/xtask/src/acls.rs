@@ -41,8 +41,7 @@ fn generate(seed: u64, sets: u32, file: &Path) -> Result<()> {
     let sources = sh::root().join("tests/differential/acls");
     let jars = fetch_jars(&sources, "kafka-authorizer")?;
     let mut java = Command::new("java");
-    java.args(["-XX:TieredStopAtLevel=1", "-cp"])
-        .arg(jars.join("*"));
+    java.args(["-XX:TieredStopAtLevel=1", "-cp"]).arg(jars.join("*"));
     java.arg(sources.join("AclCases.java"));
     sh::run(java.args([seed.to_string(), sets.to_string()]).arg(file))
 }

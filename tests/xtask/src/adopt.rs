@@ -23,11 +23,7 @@ pub(crate) fn run() -> Result<()> {
     fs::create_dir_all(&home)?;
     let home = home.canonicalize()?;
     for killed in [false, true] {
-        let rounds = Round {
-            binary: odeon("dev")?,
-            home: home.clone(),
-            killed,
-        };
+        let rounds = Round { binary: odeon("dev")?, home: home.clone(), killed };
         rounds.run()?;
     }
     Ok(())
@@ -79,9 +75,7 @@ impl Round {
             return Err(format!("the group was {} and is {}", before.group, after.group).into());
         }
         if before.queue != after.queue || after.queue.0 != Some(70) {
-            return Err(
-                format!("the queue was {:?} and is {:?}", before.queue, after.queue).into(),
-            );
+            return Err(format!("the queue was {:?} and is {:?}", before.queue, after.queue).into());
         }
         if !self.take_jobs(&node.bootstrap, 70)?.into_iter().eq(30..100) {
             return Err("the share group did not continue with its backlog".into());
@@ -107,12 +101,7 @@ impl Round {
              -c cleanup.policy=compact -c min.cleanable.dirty.ratio=0.01 -c delete.retention.ms=0";
         self.ok(compacted, at, "")?;
         let lines: String = (0..RECORDS)
-            .map(|n| {
-                format!(
-                    "{}:value {n} of some length, so that segments fill\n",
-                    n % 97
-                )
-            })
+            .map(|n| format!("{}:value {n} of some length, so that segments fill\n", n % 97))
             .collect();
         for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
             let produce = |topic| format!("produce {topic} -K : --header from={codec} -z {codec}");
@@ -121,16 +110,8 @@ impl Round {
         }
         self.ok("consume plain -g readers --from beginning -n 30000", at, "")?;
         self.ok("topic create jobs -p 1", at, "")?;
-        self.ok(
-            "group config workers --set share.auto.offset.reset=earliest",
-            at,
-            "",
-        )?;
-        self.ok(
-            "produce jobs",
-            at,
-            &(0..100).map(|n| format!("{n}\n")).collect::<String>(),
-        )?;
+        self.ok("group config workers --set share.auto.offset.reset=earliest", at, "")?;
+        self.ok("produce jobs", at, &(0..100).map(|n| format!("{n}\n")).collect::<String>())?;
         self.take_jobs(at, 30)?;
         let first = data.join("compacted-0/00000000000000000000.log");
         odeon_launcher::poll(COMPACTION, || match fs::metadata(&first)?.len() {
@@ -142,17 +123,12 @@ impl Round {
     /// Accepts `count` records with Kafka's share consumer, and returns their values.
     fn take_jobs(&self, at: &str, count: usize) -> Result<BTreeSet<u32>> {
         let mut java = Command::new("java");
-        java.args(["-Xmx200m", "-cp"])
-            .arg(kafka_jars(&self.home)?.join("*"));
+        java.args(["-Xmx200m", "-cp"]).arg(kafka_jars(&self.home)?.join("*"));
         java.arg("org.apache.kafka.tools.consumer.ConsoleShareConsumer");
         java.args("--topic jobs --group workers --timeout-ms 120000".split(' '));
-        java.args(["--bootstrap-server", at, "--max-messages"])
-            .arg(count.to_string());
+        java.args(["--bootstrap-server", at, "--max-messages"]).arg(count.to_string());
         let values = self.output(java.output()?)?;
-        Ok(values
-            .lines()
-            .filter_map(|line| line.parse().ok())
-            .collect())
+        Ok(values.lines().filter_map(|line| line.parse().ok()).collect())
     }
 
     fn see(&self, at: &str) -> Result<Seen> {
@@ -165,10 +141,7 @@ impl Round {
         let queue: serde_json::Value =
             serde_json::from_str(&self.ok("group describe workers --json", at, "")?)?;
         Ok(Seen {
-            queue: (
-                queue["offsets"][0]["lag"].as_i64(),
-                self.ok("group config workers", at, "")?,
-            ),
+            queue: (queue["offsets"][0]["lag"].as_i64(), self.ok("group config workers", at, "")?),
             plain: all("plain")?,
             compacted: all("compacted")?,
             group: group["offsets"].clone(),
@@ -221,10 +194,7 @@ impl Round {
             for file in fs::read_dir(folder)? {
                 let file = file?.path();
                 let kind = file.extension().unwrap_or_default();
-                if ["log", "index", "timeindex", "snapshot"]
-                    .iter()
-                    .any(|one| kind == *one)
-                {
+                if ["log", "index", "timeindex", "snapshot"].iter().any(|one| kind == *one) {
                     files.push(file.display().to_string());
                 }
             }
@@ -232,19 +202,12 @@ impl Round {
         let mut java = Command::new("java");
         java.args(["-Xmx400m", "-cp"]).arg(jars.join("*"));
         java.arg("org.apache.kafka.tools.DumpLogSegments");
-        java.args(["--deep-iteration", "--files"])
-            .arg(files.join(","));
+        java.args(["--deep-iteration", "--files"]).arg(files.join(","));
         let out = self.home.join("dump.txt");
         java.stdout(File::create(&out)?);
         sh::run(java.stderr(Stdio::inherit()))?;
         let text = fs::read_to_string(out)?;
-        for bad in [
-            "isvalid: false",
-            "Mismatches in",
-            "Indexed offset",
-            "not found",
-            "Exception",
-        ] {
+        for bad in ["isvalid: false", "Mismatches in", "Indexed offset", "not found", "Exception"] {
             if let Some(line) = text.lines().find(|line| line.contains(bad)) {
                 return Err(format!("Kafka's tool: {line}").into());
             }
@@ -266,9 +229,8 @@ fn same(what: &str, before: &BTreeSet<String>, after: &BTreeSet<String>) -> Resu
 /// Half a batch at the end of a segment, as a power cut or a full disk leaves it.
 fn tear(data: &Path) -> Result<()> {
     let folder = data.join("plain-0");
-    let mut logs: Vec<PathBuf> = fs::read_dir(folder)?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<Result<_>>()?;
+    let mut logs: Vec<PathBuf> =
+        fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
     logs.retain(|path| path.extension().is_some_and(|kind| kind == "log"));
     let last = logs.iter().max().ok_or("there are segments")?;
     let mut head = vec![0; 90];

@@ -23,8 +23,7 @@ pub(crate) fn run(Arguments { seed, pairs }: &Arguments) -> Result<()> {
     let sources = sh::root().join("tests/differential/avro");
     let file = sh::target().join("avro-cases.jsonl");
     let mut java = Command::new("java");
-    java.args(["-XX:TieredStopAtLevel=1", "-cp"])
-        .arg(fetch_jars(&sources, "avro-java")?.join("*"));
+    java.args(["-XX:TieredStopAtLevel=1", "-cp"]).arg(fetch_jars(&sources, "avro-java")?.join("*"));
     java.arg(sources.join("AvroCases.java"));
     sh::run(java.args([seed.to_string(), pairs.to_string()]).arg(&file))?;
     sh::run_tests(cargo::test("--lib", "equal_javas").env("ODEON_AVRO_CASES", file))

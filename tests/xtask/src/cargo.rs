@@ -20,9 +20,7 @@ pub(crate) fn is_short() -> bool {
 /// Cargo in the project's root, with arguments that are separated by spaces.
 pub(crate) fn command(arguments: &str) -> Command {
     let mut cargo = Command::new("cargo");
-    cargo
-        .args(arguments.split_whitespace())
-        .current_dir(sh::root());
+    cargo.args(arguments.split_whitespace()).current_dir(sh::root());
     cargo
 }
 
@@ -49,9 +47,7 @@ pub(crate) fn build(arguments: &str, name: &str) -> Result<PathBuf> {
 /// Runs a build command, and returns the absolute path of the executable `name`.
 pub(crate) fn executable(build: &mut Command, name: &str) -> Result<PathBuf> {
     let messages = messages(build)?;
-    let mut built = messages
-        .iter()
-        .filter(|message| message["target"]["name"] == name);
+    let mut built = messages.iter().filter(|message| message["target"]["name"] == name);
     let path = built.find_map(|message| message["executable"].as_str().map(PathBuf::from));
     Ok(path.ok_or(format!("{build:?} did not build the executable '{name}'"))?)
 }
@@ -60,14 +56,10 @@ pub(crate) fn executable(build: &mut Command, name: &str) -> Result<PathBuf> {
 pub(crate) fn messages(build: &mut Command) -> Result<Vec<Value>> {
     build.arg("--message-format=json-render-diagnostics");
     let text = String::from_utf8(sh::output(build)?)?;
-    text.lines()
-        .map(|line| Ok(serde_json::from_str(line)?))
-        .collect()
+    text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
 
 /// A command for [`sh::run_tests`] in the dev profile. `options` and later arguments go to the test harness.
 pub(crate) fn test(targets: &str, options: &str) -> Command {
-    command(&format!(
-        "test --quiet --workspace {targets} -- --nocapture {options}"
-    ))
+    command(&format!("test --quiet --workspace {targets} -- --nocapture {options}"))
 }

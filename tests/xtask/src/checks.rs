@@ -70,14 +70,8 @@ const CHECKS: &[(&str, &str)] = &[
     ("streams bank", "--faults 5"),
     ("streams sim", "--from 1 --seeds 2"),
     ("sim", "--from 2 --seeds 2"),
-    (
-        "sim --bugs",
-        "does_not_sync_is_found upload_is_found stored_is_found offsets_is_found",
-    ),
-    (
-        "portable test",
-        "disk:: isolated:: system:: durability:: gateway::fetch:: crash::copy",
-    ),
+    ("sim --bugs", "does_not_sync_is_found upload_is_found stored_is_found offsets_is_found"),
+    ("portable test", "disk:: isolated:: system:: durability:: gateway::fetch:: crash::copy"),
     ("upgrade", ""),
     ("connectors upgrade", ""),
     ("kerberos", ""),
@@ -113,9 +107,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let (xtask, logs) = (std::env::current_exe()?, sh::target().join("check-logs"));
     let is_selected =
         |name| arguments.checks.is_empty() || arguments.checks.iter().any(|given| given == name);
-    let minutes = arguments
-        .minutes
-        .unwrap_or(if arguments.short { 60 } else { 240 });
+    let minutes = arguments.minutes.unwrap_or(if arguments.short { 60 } else { 240 });
     if arguments.checks.is_empty() && !arguments.list {
         // Most checks share this build, so it does not count towards the limit of the first.
         sh::run(&mut cargo::command("test --quiet --workspace --no-run"))?;
@@ -139,22 +131,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         check.args(["--pdeathsig", "TERM", "timeout", &format!("{minutes}m")]);
         check.arg(&xtask).args(line.split_whitespace());
         check.env(cargo::SHORT, u8::from(arguments.short).to_string());
-        check
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        let status = check
-            .status()
-            .map_err(|error| format!("{check:?}: {error}"))?;
+        check.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let status = check.status().map_err(|error| format!("{check:?}: {error}"))?;
         let seconds = start.elapsed().as_secs();
         if status.success() {
             println!("  passed in {seconds} s");
         } else {
-            let how = if status.code() == Some(TIMED_OUT) {
-                "TIMED OUT"
-            } else {
-                "FAILED"
-            };
+            let how = if status.code() == Some(TIMED_OUT) { "TIMED OUT" } else { "FAILED" };
             println!("  {how} after {seconds} s: see {}", path.display());
             failed.push(format!("'{name}'"));
         }
@@ -163,11 +146,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return Ok(());
     }
     let short = if arguments.short { " --short" } else { "" };
-    Err(format!(
-        "to rerun the failed checks: cargo xtask checks{short} {}",
-        failed.join(" ")
-    )
-    .into())
+    Err(format!("to rerun the failed checks: cargo xtask checks{short} {}", failed.join(" "))
+        .into())
 }
 
 pub(crate) fn rustdoc() -> Result<()> {

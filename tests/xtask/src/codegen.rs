@@ -51,10 +51,7 @@ fn find_schemas(folder: &Path, paths: &mut Vec<PathBuf>) -> Result<()> {
         let path = entry?.path();
         if path.is_dir() {
             find_schemas(&path, paths)?;
-        } else if path
-            .extension()
-            .is_some_and(|extension| extension == "json")
-        {
+        } else if path.extension().is_some_and(|extension| extension == "json") {
             paths.push(path);
         }
     }
@@ -79,9 +76,7 @@ fn write_all(files: &BTreeMap<PathBuf, String>) -> Result<()> {
         }
     }
     let mut rustfmt = Command::new("rustfmt");
-    rustfmt
-        .args(["--edition", "2024", "--config-path"])
-        .arg(root.join("rustfmt.toml"));
+    rustfmt.args(["--edition", "2024", "--config-path"]).arg(root.join("rustfmt.toml"));
     for (path, text) in files {
         let path = root.join(path);
         fs::create_dir_all(path.parent().ok_or("a file has a folder")?)?;

@@ -20,13 +20,7 @@ use broker::Broker;
 use verdict::Row;
 
 /// The suites that fit into a few minutes and give the same verdict every time.
-const QUICK: &[&str] = &[
-    "kcat",
-    "confluent-kafka",
-    "kafka-python",
-    "kafkajs",
-    "admin-tools",
-];
+const QUICK: &[&str] = &["kcat", "confluent-kafka", "kafka-python", "kafkajs", "admin-tools"];
 
 /// What `cargo xtask compat` understands.
 #[derive(Debug, clap::Args)]

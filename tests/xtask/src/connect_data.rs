@@ -40,13 +40,7 @@ pub(crate) fn fetch_jars(sources: &Path, name: &str) -> Result<PathBuf> {
     let jars = sh::target().join(name);
     if !jars.exists() {
         let mut maven = Command::new("mvn");
-        maven.args([
-            "-q",
-            "-B",
-            "dependency:copy-dependencies",
-            "-DincludeScope=runtime",
-            "-f",
-        ]);
+        maven.args(["-q", "-B", "dependency:copy-dependencies", "-DincludeScope=runtime", "-f"]);
         maven.arg(sources.join("pom.xml"));
         sh::run(maven.arg(format!("-DoutputDirectory={}", jars.display())))?;
     }
@@ -58,9 +52,7 @@ fn generate(seed: u64, rounds: u32, file: &Path) -> Result<()> {
     let jars = fetch_jars(&sources, "kafka-connect")?;
     let classes = sh::target().join("connect-cases");
     let mut javac = Command::new("javac");
-    javac
-        .args(["-encoding", "UTF-8", "-cp"])
-        .arg(jars.join("*"));
+    javac.args(["-encoding", "UTF-8", "-cp"]).arg(jars.join("*"));
     javac.arg("-d").arg(&classes);
     sh::run(
         javac
@@ -70,13 +62,8 @@ fn generate(seed: u64, rounds: u32, file: &Path) -> Result<()> {
 
     let mut java = Command::new("java");
     // Kafka formats dates in the JVM's time zone and locale.
-    java.args([
-        "-Duser.timezone=UTC",
-        "-Duser.language=en",
-        "-Duser.country=US",
-    ]);
-    java.arg("-cp")
-        .arg(std::env::join_paths([classes, jars.join("*")])?);
+    java.args(["-Duser.timezone=UTC", "-Duser.language=en", "-Duser.country=US"]);
+    java.arg("-cp").arg(std::env::join_paths([classes, jars.join("*")])?);
     java.args(["-XX:TieredStopAtLevel=1", "ConnectCases"]);
     sh::run(java.args([seed.to_string(), rounds.to_string()]).arg(file))
 }

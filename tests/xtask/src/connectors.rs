@@ -143,9 +143,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let listed = String::from_utf8(listed)?;
     let filter = arguments.filter.as_deref().unwrap_or_default();
     let is_selected = |name: &&str| suites.iter().any(|suite| suite.selects(name, filter));
-    let names = listed
-        .lines()
-        .filter_map(|line| line.strip_suffix(": test"));
+    let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
     let names: Vec<_> = names.filter(is_selected).collect();
     if names.is_empty() {
         return Err(format!("the suite has no test whose name contains '{filter}'").into());
@@ -153,16 +151,11 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
     let mut command = Command::new(tests);
     command.args(["--ignored", "--exact"]).args(names);
-    if matches!(
-        arguments.suite,
-        Some(Suite::Generated | Suite::Chaos | Suite::Bench)
-    ) {
+    if matches!(arguments.suite, Some(Suite::Generated | Suite::Chaos | Suite::Bench)) {
         command.args(["--nocapture", "--test-threads=1"]);
     }
     command.current_dir(sh::root().join("tests/connectors"));
-    command
-        .env("ODEON_BINARY", odeon)
-        .env("ODEON_SERVERS_DIR", servers);
+    command.env("ODEON_BINARY", odeon).env("ODEON_SERVERS_DIR", servers);
     command.env("ODEON_KILLS", arguments.kills.to_string());
     command.env("ODEON_ROWS", arguments.rows.to_string());
     command.env("ODEON_BENCH_ROWS", arguments.bench_rows.to_string());
@@ -174,10 +167,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         command.env("ODEON_ELASTICSEARCH", major.to_string());
     }
     if suites.contains(&Suite::Upgrade) {
-        command.env(
-            "ODEON_RELEASED_BINARY",
-            released::binary(released::FIRST_WITH_CONNECT)?,
-        );
+        command.env("ODEON_RELEASED_BINARY", released::binary(released::FIRST_WITH_CONNECT)?);
     }
     match command.status()?.success() {
         true => Ok(()),

@@ -39,8 +39,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let profile = arguments.time.map_or("dev", |_| "release");
     let script = |name: &str| sh::root().join(format!("tests/console/{name}.mjs"));
     let mut node = Command::new("node");
-    node.env("ODEON_BINARY", compat::odeon(profile)?)
-        .env("NODE_PATH", home.join("node_modules"));
+    node.env("ODEON_BINARY", compat::odeon(profile)?).env("NODE_PATH", home.join("node_modules"));
     if arguments.proxy {
         sh::need("nginx")?;
         node.env("ODEON_TEST_PROXY", "1");

@@ -8,9 +8,7 @@ use crate::connectors::install::{self, Server};
 use crate::released;
 use crate::sh::{self, Result};
 
-const SUITES: [&str; 6] = [
-    "families", "image", "released", "cluster", "chart", "upgrades",
-];
+const SUITES: [&str; 6] = ["families", "image", "released", "cluster", "chart", "upgrades"];
 /// Release 0.1.2, whose image kept its data in `/var/lib/odeon` whatever else was mounted.
 const RELEASED_IMAGE: &str = "c33607ad";
 
@@ -32,14 +30,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for (server, is_needed) in [
         (Server::Docker, true),
         (Server::ContainerTools, true),
-        (
-            Server::KubernetesSchemas,
-            is_selected("chart") || is_selected("upgrades"),
-        ),
-        (
-            Server::Minio,
-            is_selected("chart") || is_selected("cluster"),
-        ),
+        (Server::KubernetesSchemas, is_selected("chart") || is_selected("upgrades")),
+        (Server::Minio, is_selected("chart") || is_selected("cluster")),
         (Server::Kubernetes, is_selected("upgrades")),
     ] {
         if is_needed {
@@ -48,9 +40,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let home = fresh(&std::path::absolute(sh::target().join("containers"))?)?;
     let mut tests = Command::new("python3");
-    tests
-        .arg("-B")
-        .arg(sh::root().join("tests/containers/run.py"));
+    tests.arg("-B").arg(sh::root().join("tests/containers/run.py"));
     tests.arg(&arguments.compile).args(&arguments.suites);
     tests.env("ODEON_BINARY", crate::compat::odeon("dev")?);
     tests.env("ODEON_SERVERS_DIR", servers);

@@ -37,18 +37,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     sh::need("valgrind")?;
     let kept = read(&file())?;
-    let program = cargo::build(
-        "--profile sim --package odeon-tests --test simulated",
-        "simulated",
-    )?;
+    let program =
+        cargo::build("--profile sim --package odeon-tests --test simulated", "simulated")?;
     let mut counted = BTreeMap::new();
     let (mut dearer, mut cheaper) = (Vec::new(), Vec::new());
     println!("| path | instructions per request | stored | change |\n|---|---|---|---|");
     for (path, before) in &kept {
-        let [few, many] = [
-            count(&program, path, ROUNDS[0])?,
-            count(&program, path, ROUNDS[1])?,
-        ];
+        let [few, many] = [count(&program, path, ROUNDS[0])?, count(&program, path, ROUNDS[1])?];
         let each = many.saturating_sub(few) / (ROUNDS[1] - ROUNDS[0]);
         let change = each as f64 / (*before).max(1) as f64 - 1.0;
         println!("| {path} | {each} | {before} | {:+.1} % |", change * 100.0);
@@ -99,23 +94,13 @@ fn read(file: &Path) -> Result<BTreeMap<String, u64>> {
 fn count(program: &Path, path: &str, rounds: u64) -> Result<u64> {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null"]);
-    valgrind
-        .arg(program)
-        .args(["--exact", TEST, "--ignored", "--test-threads", "1"]);
-    valgrind
-        .env("ODEON_PATH", path)
-        .env("ODEON_PATH_ROUNDS", rounds.to_string());
-    let output = valgrind
-        .output()
-        .map_err(|error| format!("valgrind: {error}"))?;
+    valgrind.arg(program).args(["--exact", TEST, "--ignored", "--test-threads", "1"]);
+    valgrind.env("ODEON_PATH", path).env("ODEON_PATH_ROUNDS", rounds.to_string());
+    let output = valgrind.output().map_err(|error| format!("valgrind: {error}"))?;
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     let collected = said.lines().find_map(|line| line.split_once("Collected :"));
     match collected {
         Some((_, count)) if output.status.success() => Ok(count.trim().parse()?),
-        _ => Err(format!(
-            "{path}: {}\n{said}",
-            String::from_utf8_lossy(&output.stdout)
-        )
-        .into()),
+        _ => Err(format!("{path}: {}\n{said}", String::from_utf8_lossy(&output.stdout)).into()),
     }
 }

@@ -26,9 +26,7 @@ fn with_python(name: &str) -> Command {
 /// Runs `kills` SIGKILLs under load.
 pub(crate) fn kills(kills: u32, seed: u64) -> Result<()> {
     let mut cargo = with_python("crash::kills::sigkill");
-    cargo
-        .env("ODEON_CRASH_KILLS", kills.to_string())
-        .env("ODEON_CRASH_SEED", seed.to_string());
+    cargo.env("ODEON_CRASH_KILLS", kills.to_string()).env("ODEON_CRASH_SEED", seed.to_string());
     sh::run_tests(&mut cargo)
 }
 
@@ -47,9 +45,7 @@ pub(crate) fn chaos(rounds: u32, seed: u64, secure: bool) -> Result<()> {
 pub(crate) fn damage(rounds: u32, seed: u64) -> Result<()> {
     sh::need("kcat")?;
     let mut cargo = suite("crash::damage");
-    cargo
-        .env("ODEON_DAMAGE_ROUNDS", rounds.to_string())
-        .env("ODEON_DAMAGE_SEED", seed.to_string());
+    cargo.env("ODEON_DAMAGE_ROUNDS", rounds.to_string()).env("ODEON_DAMAGE_SEED", seed.to_string());
     sh::run_tests(cargo.arg("--ignored"))
 }
 
@@ -87,9 +83,7 @@ pub(crate) fn singleton(kills: u32) -> Result<()> {
 /// Copies a topic in transactions while nodes fail, `rounds` times.
 pub(crate) fn copy(rounds: u32, seed: u64) -> Result<()> {
     let mut cargo = suite("crash::copy");
-    cargo
-        .env("ODEON_COPY_ROUNDS", rounds.to_string())
-        .env("ODEON_COPY_SEED", seed.to_string());
+    cargo.env("ODEON_COPY_ROUNDS", rounds.to_string()).env("ODEON_COPY_SEED", seed.to_string());
     sh::run_tests(&mut cargo)
 }
 
@@ -104,11 +98,7 @@ pub(crate) fn steady(minutes: u64, blocked_disk: bool) -> Result<()> {
 
 /// Runs `seeds` simulated power losses each for logs, the journal, checkpoints, the Raft log and a whole node.
 pub(crate) fn power(seeds: u64) -> Result<()> {
-    for mut cargo in [
-        cargo::test("--lib", "power"),
-        suite("crash::power"),
-        suite("sim::tests"),
-    ] {
+    for mut cargo in [cargo::test("--lib", "power"), suite("crash::power"), suite("sim::tests")] {
         cargo.arg("--include-ignored");
         sh::run_tests(cargo.env("ODEON_POWER_SEEDS", seeds.to_string()))?;
     }

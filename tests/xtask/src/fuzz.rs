@@ -72,10 +72,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     write_seeds()?;
     let (mut rows, mut known) = (Vec::new(), BTreeSet::new());
     let selects = |only: &Option<String>, name: &str| only.as_ref().is_none_or(|only| only == name);
-    for group in GROUPS
-        .into_iter()
-        .filter(|group| selects(&arguments.group, group))
-    {
+    for group in GROUPS.into_iter().filter(|group| selects(&arguments.group, group)) {
         let binary = build(group)?;
         let names = sh::output(Command::new(&binary).env_remove("ODEON_FUZZ_TARGET"))?;
         for target in String::from_utf8(names)?.lines() {
@@ -125,10 +122,7 @@ fn build(group: &str) -> Result<PathBuf> {
 }
 
 fn fuzz(binary: &Path, target: String, seconds: u64) -> Result<Row> {
-    let (corpus, artifacts) = (
-        folder("corpus").join(&target),
-        folder("artifacts").join(&target),
-    );
+    let (corpus, artifacts) = (folder("corpus").join(&target), folder("artifacts").join(&target));
     fs::create_dir_all(&corpus)?;
     fs::create_dir_all(&artifacts)?;
     let log = sh::target().join("fuzz").join(format!("{target}.log"));
@@ -147,9 +141,7 @@ fn fuzz(binary: &Path, target: String, seconds: u64) -> Result<Row> {
     if target == "key_stores" {
         command.arg(sh::root().join("client/tls/fixtures"));
     }
-    command
-        .stdout(Stdio::null())
-        .stderr(fs::File::create(&log)?);
+    command.stdout(Stdio::null()).stderr(fs::File::create(&log)?);
     let mut child = command.spawn()?;
     let (warm_mb, last_mb) = watch(&mut child)?;
     let failed = !child.wait()?.success();
@@ -161,13 +153,7 @@ fn fuzz(binary: &Path, target: String, seconds: u64) -> Result<Row> {
     }
     let executions = stat(&text, "number_of_executed_units").unwrap_or(0);
     let end_mb = stat(&text, "peak_rss_mb").unwrap_or(last_mb);
-    Ok(Row {
-        target,
-        executions,
-        warm_mb,
-        end_mb,
-        failed,
-    })
+    Ok(Row { target, executions, warm_mb, end_mb, failed })
 }
 
 /// Waits for the end; the largest memory when the target was warm, and the last seen.
@@ -216,11 +202,7 @@ fn write_seeds() -> Result<()> {
         }
         seed.extend(body);
         if let "request" | "response" = category {
-            write_seed(
-                &folder("corpus").join(format!("{category}_decode")),
-                index,
-                &seed,
-            )?;
+            write_seed(&folder("corpus").join(format!("{category}_decode")), index, &seed)?;
         }
     }
     Ok(())
@@ -240,11 +222,7 @@ fn write_schema_seeds() -> Result<()> {
     for (index, line) in read("avro.jsonl")?.lines().enumerate() {
         let pair: serde_json::Value = serde_json::from_str(line)?;
         let texts = [0, 1].map(|at| pair[at]["input"].as_str().unwrap_or_default());
-        write_seed(
-            &folder("corpus/schema_avro"),
-            index,
-            texts.join("\t").as_bytes(),
-        )?;
+        write_seed(&folder("corpus/schema_avro"), index, texts.join("\t").as_bytes())?;
     }
     Ok(())
 }

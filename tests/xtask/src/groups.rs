@@ -34,17 +34,13 @@ struct Round {
 type Row = (&'static str, fn(&Round) -> f64);
 
 const ROWS: [Row; 4] = [
-    (
-        "100 partitions become 1,000: until each of ten consumers has its share, ms",
-        |round| round.assigned_ms,
-    ),
-    (
-        "partitions that stay with their consumer: longest time between two records, ms",
-        |round| round.gap_ms,
-    ),
-    ("the same before the topic grows, ms", |round| {
-        round.gap_before_ms
+    ("100 partitions become 1,000: until each of ten consumers has its share, ms", |round| {
+        round.assigned_ms
     }),
+    ("partitions that stay with their consumer: longest time between two records, ms", |round| {
+        round.gap_ms
+    }),
+    ("the same before the topic grows, ms", |round| round.gap_before_ms),
     ("of the first 100 partitions, moved", |round| round.moved),
 ];
 
@@ -86,7 +82,5 @@ fn measure(home: &Path, jars: &Path, make: &Make, rounds: u32) -> Result<Vec<Rou
     }
     let lines = output.stdout.split(|byte| *byte == b'\n');
     let lines = lines.filter(|line| !line.is_empty());
-    Ok(lines
-        .map(serde_json::from_slice)
-        .collect::<std::result::Result<_, _>>()?)
+    Ok(lines.map(serde_json::from_slice).collect::<std::result::Result<_, _>>()?)
 }

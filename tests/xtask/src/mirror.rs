@@ -30,10 +30,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
             let mut maven = Command::new("mvn");
             maven.args(["-q", "-B", "dependency:copy-dependencies", "-f"]);
             maven.arg(sh::root().join("tests/mirror/old-kafka-pom.xml"));
-            maven.arg(format!(
-                "-DoutputDirectory={}/jars-{version}",
-                home.display()
-            ));
+            maven.arg(format!("-DoutputDirectory={}/jars-{version}", home.display()));
             sh::run(maven.arg(format!("-Dkv={version}")))?;
         }
     }
@@ -43,10 +40,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         runner.env("POSTGRES_BIN", servers.join("postgresql/bin"));
     }
     if is_selected("old-node") {
-        runner.env(
-            "ODEON_RELEASED_BINARY",
-            released::binary(released::LAST_WITHOUT_MIRROR)?,
-        );
+        runner.env("ODEON_RELEASED_BINARY", released::binary(released::LAST_WITHOUT_MIRROR)?);
     }
     sh::run(runner.args(&arguments.scenarios))
 }

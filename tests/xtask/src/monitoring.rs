@@ -24,11 +24,8 @@ use prometheus::Prometheus;
 /// The longest wait for a condition.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The alerts for one dead node of three.
-const NODE_ALERTS: [&str; 3] = [
-    "OdeonBrokerFenced",
-    "OdeonNodeDown",
-    "OdeonUnderReplicatedPartitions",
-];
+const NODE_ALERTS: [&str; 3] =
+    ["OdeonBrokerFenced", "OdeonNodeDown", "OdeonUnderReplicatedPartitions"];
 /// These depend on the disk of the machine that runs the test.
 const MACHINE_ALERTS: [&str; 2] = ["OdeonDiskAlmostFull", "OdeonDiskFillingUp"];
 
@@ -43,11 +40,7 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let profile = if arguments.scale.is_some() {
-        "release"
-    } else {
-        "dev"
-    };
+    let profile = if arguments.scale.is_some() { "release" } else { "dev" };
     let odeon = compat::odeon(profile)?;
     let home = fresh(&std::path::absolute(sh::target().join("monitoring"))?)?;
     match arguments.scale {
@@ -108,9 +101,7 @@ fn check_cluster(odeon: &Path, home: &Path) -> Result<()> {
 fn expect_alerts(prometheus: &Prometheus, expected: &[&str], allowed: &[&str]) -> Result<()> {
     let names = |query| -> Result<BTreeSet<String>> {
         let series = prometheus.query(query)?;
-        let names = series
-            .iter()
-            .filter_map(|one| one["metric"]["alertname"].as_str());
+        let names = series.iter().filter_map(|one| one["metric"]["alertname"].as_str());
         let names = names.filter(|name| !MACHINE_ALERTS.contains(name));
         Ok(names.map(str::to_owned).collect())
     };
@@ -132,20 +123,9 @@ fn dashboard_queries() -> Result<Vec<String>> {
     let dashboard: Value = serde_json::from_slice(&fs::read(shipped("dashboard.json"))?)?;
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let mut queries = Vec::new();
-    for panel in list(&dashboard["panels"])
-        .iter()
-        .filter(|panel| panel["type"] != "row")
-    {
-        for target in panel["targets"]
-            .as_array()
-            .ok_or("a panel has no queries")?
-        {
-            queries.push(
-                target["expr"]
-                    .as_str()
-                    .ok_or("a query has no expr")?
-                    .to_owned(),
-            );
+    for panel in list(&dashboard["panels"]).iter().filter(|panel| panel["type"] != "row") {
+        for target in panel["targets"].as_array().ok_or("a panel has no queries")? {
+            queries.push(target["expr"].as_str().ok_or("a query has no expr")?.to_owned());
         }
     }
     for variable in list(&dashboard["templating"]["list"]) {
@@ -156,9 +136,7 @@ fn dashboard_queries() -> Result<Vec<String>> {
     let fill = |query: &String| {
         // This fallback would return data whatever the node exports.
         let query = query.replace(" or vector(0)", "").replace("$job", "odeon");
-        query
-            .replace("$instance", ".*")
-            .replace("$__rate_interval", "15s")
+        query.replace("$instance", ".*").replace("$__rate_interval", "15s")
     };
     Ok(queries.iter().map(fill).collect())
 }
@@ -178,10 +156,6 @@ fn until(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Result<()> 
 /// Runs a program with this input, and returns whether it succeeded.
 fn succeeds(command: &mut Command, log: &Path, input: &str) -> Result<bool> {
     let mut process = Process::start(command.stdin(Stdio::piped()), log)?;
-    process
-        .stdin
-        .take()
-        .ok_or("no input")?
-        .write_all(input.as_bytes())?;
+    process.stdin.take().ok_or("no input")?.write_all(input.as_bytes())?;
     Ok(process.wait()?.success())
 }

@@ -123,10 +123,8 @@ impl Nodes {
             let tls = stores.map(|stores| tls_properties(stores, *own));
             let mut text = properties(&folder, id, *own) + &tls.unwrap_or_default();
             if id as usize > controllers {
-                text += &format!(
-                    "process.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:{}\n",
-                    own[0]
-                );
+                text +=
+                    &format!("process.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:{}\n", own[0]);
             }
             fs::write(path, text + &voters + &replicas(controllers))?;
         }
@@ -140,10 +138,8 @@ impl Nodes {
             }
         }
         let addresses = ports.iter().map(|[port, ..]| format!("127.0.0.1:{port}"));
-        let with_tls: Vec<_> = ports
-            .iter()
-            .map(|[_, _, _, tls, ..]| format!("127.0.0.1:{tls}"))
-            .collect();
+        let with_tls: Vec<_> =
+            ports.iter().map(|[_, _, _, tls, ..]| format!("127.0.0.1:{tls}")).collect();
         Ok(Self {
             tls: stores.map(|stores| TlsListeners {
                 addresses: with_tls.join(","),
@@ -205,9 +201,8 @@ impl Nodes {
     /// The ids of the started nodes that have exited.
     pub(crate) fn exited(&self) -> Vec<usize> {
         let mut processes = self.processes();
-        let exited = processes
-            .iter_mut()
-            .filter_map(|(id, process)| process.try_wait().ok()?.map(|_| *id));
+        let exited =
+            processes.iter_mut().filter_map(|(id, process)| process.try_wait().ok()?.map(|_| *id));
         exited.collect()
     }
 
@@ -218,11 +213,7 @@ impl Nodes {
                 send_signal(process.id(), "TERM");
             }
         }
-        let have_exited = || {
-            (self.exited().len() == self.pids().len())
-                .then_some(())
-                .ok_or(())
-        };
+        let have_exited = || (self.exited().len() == self.pids().len()).then_some(()).ok_or(());
         odeon_launcher::poll(limit, have_exited).is_ok()
     }
 
@@ -309,10 +300,8 @@ fn properties(folder: &Path, id: i32, [port, controller, ..]: Ports) -> String {
 
 /// Overrides the listeners of [`properties`]. The plaintext one stays, for the commands that create topics.
 fn tls_properties(stores: &Path, [port, controller, _, tls, ..]: Ports) -> String {
-    let (clients, stores) = (
-        format!("PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{tls}"),
-        stores.display(),
-    );
+    let (clients, stores) =
+        (format!("PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{tls}"), stores.display());
     format!(
         "listeners={clients},CONTROLLER://127.0.0.1:{controller}\n\
          advertised.listeners={clients}\n\

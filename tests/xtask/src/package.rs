@@ -51,13 +51,7 @@ fn tarball(binary: &Path, output: &Path) -> Result<PathBuf> {
     stage(binary, &root, &root)?;
     let file = output.join(format!("{name}.tar.gz"));
     let mut tar = Command::new("tar");
-    tar.args([
-        "--sort=name",
-        "--owner=0",
-        "--group=0",
-        "--numeric-owner",
-        "-czf",
-    ]);
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-czf"]);
     sh::run(tar.arg(&file).arg(&name).current_dir(output))?;
     fs::remove_dir_all(root)?;
     Ok(file)
@@ -79,17 +73,11 @@ fn debian_package(binary: &Path, output: &Path) -> Result<PathBuf> {
         .replace("@VERSION@", VERSION)
         .replace("@ARCHITECTURE@", &architecture)
         .replace("@SIZE@", size.split('\t').next().unwrap_or_default())
-        .replace(
-            "@LIBRARIES@",
-            libraries.trim_start_matches("shlibs:Depends="),
-        );
+        .replace("@LIBRARIES@", libraries.trim_start_matches("shlibs:Depends="));
     write(&root.join("DEBIAN/control"), control.as_bytes(), 0o644)?;
-    for (name, mode) in [
-        ("conffiles", 0o644),
-        ("postinst", 0o755),
-        ("prerm", 0o755),
-        ("postrm", 0o755),
-    ] {
+    for (name, mode) in
+        [("conffiles", 0o644), ("postinst", 0o755), ("prerm", 0o755), ("postrm", 0o755)]
+    {
         let contents = fs::read(packaging("debian").join(name))?;
         write(&root.join("DEBIAN").join(name), &contents, mode)?;
     }
@@ -105,39 +93,19 @@ fn debian_package(binary: &Path, output: &Path) -> Result<PathBuf> {
 fn stage(binary: &Path, root: &Path, prefix: &Path) -> Result<()> {
     write(&prefix.join("bin/odeon"), &fs::read(binary)?, 0o755)?;
     for (from, to) in [
-        (
-            packaging("server.properties"),
-            root.join("etc/odeon/server.properties"),
-        ),
-        (
-            packaging("odeon.service"),
-            prefix.join("lib/systemd/system/odeon.service"),
-        ),
-        (
-            sh::root().join("LICENSE"),
-            prefix.join("share/doc/odeon/copyright"),
-        ),
-        (
-            sh::root().join("README.md"),
-            prefix.join("share/doc/odeon/README.md"),
-        ),
+        (packaging("server.properties"), root.join("etc/odeon/server.properties")),
+        (packaging("odeon.service"), prefix.join("lib/systemd/system/odeon.service")),
+        (sh::root().join("LICENSE"), prefix.join("share/doc/odeon/copyright")),
+        (sh::root().join("README.md"), prefix.join("share/doc/odeon/README.md")),
     ] {
         write(&to, &fs::read(from)?, 0o644)?;
     }
     for file in ["alerts.yml", "dashboard.json", "prometheus.yml"] {
         let contents = fs::read(packaging("monitoring").join(file))?;
-        write(
-            &prefix.join("share/odeon/monitoring").join(file),
-            &contents,
-            0o644,
-        )?;
+        write(&prefix.join("share/odeon/monitoring").join(file), &contents, 0o644)?;
     }
     let mut copy = Command::new("cp");
-    sh::run(
-        copy.arg("-R")
-            .arg(sh::root().join("docs"))
-            .arg(prefix.join("share/doc/odeon")),
-    )?;
+    sh::run(copy.arg("-R").arg(sh::root().join("docs")).arg(prefix.join("share/doc/odeon")))?;
     for (shell, file) in COMPLETIONS {
         let script = sh::output(Command::new(binary).args(["completions", shell]))?;
         write(&prefix.join("share").join(file), &script, 0o644)?;
@@ -161,7 +129,5 @@ fn write(file: &Path, contents: &[u8], mode: u32) -> Result<()> {
 
 /// Runs a program and returns its output without the final newline.
 fn text(command: &mut Command) -> Result<String> {
-    Ok(String::from_utf8(sh::output(command)?)?
-        .trim_end()
-        .to_owned())
+    Ok(String::from_utf8(sh::output(command)?)?.trim_end().to_owned())
 }

@@ -41,20 +41,14 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         if !arguments.filters.is_empty() {
             tests.args(["--lib", "--test=suites"]);
         }
-        sh::run_tests(
-            tests
-                .arg("--")
-                .args(&arguments.filters)
-                .env("ODEON_PORTABLE", "1"),
-        )?;
+        sh::run_tests(tests.arg("--").args(&arguments.filters).env("ODEON_PORTABLE", "1"))?;
     }
     Ok(())
 }
 
 fn check() -> Result<()> {
-    let mut cargo = cargo::separate(&format!(
-        "check --workspace --all-targets --keep-going --target {TARGET}"
-    ));
+    let mut cargo =
+        cargo::separate(&format!("check --workspace --all-targets --keep-going --target {TARGET}"));
     cargo.arg("--target-dir").arg(sh::target().join("portable"));
     if let Some(rustc) = install_target()? {
         cargo.env("RUSTC", rustc);
@@ -102,9 +96,7 @@ fn c_libraries() -> Result<Vec<(String, String)>> {
     let libraries = packages.filter_map(|package| {
         let name = package["name"].as_str()?;
         let links = package["links"].as_str()?;
-        C_PACKAGES
-            .contains(&name)
-            .then(|| (name.to_owned(), links.to_owned()))
+        C_PACKAGES.contains(&name).then(|| (name.to_owned(), links.to_owned()))
     });
     Ok(libraries.collect())
 }

@@ -36,20 +36,13 @@ fn home() -> Result<PathBuf> {
 pub(crate) fn runner(script: &str, odeon: &Path, home: &Path) -> Result<Command> {
     let python = home.join("venv/bin/python");
     if !python.exists() {
-        sh::run(
-            Command::new("python3")
-                .args(["-m", "venv"])
-                .arg(home.join("venv")),
-        )?;
+        sh::run(Command::new("python3").args(["-m", "venv"]).arg(home.join("venv")))?;
     }
     sh::run(Command::new(&python).args(["-m", "pip", "install", "--quiet", CLIENT]))?;
     // The manual's host names and ports exist only in these namespaces, and no process outlives them.
     let mut runner = Command::new("unshare");
     runner.args("--map-root-user --net --pid --mount-proc --kill-child".split(' '));
-    runner
-        .arg(python)
-        .arg("-B")
-        .arg(sh::root().join("tests").join(script));
+    runner.arg(python).arg("-B").arg(sh::root().join("tests").join(script));
     runner.arg(odeon).arg(home);
     Ok(runner)
 }

@@ -40,14 +40,13 @@ pub(crate) enum Suite {
 
 pub(crate) fn run(suite: &Suite) -> Result<()> {
     match *suite {
-        Suite::Kafka => with_node(
-            &Make::Kafka(kafka_jars(&sh::target().join("compat"))?),
-            |node| {
+        Suite::Kafka => {
+            with_node(&Make::Kafka(kafka_jars(&sh::target().join("compat"))?), |node| {
                 let mut cargo =
                     crate::cargo::test("--test simulated", "worker_pools::scenarios_pass");
                 sh::run_tests(cargo.arg("--ignored").env(BOOTSTRAP, &node.addresses))
-            },
-        ),
+            })
+        }
         Suite::Kills { jobs, kills, seed } => sh::run_tests(
             crash::suite("crash::queue::every_job")
                 .arg("--ignored")
@@ -69,8 +68,7 @@ fn bench(records: u32, rounds: u32) -> Result<()> {
             let mut java = Command::new("java");
             java.args(["-Xmx512m", "-cp"]).arg(jars.join("*"));
             java.arg(format!("-Dlog4j2.configurationFile={}", log4j.display()));
-            java.arg(sh::root().join("tests/bench/Queues.java"))
-                .arg(&node.addresses);
+            java.arg(sh::root().join("tests/bench/Queues.java")).arg(&node.addresses);
             sh::run(java.args([pid, records, rounds].map(|number| number.to_string())))?;
             let mut cargo = crate::sim::test("worker_pools::utilization::measure");
             sh::run_tests(cargo.arg("--ignored").env(BOOTSTRAP, &node.addresses))

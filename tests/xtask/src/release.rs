@@ -8,14 +8,8 @@ use crate::sh::{self, Result};
 use crate::{cargo, released};
 
 /// The crates with a public API. Release 0.1.0-alpha had the first three, and 0.1.0 the first five.
-const LIBRARIES: [&str; 6] = [
-    "odeon",
-    "odeon-client",
-    "odeon-testing",
-    "odeon-connect",
-    "odeon-streams",
-    "odeon-serdes",
-];
+const LIBRARIES: [&str; 6] =
+    ["odeon", "odeon-client", "odeon-testing", "odeon-connect", "odeon-streams", "odeon-serdes"];
 /// Built once, below the target directory.
 const DENY: (&str, &str) = ("cargo-deny", "0.22.2");
 const SEMVER: (&str, &str) = ("cargo-semver-checks", "0.51.0");
@@ -60,18 +54,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 /// Fails if the libraries' public API has a breaking change, whatever their version number is.
 fn compare(since: &str) -> Result<()> {
     let mut check = Command::new(tool(SEMVER)?);
-    check.args([
-        "semver-checks",
-        "--release-type",
-        "minor",
-        "--baseline-rev",
-        since,
-    ]);
+    check.args(["semver-checks", "--release-type", "minor", "--baseline-rev", since]);
     // Otherwise each library and each revision compiles the dependencies in a directory of its own.
-    check.env(
-        "CARGO_TARGET_DIR",
-        std::path::absolute(sh::target().join("semver"))?,
-    );
+    check.env("CARGO_TARGET_DIR", std::path::absolute(sh::target().join("semver"))?);
     let count = match released::COMMITS.iter().position(|commit| *commit == since) {
         Some(0) => 3,
         Some(1) => 5,

@@ -34,16 +34,13 @@ const IMPORTS: [&str; 13] = [
 
 /// The commits to compare with: all, or only the last in short mode.
 pub(crate) fn commits() -> impl Iterator<Item = &'static str> {
-    COMMITS
-        .into_iter()
-        .filter(|commit| *commit == LAST || !cargo::is_short())
+    COMMITS.into_iter().filter(|commit| *commit == LAST || !cargo::is_short())
 }
 
 /// Extracts the released source below the target directory.
 fn source(commit: &str) -> Result<PathBuf> {
-    let source = fresh(&std::path::absolute(
-        sh::target().join(format!("released/{commit}/source")),
-    )?)?;
+    let source =
+        fresh(&std::path::absolute(sh::target().join(format!("released/{commit}/source")))?)?;
     let archive = source.with_extension("tar");
     let mut git = Command::new("git");
     git.args(["archive", commit, "--output"]).arg(&archive);
@@ -52,12 +49,7 @@ fn source(commit: &str) -> Result<PathBuf> {
             "cannot read commit {commit}; a shallow clone needs `git fetch --unshallow`: {error}"
         )
     })?;
-    sh::run(
-        Command::new("tar")
-            .arg("-xf")
-            .arg(&archive)
-            .current_dir(&source),
-    )?;
+    sh::run(Command::new("tar").arg("-xf").arg(&archive).current_dir(&source))?;
     Ok(source)
 }
 
@@ -92,10 +84,7 @@ fn check_examples_of(commit: &str, libraries: &BTreeMap<String, String>) -> Resu
         let mut rustc = Command::new("rustc");
         rustc.args(["--edition=2024", "--emit=metadata", "--allow=deprecated"]);
         rustc.arg(example?.path()).arg("--out-dir").arg(&source);
-        rustc.arg(format!(
-            "-Ldependency={}",
-            sh::target().join("debug/deps").display()
-        ));
+        rustc.arg(format!("-Ldependency={}", sh::target().join("debug/deps").display()));
         for (name, file) in libraries {
             rustc.arg(format!("--extern={name}={file}"));
         }

@@ -61,12 +61,8 @@ pub(crate) fn offsets() -> Result<()> {
         "-Dlog4j2.configurationFile=tests/compat/lib/log4j2-tools.xml",
         "-cp",
     ]);
-    java.arg(jars.join("*"))
-        .arg("tests/differential/TieredOffsets.java");
-    sh::run(
-        java.args([&kafka.addresses, &odeon.addresses])
-            .current_dir(sh::root()),
-    )
+    java.arg(jars.join("*")).arg("tests/differential/TieredOffsets.java");
+    sh::run(java.args([&kafka.addresses, &odeon.addresses]).current_dir(sh::root()))
 }
 
 /// Runs `tests/bench/remote_reads.py` on two nodes and MinIO.
@@ -79,16 +75,11 @@ pub(crate) fn bench(megabytes: u32) -> Result<()> {
     fresh(&home.join("minio/history"))?;
     // It stands in for another machine, so it gets only idle CPU time.
     let mut minio = Command::new("chrt");
-    minio
-        .args(["--idle", "0"])
-        .arg(servers.join("minio/bin/minio"));
+    minio.args(["--idle", "0"]).arg(servers.join("minio/bin/minio"));
     minio
         .args(["server", "minio", "--certs-dir", "certs", "--address"])
         .arg(format!("127.0.0.1:{store_port}"));
-    minio.envs([
-        ("MINIO_ROOT_USER", "testkey"),
-        ("MINIO_ROOT_PASSWORD", "testsecret"),
-    ]);
+    minio.envs([("MINIO_ROOT_USER", "testkey"), ("MINIO_ROOT_PASSWORD", "testsecret")]);
     minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
     let minio = Process::start(minio.current_dir(&home), &home.join("minio.log"))?;
     let settings = format!(

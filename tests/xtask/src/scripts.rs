@@ -19,10 +19,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut runner = Command::new("unshare");
     runner.args("--map-root-user --net --pid --mount-proc --kill-child python3 -B".split(' '));
     runner.arg(sh::root().join("tests/differential/scripts/run.py"));
-    sh::run(
-        runner
-            .arg(compat::odeon("dev")?)
-            .arg(jars)
-            .args(&arguments.filters),
-    )
+    sh::run(runner.arg(compat::odeon("dev")?).arg(jars).args(&arguments.filters))
 }

@@ -23,14 +23,8 @@ pub(crate) fn target() -> PathBuf {
 
 /// Runs a program to its end.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
-    let status = command
-        .status()
-        .map_err(|error| format!("{command:?}: {error}"))?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!("{command:?}: {status}").into())
-    }
+    let status = command.status().map_err(|error| format!("{command:?}: {error}"))?;
+    if status.success() { Ok(()) } else { Err(format!("{command:?}: {status}").into()) }
 }
 
 /// The same for what it prints; its complaints are passed on.
@@ -55,31 +49,22 @@ pub(crate) fn pipe(command: &mut Command, input: &str) -> Result<String> {
     let text = String::from_utf8(output.stdout)?;
     match output.status.success() {
         true => Ok(text),
-        false => Err(format!(
-            "{}: {text}{}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr)
-        )
-        .into()),
+        false => {
+            Err(format!("{}: {text}{}", output.status, String::from_utf8_lossy(&output.stderr))
+                .into())
+        }
     }
 }
 
 /// Runs a `cargo test` command whose arguments contain `--`. Fails if a filter after it selects no test.
 pub(crate) fn run_tests(cargo: &mut Command) -> Result<()> {
     let mut list = Command::new(cargo.get_program());
-    list.args(cargo.get_args())
-        .arg("--list")
-        .current_dir(root());
+    list.args(cargo.get_args()).arg("--list").current_dir(root());
     let listed = String::from_utf8(output(&mut list)?)?;
     let options = cargo.get_args().filter_map(|argument| argument.to_str());
     let options = options.skip_while(|argument| *argument != "--");
-    for filter in options
-        .filter(|option| !option.starts_with('-'))
-        .chain([""])
-    {
-        let mut names = listed
-            .lines()
-            .filter_map(|line| line.strip_suffix(": test"));
+    for filter in options.filter(|option| !option.starts_with('-')).chain([""]) {
+        let mut names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
         if !names.any(|name| name.contains(filter)) {
             return Err(format!("'{filter}' selects no test in {cargo:?}").into());
         }
@@ -97,20 +82,14 @@ pub(crate) fn rustc(what: &str) -> Result<String> {
 /// Installs the package of a program's name, unless the program is there.
 pub(crate) fn need(program: &str) -> Result<()> {
     let mut asked = Command::new(program);
-    asked
-        .arg("--version")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
+    asked.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
     if asked.status().is_ok() {
         return Ok(());
     }
     eprintln!("installing {program}");
     let apt = |arguments: &[&str]| {
         let mut apt = Command::new("apt-get");
-        run(apt
-            .args(arguments)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null()))
+        run(apt.args(arguments).stdin(Stdio::null()).stdout(Stdio::null()))
     };
     let install = || apt(&["install", "-y", "-q", program]);
     install().or_else(|_| {

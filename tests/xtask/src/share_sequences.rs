@@ -26,8 +26,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let kafka = Broker::kafka(&home)?;
     let log4j = sh::root().join("tests/compat/lib/log4j2-tools.xml");
     let mut java = Command::new("java");
-    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
-        .arg(jars.join("*"));
+    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"]).arg(jars.join("*"));
     java.arg(format!("-Dlog4j2.configurationFile={}", log4j.display()));
     java.arg(sh::root().join("tests/differential/ShareSequences.java"));
     java.args([&kafka.bootstrap, &odeon.bootstrap]);

@@ -5,9 +5,7 @@ use std::process::Command;
 use crate::cargo;
 use crate::sh::{self, Result};
 
-const SUITES: [&str; 6] = [
-    "swarm", "copies", "mirror", "standby", "connect", "registry",
-];
+const SUITES: [&str; 6] = ["swarm", "copies", "mirror", "standby", "connect", "registry"];
 
 /// What to simulate.
 #[derive(Debug, Clone, clap::Args)]
@@ -56,7 +54,5 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 /// Runs simulations in the `sim` profile, which is optimized and has the debug assertions that injected bugs need.
 pub(crate) fn test(options: &str) -> Command {
     let package = cargo::select("sim", "--package odeon-tests");
-    cargo::command(&format!(
-        "test --quiet {package} --test simulated -- --nocapture {options}"
-    ))
+    cargo::command(&format!("test --quiet {package} --test simulated -- --nocapture {options}"))
 }

@@ -70,11 +70,7 @@ fn streams(profile: &str) -> Result<PathBuf> {
 }
 
 pub(crate) fn twin(crash: bool) -> Result<()> {
-    sh::run(
-        Command::new(streams("dev")?)
-            .arg("twin")
-            .args(crash.then_some("--crash")),
-    )
+    sh::run(Command::new(streams("dev")?).arg("twin").args(crash.then_some("--crash")))
 }
 
 pub(crate) fn run(suite: &Suite) -> Result<()> {
@@ -98,10 +94,7 @@ pub(crate) fn run(suite: &Suite) -> Result<()> {
 }
 
 fn bench(arguments: &Bench) -> Result<()> {
-    let (home, compat) = (
-        sh::target().join("streams/bench"),
-        sh::target().join("compat"),
-    );
+    let (home, compat) = (sh::target().join("streams/bench"), sh::target().join("compat"));
     fs::create_dir_all(&home)?;
     fs::create_dir_all(&compat)?;
     let home = home.canonicalize()?;
@@ -109,33 +102,20 @@ fn bench(arguments: &Bench) -> Result<()> {
     if arguments.only.as_deref() != Some("odeon") {
         class_path += &format!(":{}/*", kafka_jars(&compat.canonicalize()?)?.display());
         let mut javac = Command::new("javac");
-        javac
-            .args(["-proc:none", "-cp", &class_path, "-d"])
-            .arg(&home);
+        javac.args(["-proc:none", "-cp", &class_path, "-d"]).arg(&home);
         sh::run(javac.arg(sh::root().join("tests/streams/java/Bench.java")))?;
     }
     let mut bench = Command::new(streams("release")?);
     with_node(&home, |bootstrap| {
-        bench.args([
-            "bench",
-            "--bootstrap",
-            bootstrap,
-            "--class-path",
-            &class_path,
-        ]);
-        bench
-            .args(["--percent", &arguments.percent.to_string(), "--home"])
-            .arg(&home);
+        bench.args(["bench", "--bootstrap", bootstrap, "--class-path", &class_path]);
+        bench.args(["--percent", &arguments.percent.to_string(), "--home"]).arg(&home);
         bench.args(arguments.only.iter().map(|only| format!("--only={only}")));
         sh::run(bench.args(&arguments.rows))
     })
 }
 
 fn actors(percent: u32, rows: &[String]) -> Result<()> {
-    let (program, home) = (
-        streams("release")?,
-        fresh(&sh::target().join("streams/actors"))?,
-    );
+    let (program, home) = (streams("release")?, fresh(&sh::target().join("streams/actors"))?);
     with_node(&home, |bootstrap| {
         rows.iter().try_for_each(|row| {
             let mut measure = Command::new(&program);
@@ -157,21 +137,9 @@ fn actors(percent: u32, rows: &[String]) -> Result<()> {
 fn with_node(home: &Path, work: impl FnOnce(&str) -> Result<()>) -> Result<()> {
     let data = fresh(&home.join("data"))?;
     let mut command = Command::new(odeon("release")?);
-    command.args([
-        "start",
-        "--json",
-        "--listen",
-        "127.0.0.1:0",
-        "--console",
-        "off",
-        "--data",
-    ]);
+    command.args(["start", "--json", "--listen", "127.0.0.1:0", "--console", "off", "--data"]);
     let node = Process::start(command.arg(&data), &home.join("node.log"))?;
-    let result = work(
-        node.ready()?["bootstrap"]
-            .as_str()
-            .ok_or("the node printed no address")?,
-    );
+    let result = work(node.ready()?["bootstrap"].as_str().ok_or("the node printed no address")?);
     drop(node);
     fs::remove_dir_all(data)?;
     result

@@ -31,28 +31,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("odeon-mesh", &["kernel", "model"]),
     ("odeon-log", &["kernel", "records", "schema", "model"]),
     ("odeon-metadata", &["schema", "model"]),
-    (
-        "odeon-security",
-        &["metadata", "sasl", "tls", "model", "schema"],
-    ),
+    ("odeon-security", &["metadata", "sasl", "tls", "model", "schema"]),
     ("odeon-quorum", &["kernel", "mesh", "model"]),
     (
         "odeon-actors-controller",
-        &[
-            "quorum", "metadata", "log", "mesh", "records", "kernel", "schema", "model",
-        ],
+        &["quorum", "metadata", "log", "mesh", "records", "kernel", "schema", "model"],
     ),
     (
         "odeon-actors-partition",
-        &[
-            "actors-controller",
-            "metadata",
-            "log",
-            "mesh",
-            "records",
-            "kernel",
-            "model",
-        ],
+        &["actors-controller", "metadata", "log", "mesh", "records", "kernel", "model"],
     ),
     (
         "odeon-actors-group",
@@ -83,53 +70,22 @@ const ARROWS: &[(&str, &[&str])] = &[
             "model",
         ],
     ),
-    (
-        "odeon-client",
-        &[
-            "protocol", "records", "sasl", "tls", "kernel", "schema", "model",
-        ],
-    ),
+    ("odeon-client", &["protocol", "records", "sasl", "tls", "kernel", "schema", "model"]),
     ("odeon-formats", &["client", "tls"]),
     ("odeon-connect-data", &[]),
-    (
-        "odeon-connect",
-        &[
-            "connect-data",
-            "formats",
-            "client",
-            "tls",
-            "kernel",
-            "model",
-        ],
-    ),
+    ("odeon-connect", &["connect-data", "formats", "client", "tls", "kernel", "model"]),
     ("odeon-connect-cdc", &["connect"]),
     ("odeon-connect-postgres", &["connect-cdc", "connect"]),
     ("odeon-connect-mysql", &["connect-cdc", "connect"]),
-    (
-        "odeon-connect-sql",
-        &[
-            "connect-postgres",
-            "connect-mysql",
-            "connect-cdc",
-            "connect",
-        ],
-    ),
+    ("odeon-connect-sql", &["connect-postgres", "connect-mysql", "connect-cdc", "connect"]),
     ("odeon-connect-http", &["connect"]),
     ("odeon-connect-search", &["connect-http", "connect"]),
     ("odeon-connect-s3", &["connect", "formats"]),
     ("odeon-connect-mqtt", &["connect"]),
     ("odeon-streams", &["client", "kernel"]),
-    (
-        "odeon-mirror",
-        &["client", "protocol", "records", "kernel", "model"],
-    ),
+    ("odeon-mirror", &["client", "protocol", "records", "kernel", "model"]),
     ("odeon-serdes", &["streams", "formats", "client", "kernel"]),
-    (
-        "odeon-registry",
-        &[
-            "actors", "formats", "mesh", "metadata", "records", "kernel", "model",
-        ],
-    ),
+    ("odeon-registry", &["actors", "formats", "mesh", "metadata", "records", "kernel", "model"]),
     (
         "odeon-gateway",
         &[
@@ -178,31 +134,20 @@ const ARROWS: &[(&str, &[&str])] = &[
             "connect-mqtt",
         ],
     ),
-    (
-        "odeon-testing",
-        &["odeon", "connect", "client", "kernel", "tls"],
-    ),
+    ("odeon-testing", &["odeon", "connect", "client", "kernel", "tls"]),
     ("base2histogram", &[]),
 ];
 
 /// The top-level modules of some crates, lowest first. A module may use itself and those before it.
 const LAYERS: &[(&[&str], &str)] = &[
     (
-        &[
-            "actors/controller/src/",
-            "actors/partition/src/",
-            "actors/group/src/",
-            "actors/src/",
-        ],
+        &["actors/controller/src/", "actors/partition/src/", "actors/group/src/", "actors/src/"],
         "refusal schemas_topic internal_topics settings limits balancer_mode balancer_moves restrictions \
          quota pattern client_metrics shell \
          controller producer_ids test_logs partition storage cleaner mover coordinators group transaction routers \
          tiering share_partition quorum_guard peer_links broker node lag placement balancer",
     ),
-    (
-        &["actors/log/src/"],
-        "config lease error format file_io partition directories tools",
-    ),
+    (&["actors/log/src/"], "config lease error format file_io partition directories tools"),
     (
         &["actors/connect/src/"],
         "limits access api tls connectors registry failure plugin providers config reference authorization topics \
@@ -276,11 +221,7 @@ pub(crate) fn run() -> Result<(), String> {
         println!("tidy: checked {} files, no problems", files.len());
         return Ok(());
     }
-    Err(format!(
-        "tidy found {} problems:\n  {}",
-        faults.len(),
-        faults.join("\n  ")
-    ))
+    Err(format!("tidy found {} problems:\n  {}", faults.len(), faults.join("\n  ")))
 }
 
 fn tracked_files() -> Result<Vec<PathBuf>, String> {
@@ -289,11 +230,7 @@ fn tracked_files() -> Result<Vec<PathBuf>, String> {
         .output()
         .map_err(|error| format!("git ls-files: {error}"))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    Ok(text
-        .lines()
-        .map(PathBuf::from)
-        .filter(|path| path.exists())
-        .collect())
+    Ok(text.lines().map(PathBuf::from).filter(|path| path.exists()).collect())
 }
 
 fn arrows(faults: &mut Vec<String>) -> Result<(), String> {
@@ -337,10 +274,7 @@ fn crate_dependencies<'a>(
 /// because it hides the layer that it comes from.
 fn layers(name: &str, text: &str, faults: &mut Vec<String>) {
     let Some((path, order)) = LAYERS.iter().find_map(|(roots, order)| {
-        Some((
-            roots.iter().find_map(|root| name.strip_prefix(root))?,
-            order,
-        ))
+        Some((roots.iter().find_map(|root| name.strip_prefix(root))?, order))
     }) else {
         return;
     };
@@ -350,23 +284,17 @@ fn layers(name: &str, text: &str, faults: &mut Vec<String>) {
         return;
     }
     let Some(level) = order.iter().position(|layer| *layer == module) else {
-        faults.push(format!(
-            "{name}: is in no layer; move it into one of LAYERS in {THIS_FILE}"
-        ));
+        faults.push(format!("{name}: is in no layer; move it into one of LAYERS in {THIS_FILE}"));
         return;
     };
     let up_to_root = "super::".repeat(path.split('/').count());
     for (index, line) in text.lines().enumerate() {
         let code = line.split("//").next().unwrap_or_default();
         // Inside an inline module, which is indented, the same number of `super`s does not reach the root.
-        let relative = code
-            .strip_prefix("use ")
-            .and_then(|path| path.strip_prefix(&up_to_root));
+        let relative = code.strip_prefix("use ").and_then(|path| path.strip_prefix(&up_to_root));
         for path in code.split("crate::").skip(1).chain(relative) {
-            let used = path
-                .split(|c: char| !c.is_alphanumeric() && c != '_')
-                .next()
-                .unwrap_or_default();
+            let used =
+                path.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap_or_default();
             if !order[..=level].contains(&used) {
                 faults.push(format!(
                     "{name}:{}: `{module}` must not use `crate::{used}`; it may use {}",
@@ -390,10 +318,7 @@ fn owner(file: &Path, faults: &mut Vec<String>) {
         ));
     }
     if file.file_name().is_some_and(|name| name == "mod.rs") {
-        faults.push(format!(
-            "{}: use foo.rs next to foo/ instead of foo/mod.rs",
-            file.display()
-        ));
+        faults.push(format!("{}: use foo.rs next to foo/ instead of foo/mod.rs", file.display()));
     }
 }
 
@@ -403,9 +328,7 @@ fn words(name: &str, text: &str, faults: &mut Vec<String>) {
     }
     for word in MACHINE_WORDS {
         if text.contains(word) {
-            faults.push(format!(
-                "{name}: contains the machine-specific path '{word}'"
-            ));
+            faults.push(format!("{name}: contains the machine-specific path '{word}'"));
         }
     }
 }
@@ -441,10 +364,7 @@ fn seams(name: &str, text: &str, faults: &mut Vec<String>) {
 
 fn biased(name: &str, text: &str, faults: &mut Vec<String>) {
     let directories = ["actors/", "broker/gateway/", "broker/src/node"];
-    if !directories
-        .iter()
-        .any(|directory| name.starts_with(directory))
-    {
+    if !directories.iter().any(|directory| name.starts_with(directory)) {
         return;
     }
     let next = text.lines().skip(1);
@@ -453,10 +373,7 @@ fn biased(name: &str, text: &str, faults: &mut Vec<String>) {
         .zip(next)
         .position(|(line, next)| line.contains("select! {") && next.trim() != "biased;");
     if let Some(number) = unfair {
-        faults.push(format!(
-            "{name}:{}: select! must start with `biased;`",
-            number + 1
-        ));
+        faults.push(format!("{name}:{}: select! must start with `biased;`", number + 1));
     }
 }
 
@@ -468,15 +385,8 @@ fn handler(name: &str, text: &str, faults: &mut Vec<String>) {
         .as_bytes()
         .first_chunk()
         .is_some_and(|[a, b]| a.is_ascii_digit() && b.is_ascii_digit());
-    if numbered
-        && !text
-            .lines()
-            .take(20)
-            .any(|line| line.starts_with("//! | version |"))
-    {
-        faults.push(format!(
-            "{name}: a handler must start with a `//! | version |` table"
-        ));
+    if numbered && !text.lines().take(20).any(|line| line.starts_with("//! | version |")) {
+        faults.push(format!("{name}: a handler must start with a `//! | version |` table"));
     }
 }
 
@@ -489,18 +399,10 @@ fn sizes(name: &str, text: &str, faults: &mut Vec<String>) {
     }
     let lines = text.lines().count();
     if lines > LINES_MAX {
-        faults.push(format!(
-            "{name}: has {lines} lines; the limit is {LINES_MAX}"
-        ));
+        faults.push(format!("{name}: has {lines} lines; the limit is {LINES_MAX}"));
     }
-    if let Some(number) = text
-        .lines()
-        .position(|line| line.chars().count() > COLUMNS_MAX)
-    {
-        faults.push(format!(
-            "{name}:{}: line is longer than {COLUMNS_MAX} columns",
-            number + 1
-        ));
+    if let Some(number) = text.lines().position(|line| line.chars().count() > COLUMNS_MAX) {
+        faults.push(format!("{name}:{}: line is longer than {COLUMNS_MAX} columns", number + 1));
     }
 }
 
@@ -522,11 +424,9 @@ mod tests {
     #[test]
     fn only_guide_pages_have_a_word_limit() {
         let index = "## Guide\n[A](a.md)\n## Reference\n[A](reference/a.md)";
-        for (name, count, expected) in [
-            ("docs/a.md", 1_200, 0),
-            ("docs/a.md", 1_201, 1),
-            ("docs/reference/a.md", 1_201, 0),
-        ] {
+        for (name, count, expected) in
+            [("docs/a.md", 1_200, 0), ("docs/a.md", 1_201, 1), ("docs/reference/a.md", 1_201, 0)]
+        {
             let mut faults = Vec::new();
             guide_page(index, name, &"word\n".repeat(count), &mut faults);
             assert_eq!(faults.len(), expected, "{name}: {faults:?}");
@@ -548,11 +448,7 @@ mod tests {
             ("/group/src/group.rs", "use crate::transaction::child;", 1),
         ] {
             let mut faults = Vec::new();
-            let root = if file.starts_with('/') {
-                ""
-            } else {
-                "/log/src/"
-            };
+            let root = if file.starts_with('/') { "" } else { "/log/src/" };
             layers(&format!("actors{root}{file}"), text, &mut faults);
             assert_eq!(faults.len(), expected, "{file}: {text}: {faults:?}");
         }

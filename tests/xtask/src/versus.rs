@@ -56,11 +56,7 @@ pub(crate) struct Arguments {
     /// Only the rows whose names contain this; the service load's begin with "service"
     row: Option<String>,
     /// Only these service loads, in this order, such as 1/6/1000,3/48/full,3/30/encoded
-    #[arg(
-        long = "rows",
-        value_name = "NODES/PARTITIONS/RATE",
-        value_delimiter = ','
-    )]
+    #[arg(long = "rows", value_name = "NODES/PARTITIONS/RATE", value_delimiter = ',')]
     #[arg(conflicts_with_all = ["row", "peak", "clients", "ops", "curves", "idle", "soak"])]
     loads: Vec<service::Row>,
     /// The peak loads and the start-up times instead of the service load; mostly in page-cache mode
@@ -120,10 +116,7 @@ enum Benchmark {
 }
 
 fn positive_seconds(text: &str) -> std::result::Result<f64, &'static str> {
-    let seconds = text
-        .parse()
-        .ok()
-        .filter(|seconds| (0.1..=3600.0).contains(seconds));
+    let seconds = text.parse().ok().filter(|seconds| (0.1..=3600.0).contains(seconds));
     seconds.ok_or("expected a number from 0.1 to 3600")
 }
 
@@ -190,9 +183,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
     let (pairs, seconds) = (arguments.pairs(), arguments.seconds());
     if arguments.list {
-        service_rows
-            .iter()
-            .for_each(|row| println!("{}", row.name()));
+        service_rows.iter().for_each(|row| println!("{}", row.name()));
         for row in peak_rows {
             println!("{}: {:.1} min", row.name, row.minutes(pairs, seconds));
         }
@@ -206,21 +197,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     // The namespace has no network, so everything is fetched and built first.
     let has_peak = !peak_rows.is_empty() || arguments.clients;
     let has_kafka = !arguments.no_kafka || has_peak;
-    let jars = has_kafka
-        .then(|| kafka_jars(&sh::target().join("compat")))
-        .transpose()?;
-    let program = (!service_rows.is_empty())
-        .then(|| service::program("service"))
-        .transpose()?;
+    let jars = has_kafka.then(|| kafka_jars(&sh::target().join("compat"))).transpose()?;
+    let program = (!service_rows.is_empty()).then(|| service::program("service")).transpose()?;
     has_peak.then(load::program).transpose()?;
     if namespace::rerun_with_reno(("ODEON_BINARY", &odeon))? {
         return Ok(());
     }
-    let build = if arguments.guided {
-        " (profile-guided)"
-    } else {
-        ""
-    };
+    let build = if arguments.guided { " (profile-guided)" } else { "" };
     let congestion_control = namespace::congestion_control();
     println!(
         "Odeon: {}{build}. Default congestion control: {congestion_control}.\n",
@@ -228,11 +211,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     );
     let mut missed = 0;
     if let Some(program) = &program {
-        let makes = service::makes(
-            &odeon,
-            baseline.as_deref(),
-            jars.filter(|_| !arguments.no_kafka),
-        );
+        let makes =
+            service::makes(&odeon, baseline.as_deref(), jars.filter(|_| !arguments.no_kafka));
         missed += measure_service(arguments, program, &odeon, makes, &service_rows)?;
     }
     if has_peak {
@@ -299,15 +279,9 @@ fn minutes(arguments: &Arguments, rows: &[&Row]) -> f64 {
     if let Some(minutes) = arguments.soak {
         return soak::MORE_MINUTES + minutes;
     }
-    let rows = rows
-        .iter()
-        .map(|row| row.minutes(pairs, arguments.seconds()));
+    let rows = rows.iter().map(|row| row.minutes(pairs, arguments.seconds()));
     let rows = if arguments.ops { 0.0 } else { rows.sum() };
-    let ops = if arguments.has_ops() {
-        ops::minutes(pairs, !arguments.gate)
-    } else {
-        0.0
-    };
+    let ops = if arguments.has_ops() { ops::minutes(pairs, !arguments.gate) } else { 0.0 };
     rows + ops
 }
 
@@ -340,10 +314,7 @@ fn measure(arguments: &Arguments, bench: &Bench, rows: &[&Row]) -> Result<usize>
             "Peak loads. Unless a row says \"on disk\", Odeon uses page-cache mode, which is not its default."
         );
         if bench.baseline.is_some() {
-            println!(
-                "The baseline is in Kafka's place.\n\n{}",
-                table::markdown(&lines)
-            );
+            println!("The baseline is in Kafka's place.\n\n{}", table::markdown(&lines));
             return Ok(0);
         }
         println!("\n{}", table::markdown(&lines));
@@ -402,9 +373,6 @@ impl Bench {
     /// Kafka first: it has to get warm.
     fn makes(&self) -> [Make; 2] {
         let kafka = Make::Kafka(self.jars.clone());
-        [
-            self.baseline.clone().map_or(kafka, Make::Odeon),
-            Make::Odeon(self.odeon.clone()),
-        ]
+        [self.baseline.clone().map_or(kafka, Make::Odeon), Make::Odeon(self.odeon.clone())]
     }
 }

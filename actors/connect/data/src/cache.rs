@@ -27,13 +27,7 @@ impl<V> Default for SchemaCache<V> {
 
 impl<V> SchemaCache<V> {
     pub(crate) fn new(capacity: usize) -> Self {
-        Self {
-            entries: Vec::new(),
-            positions: HashMap::new(),
-            last: 0,
-            capacity,
-            bytes: 0,
-        }
+        Self { entries: Vec::new(), positions: HashMap::new(), last: 0, capacity, bytes: 0 }
     }
 
     /// Returns the value for a schema, and derives it if the schema is new.
@@ -71,23 +65,11 @@ pub(crate) fn size_bytes(schema: &Schema) -> usize {
     let parts = match &schema.kind {
         Type::Array(items) => size_bytes(items),
         Type::Map(keys, values) => size_bytes(keys) + size_bytes(values),
-        _ => schema
-            .fields()
-            .iter()
-            .map(|field| field.name.len() + size_bytes(&field.schema))
-            .sum(),
+        _ => schema.fields().iter().map(|field| field.name.len() + size_bytes(&field.schema)).sum(),
     };
-    let parameters = schema
-        .parameters
-        .iter()
-        .flat_map(|(name, value)| [name, value]);
-    let texts: usize = schema
-        .name
-        .iter()
-        .chain(&schema.doc)
-        .chain(parameters)
-        .map(|text| text.len())
-        .sum();
+    let parameters = schema.parameters.iter().flat_map(|(name, value)| [name, value]);
+    let texts: usize =
+        schema.name.iter().chain(&schema.doc).chain(parameters).map(|text| text.len()).sum();
     size_of::<Schema>() + parts + texts + schema.default.as_ref().map_or(0, Value::size_bytes)
 }
 
@@ -105,10 +87,7 @@ impl<V: Clone> TopicCache<V> {
         } else if self.0.len() >= Self::CAPACITY {
             self.0.clear();
         }
-        self.0
-            .entry(Arc::clone(topic))
-            .or_insert_with(derive)
-            .clone()
+        self.0.entry(Arc::clone(topic)).or_insert_with(derive).clone()
     }
 }
 
@@ -119,9 +98,8 @@ mod tests {
     #[test]
     fn a_schema_is_derived_once_and_the_cache_stays_within_its_capacity() {
         let mut cache = SchemaCache::new(3);
-        let schemas: Vec<_> = (0..10)
-            .map(|version| Arc::new(Schema::string().version(version)))
-            .collect();
+        let schemas: Vec<_> =
+            (0..10).map(|version| Arc::new(Schema::string().version(version))).collect();
         let mut derivations = 0;
         for index in [0, 1, 0, 2, 1, 1, 0] {
             let derive = || {

@@ -59,10 +59,7 @@ pub struct ConfigError {
 impl ConfigError {
     /// Creates an error for a key.
     pub fn new(key: impl Into<String>, message: impl Into<String>) -> Self {
-        Self {
-            key: key.into(),
-            message: message.into(),
-        }
+        Self { key: key.into(), message: message.into() }
     }
 
     /// Creates an error in Kafka's wording, for a value that is not secret.
@@ -96,9 +93,7 @@ pub fn definition<C: Config>() -> Vec<ConfigKey> {
 
 /// Validates properties by the definitions of their keys alone. Unknown keys are ignored.
 pub fn check(keys: &[ConfigKey], properties: &Properties) -> Vec<ConfigError> {
-    keys.iter()
-        .filter_map(|key| key.read(properties).err())
-        .collect()
+    keys.iter().filter_map(|key| key.read(properties).err()).collect()
 }
 
 /// Parses properties as Kafka does: values are trimmed, booleans and enum values are case-insensitive, and lists are
@@ -108,9 +103,7 @@ pub fn check(keys: &[ConfigKey], properties: &Properties) -> Vec<ConfigError> {
 /// Every key that is missing or invalid.
 pub fn parse<C: Config>(properties: &Properties) -> Result<C, Vec<ConfigError>> {
     let config = parse_any(&Definition::of::<C>(), properties, deserialize_boxed::<C>)?;
-    Ok(*config
-        .downcast::<C>()
-        .expect("it was deserialized as this type"))
+    Ok(*config.downcast::<C>().expect("it was deserialized as this type"))
 }
 
 type Deserialized = serde_json::Result<Box<dyn Any>>;
@@ -138,8 +131,7 @@ fn parse_any(
         if field.key.name.ends_with(".*") {
             // A map does not take the keys of other fields that share its prefix.
             let is_field = |key: &str| definition.fields.iter().any(|one| one.key.is_named(key));
-            own.to_mut()
-                .retain(|key, _| field.key.is_named(key) || !is_field(key));
+            own.to_mut().retain(|key, _| field.key.is_named(key) || !is_field(key));
         }
         match field.read(&own, &accepts) {
             Ok(Some(value)) => given.push((field, value)),
@@ -149,10 +141,8 @@ fn parse_any(
     }
     let mut whole = None;
     if errors.is_empty() {
-        let mut entries: Vec<_> = given
-            .iter()
-            .map(|(field, value)| (&*field.serde_name, value.clone()))
-            .collect();
+        let mut entries: Vec<_> =
+            given.iter().map(|(field, value)| (&*field.serde_name, value.clone())).collect();
         if definition.takes_other_keys {
             let others = properties
                 .iter()
@@ -173,19 +163,9 @@ fn parse_any(
     if let Some(error) = whole
         && errors.is_empty()
     {
-        let secret = definition
-            .fields
-            .iter()
-            .any(|field| field.key.kind == KeyType::Password);
-        let reason = if secret {
-            "a value was rejected".to_owned()
-        } else {
-            error.to_string()
-        };
-        errors.push(ConfigError::new(
-            "",
-            format!("Invalid configuration: {reason}"),
-        ));
+        let secret = definition.fields.iter().any(|field| field.key.kind == KeyType::Password);
+        let reason = if secret { "a value was rejected".to_owned() } else { error.to_string() };
+        errors.push(ConfigError::new("", format!("Invalid configuration: {reason}")));
     }
     Err(errors)
 }
@@ -204,11 +184,7 @@ struct Entries<'a> {
 
 impl<'a> Entries<'a> {
     fn new(entries: Vec<(&'a str, Json)>) -> Self {
-        Self {
-            entries: entries.into_iter(),
-            value: Json::Null,
-            value_rejected: false,
-        }
+        Self { entries: entries.into_iter(), value: Json::Null, value_rejected: false }
     }
 }
 
@@ -264,7 +240,6 @@ impl<'de> MapAccess<'de> for Entries<'_> {
         &mut self,
         seed: V,
     ) -> Result<V::Value, Self::Error> {
-        seed.deserialize(self.value.take())
-            .inspect_err(|_| self.value_rejected = true)
+        seed.deserialize(self.value.take()).inspect_err(|_| self.value_rejected = true)
     }
 }

@@ -26,10 +26,7 @@ impl Decimal {
 
     /// Creates the number `unscaled` × 10<sup>−`scale`</sup>.
     pub fn new(unscaled: i128, scale: i32) -> Self {
-        Self {
-            unscaled: Bytes::copy_from_slice(shortest(&unscaled.to_be_bytes())),
-            scale,
-        }
+        Self { unscaled: Bytes::copy_from_slice(shortest(&unscaled.to_be_bytes())), scale }
     }
 
     /// Creates a number from its unscaled value in big-endian two's complement.
@@ -41,10 +38,7 @@ impl Decimal {
         match shortest(&unscaled) {
             [] => Err(DataError::new("a decimal needs at least one byte")),
             long if long.len() > Self::MAX_BYTES => Err(too_long()),
-            bytes => Ok(Self {
-                unscaled: unscaled.slice_ref(bytes),
-                scale,
-            }),
+            bytes => Ok(Self { unscaled: unscaled.slice_ref(bytes), scale }),
         }
     }
 
@@ -96,11 +90,7 @@ impl Decimal {
         let magnitude = digits.bytes().take(whole).fold(0, append);
         let magnitude =
             magnitude.wrapping_mul(10i64.wrapping_pow(self.scale.min(0).unsigned_abs()));
-        if self.is_negative() {
-            magnitude.wrapping_neg()
-        } else {
-            magnitude
-        }
+        if self.is_negative() { magnitude.wrapping_neg() } else { magnitude }
     }
 
     pub(crate) fn is_negative(&self) -> bool {
@@ -145,9 +135,7 @@ impl Decimal {
         let mut bytes = Vec::with_capacity(digits.len() / 2 + 2);
         for chunk in digits.as_bytes().chunks(9) {
             let factor = 10u64.pow(chunk.len() as u32);
-            let mut carry = chunk
-                .iter()
-                .fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0'));
+            let mut carry = chunk.iter().fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0'));
             for byte in &mut bytes {
                 carry += u64::from(*byte) * factor;
                 *byte = carry as u8;
@@ -168,10 +156,7 @@ impl Decimal {
 }
 
 fn too_long() -> DataError {
-    DataError::new(format!(
-        "a decimal is larger than the limit of {} bytes",
-        Decimal::MAX_BYTES
-    ))
+    DataError::new(format!("a decimal is larger than the limit of {} bytes", Decimal::MAX_BYTES))
 }
 
 /// Removes leading bytes that only repeat the sign.

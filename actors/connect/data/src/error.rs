@@ -13,9 +13,7 @@ pub struct DataError {
 impl DataError {
     /// Creates an error with this message.
     pub fn new(message: impl Into<String>) -> Self {
-        Self {
-            message: message.into(),
-        }
+        Self { message: message.into() }
     }
 
     /// Returns the message.

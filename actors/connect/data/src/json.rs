@@ -57,9 +57,7 @@ impl Value {
         serde_json::from_slice(&self.to_json()?).map_err(|error| {
             // Serde quotes the string that it found, which may be the whole record.
             let message = error.to_string();
-            let message = message
-                .rsplit_once(" at line ")
-                .map_or(&*message, |(start, _)| start);
+            let message = message.rsplit_once(" at line ").map_or(&*message, |(start, _)| start);
             DataError::new(match message.rsplit_once(", expected ") {
                 Some((_, expected)) => {
                     format!("the value does not fit the Rust type: expected {expected}")
@@ -76,10 +74,7 @@ pub(crate) fn document(mut bytes: Bytes) -> Result<Text, DataError> {
         bytes = bytes.slice(3..);
     }
     Text::try_from(bytes).map_err(|error| {
-        DataError::new(format!(
-            "invalid JSON: not UTF-8 at byte {}",
-            error.valid_up_to()
-        ))
+        DataError::new(format!("invalid JSON: not UTF-8 at byte {}", error.valid_up_to()))
     })
 }
 
@@ -89,15 +84,9 @@ pub(crate) fn parse<'de, S: DeserializeSeed<'de>>(
     seed: S,
 ) -> Result<S::Value, DataError> {
     let mut parser = serde_json::Deserializer::from_str(json);
-    let parsed = seed
-        .deserialize(&mut parser)
-        .and_then(|value| parser.end().map(|()| value));
+    let parsed = seed.deserialize(&mut parser).and_then(|value| parser.end().map(|()| value));
     parsed.map_err(|error| {
-        let problem = if error.is_data() {
-            "cannot convert JSON"
-        } else {
-            "invalid JSON"
-        };
+        let problem = if error.is_data() { "cannot convert JSON" } else { "invalid JSON" };
         DataError::new(format!("{problem}: {error}"))
     })
 }
@@ -132,14 +121,8 @@ fn may_have_wide_number(json: &str) -> bool {
     let (bytes, mut at) = (json.as_bytes(), FLOAT_DIGITS);
     while at < bytes.len() {
         if !is_other(&bytes[at]) {
-            let start = bytes[..at]
-                .iter()
-                .rposition(is_other)
-                .map_or(0, |before| before + 1);
-            at += bytes[at..]
-                .iter()
-                .take_while(|byte| !is_other(byte))
-                .count();
+            let start = bytes[..at].iter().rposition(is_other).map_or(0, |before| before + 1);
+            at += bytes[at..].iter().take_while(|byte| !is_other(byte)).count();
             if at - start > FLOAT_DIGITS && is_wide_number(&json[start..at]) {
                 return true;
             }
@@ -151,11 +134,7 @@ fn may_have_wide_number(json: &str) -> bool {
 
 impl<'a> Schemaless<'a> {
     pub(crate) fn new(source: &'a Text) -> Self {
-        Self {
-            source: Some(source),
-            depth: 0,
-            has_wide_number: may_have_wide_number(source),
-        }
+        Self { source: Some(source), depth: 0, has_wide_number: may_have_wide_number(source) }
     }
 
     pub(crate) fn nested<E: de::Error>(self) -> Result<Self, E> {
@@ -164,10 +143,7 @@ impl<'a> Schemaless<'a> {
                 "nested deeper than the limit of {MAX_DEPTH} levels"
             )));
         }
-        Ok(Self {
-            depth: self.depth + 1,
-            ..self
-        })
+        Ok(Self { depth: self.depth + 1, ..self })
     }
 }
 
@@ -182,9 +158,7 @@ impl<'de> DeserializeSeed<'de> for Schemaless<'_> {
         if is_wide_number(json) {
             return json.parse().map(Value::Decimal).map_err(de::Error::custom);
         }
-        serde_json::Deserializer::from_str(json)
-            .deserialize_any(self)
-            .map_err(de::Error::custom)
+        serde_json::Deserializer::from_str(json).deserialize_any(self).map_err(de::Error::custom)
     }
 }
 
@@ -220,10 +194,9 @@ impl<'de> Visitor<'de> for Schemaless<'_> {
     }
 
     fn visit_borrowed_str<E>(self, value: &'de str) -> Result<Value, E> {
-        Ok(Value::String(self.source.map_or_else(
-            || value.into(),
-            |source| source.slice_ref(value),
-        )))
+        Ok(Value::String(
+            self.source.map_or_else(|| value.into(), |source| source.slice_ref(value)),
+        ))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
@@ -238,10 +211,7 @@ impl<'de> Visitor<'de> for Schemaless<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Value, A::Error> {
         let nested = self.nested()?;
         let mut entries = Vec::new();
-        let keys = Self {
-            has_wide_number: false,
-            ..nested
-        };
+        let keys = Self { has_wide_number: false, ..nested };
         while let Some(entry) = access.next_entry_seed(keys, nested)? {
             entries.push(entry);
         }
@@ -251,11 +221,7 @@ impl<'de> Visitor<'de> for Schemaless<'_> {
 
 /// Merges entries with the same key: the last value stays, at the position of the first.
 pub(crate) fn unique(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
-    let repeats = |index: usize| {
-        entries[..index]
-            .iter()
-            .any(|(key, _)| *key == entries[index].0)
-    };
+    let repeats = |index: usize| entries[..index].iter().any(|(key, _)| *key == entries[index].0);
     if entries.len() <= 24 && !(1..entries.len()).any(repeats) {
         return entries;
     }
@@ -276,12 +242,7 @@ pub(crate) fn unique(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Schemaless {
-            source: None,
-            depth: 0,
-            has_wide_number: false,
-        }
-        .deserialize(deserializer)
+        Schemaless { source: None, depth: 0, has_wide_number: false }.deserialize(deserializer)
     }
 }
 
@@ -340,10 +301,7 @@ impl From<serde_json::Value> for Value {
             Json::String(text) => text.into(),
             Json::Array(items) => Self::Array(items.into_iter().map(Self::from).collect()),
             Json::Object(fields) => Self::Map(
-                fields
-                    .into_iter()
-                    .map(|(key, value)| (key.into(), value.into()))
-                    .collect(),
+                fields.into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
             ),
         }
     }

@@ -144,10 +144,7 @@ fn default_aliases(class: &str) -> Vec<String> {
         .iter()
         .find_map(|suffix| simple.strip_suffix(suffix));
     let aliases = [Some(simple), pruned].into_iter().flatten();
-    aliases
-        .filter(|alias| !alias.is_empty() && *alias != class)
-        .map(String::from)
-        .collect()
+    aliases.filter(|alias| !alias.is_empty() && *alias != class).map(String::from).collect()
 }
 
 impl<T: ?Sized> Clone for Factory<T> {
@@ -163,9 +160,7 @@ impl<T: ?Sized> Clone for Factory<T> {
 
 impl<T: ?Sized> fmt::Debug for Factory<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Factory")
-            .field("class", &self.class)
-            .finish_non_exhaustive()
+        f.debug_struct("Factory").field("class", &self.class).finish_non_exhaustive()
     }
 }
 

@@ -18,10 +18,7 @@ pub fn predicates() -> Vec<Factory<dyn Predicate>> {
             |settings: TopicSettings| {
                 let regex =
                     JavaRegex::new("pattern", &settings.pattern).map_err(|error| vec![error])?;
-                Ok(Box::new(TopicNameMatches {
-                    regex,
-                    results: RefCell::default(),
-                }))
+                Ok(Box::new(TopicNameMatches { regex, results: RefCell::default() }))
             },
         ),
         Factory::<dyn Predicate>::new(
@@ -51,9 +48,7 @@ struct TopicNameMatches {
 
 impl Predicate for TopicNameMatches {
     fn test(&self, record: &Record) -> bool {
-        self.results
-            .borrow_mut()
-            .get(&record.topic, || self.regex.matches(&record.topic))
+        self.results.borrow_mut().get(&record.topic, || self.regex.matches(&record.topic))
     }
 }
 

@@ -20,17 +20,11 @@ pub struct Data {
 
 impl Data {
     /// Null without a schema: an absent key, or the value of a tombstone.
-    pub const NULL: Self = Self {
-        schema: None,
-        value: Value::Null,
-    };
+    pub const NULL: Self = Self { schema: None, value: Value::Null };
 
     /// Creates data with a schema.
     pub fn new(schema: impl Into<Arc<Schema>>, value: impl Into<Value>) -> Self {
-        Self {
-            schema: Some(schema.into()),
-            value: value.into(),
-        }
+        Self { schema: Some(schema.into()), value: value.into() }
     }
 
     /// Converts a serializable type to data without a schema.
@@ -83,10 +77,7 @@ impl Serialize for Data {
 
 impl From<Value> for Data {
     fn from(value: Value) -> Self {
-        Self {
-            schema: None,
-            value,
-        }
+        Self { schema: None, value }
     }
 }
 
@@ -189,10 +180,7 @@ impl Record {
     /// Adds a header.
     #[must_use]
     pub fn header(mut self, key: impl Into<Text>, value: impl Into<Data>) -> Self {
-        self.headers.push(Header {
-            key: key.into(),
-            data: value.into(),
-        });
+        self.headers.push(Header { key: key.into(), data: value.into() });
         self
     }
 

@@ -96,10 +96,7 @@ pub struct Field {
 impl Field {
     /// Creates a field.
     pub fn new(name: impl Into<Text>, schema: impl Into<Arc<Schema>>) -> Self {
-        Self {
-            name: name.into(),
-            schema: schema.into(),
-        }
+        Self { name: name.into(), schema: schema.into() }
     }
 }
 
@@ -270,11 +267,7 @@ impl Schema {
 
     /// Returns the logical type that the schema's name selects.
     pub fn logical(&self) -> Option<Logical> {
-        match self
-            .name
-            .as_ref()?
-            .strip_prefix("org.apache.kafka.connect.data.")?
-        {
+        match self.name.as_ref()?.strip_prefix("org.apache.kafka.connect.data.")? {
             "Decimal" => Some(Logical::Decimal),
             "Date" => Some(Logical::Date),
             "Time" => Some(Logical::Time),
@@ -285,12 +278,7 @@ impl Schema {
 
     /// Returns the `scale` parameter of a decimal schema.
     pub fn scale(&self) -> Option<i32> {
-        self.parameters
-            .iter()
-            .find(|(name, _)| name == "scale")?
-            .1
-            .parse()
-            .ok()
+        self.parameters.iter().find(|(name, _)| name == "scale")?.1.parse().ok()
     }
 
     /// Checks that a value and all its parts have this schema. Kafka: `ConnectSchema.validateValue`.
@@ -311,10 +299,7 @@ impl Schema {
             (Type::Struct(fields), Value::Struct(value)) if fields == value.schema().fields() => {
                 value.fields().try_for_each(|(field, value)| match value {
                     Value::Null if field.schema.default.is_some() => Ok(()),
-                    _ => field
-                        .schema
-                        .validate(value)
-                        .map_err(|error| error.in_field(&field.name)),
+                    _ => field.schema.validate(value).map_err(|error| error.in_field(&field.name)),
                 })
             }
             _ if self.accepts_scalar(value) => Ok(()),
@@ -379,15 +364,8 @@ impl Schema {
     pub(crate) fn shared(kind: &Type, optional: bool) -> Arc<Self> {
         static SHARED: LazyLock<[[Arc<Schema>; 2]; 9]> = LazyLock::new(|| {
             use Type::{Boolean, Bytes, Float32, Float64, Int8, Int16, Int32, Int64, String};
-            [
-                Boolean, Int8, Int16, Int32, Int64, Float32, Float64, String, Bytes,
-            ]
-            .map(|kind| {
-                [
-                    Schema::new(kind.clone()).into(),
-                    Schema::new(kind).optional().into(),
-                ]
-            })
+            [Boolean, Int8, Int16, Int32, Int64, Float32, Float64, String, Bytes]
+                .map(|kind| [Schema::new(kind.clone()).into(), Schema::new(kind).optional().into()])
         });
         let index = match kind {
             Type::Boolean => 0,
@@ -400,10 +378,7 @@ impl Schema {
             Type::String => 7,
             Type::Bytes => 8,
             _ => {
-                return Arc::new(Self {
-                    optional,
-                    ..Self::new(kind.clone())
-                });
+                return Arc::new(Self { optional, ..Self::new(kind.clone()) });
             }
         };
         Arc::clone(&SHARED[index][usize::from(optional)])

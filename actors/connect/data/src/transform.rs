@@ -54,11 +54,9 @@ fn whole<C: Config, T: Transform + 'static>(
     documentation: &'static str,
     create: fn(C) -> Result<T, ConfigError>,
 ) -> Factory<dyn Transform> {
-    Factory::<dyn Transform>::new(
-        format!("{PACKAGE}.{name}"),
-        documentation,
-        move |settings| Ok(Box::new(create(settings).map_err(|error| vec![error])?)),
-    )
+    Factory::<dyn Transform>::new(format!("{PACKAGE}.{name}"), documentation, move |settings| {
+        Ok(Box::new(create(settings).map_err(|error| vec![error])?))
+    })
 }
 
 /// The factories of a transform's `$Key` and `$Value` classes.

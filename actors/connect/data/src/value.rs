@@ -109,10 +109,9 @@ impl Value {
     pub fn get(&self, field: &str) -> Option<&Self> {
         match self {
             Self::Struct(value) => value.get(field),
-            Self::Map(entries) => entries
-                .iter()
-                .find(|(key, _)| key.as_str() == Some(field))
-                .map(|(_, value)| value),
+            Self::Map(entries) => {
+                entries.iter().find(|(key, _)| key.as_str() == Some(field)).map(|(_, value)| value)
+            }
             _ => None,
         }
     }
@@ -150,10 +149,7 @@ impl Value {
             Self::Array(values) | Self::Struct(Struct { values, .. }) => {
                 values.iter().map(part).sum()
             }
-            Self::Map(entries) => entries
-                .iter()
-                .map(|(key, value)| part(key) + part(value))
-                .sum(),
+            Self::Map(entries) => entries.iter().map(|(key, value)| part(key) + part(value)).sum(),
             _ => 0,
         }
     }
@@ -192,10 +188,8 @@ impl From<&[u8]> for Value {
 /// An int64, or a decimal if the number is too large for that.
 impl From<u64> for Value {
     fn from(value: u64) -> Self {
-        i64::try_from(value).map_or_else(
-            |_| Self::Decimal(Decimal::new(value.into(), 0)),
-            Self::Int64,
-        )
+        i64::try_from(value)
+            .map_or_else(|_| Self::Decimal(Decimal::new(value.into(), 0)), Self::Int64)
     }
 }
 
@@ -227,10 +221,9 @@ impl Struct {
                 fields.len(),
                 values.len()
             ))),
-            other => Err(DataError::new(format!(
-                "a struct needs a struct schema, not {}",
-                other.name()
-            ))),
+            other => {
+                Err(DataError::new(format!("a struct needs a struct schema, not {}", other.name())))
+            }
         }
     }
 

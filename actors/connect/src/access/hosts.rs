@@ -23,9 +23,7 @@ impl HostPattern {
         };
         let name = host.strip_prefix("*.").unwrap_or(host);
         let is_name = !name.is_empty()
-            && name
-                .chars()
-                .all(|it| it.is_ascii_alphanumeric() || ".-_".contains(it));
+            && name.chars().all(|it| it.is_ascii_alphanumeric() || ".-_".contains(it));
         let host = match host.strip_prefix('[') {
             Some(rest) => format!("[{}]", rest.strip_suffix(']')?.parse::<Ipv6Addr>().ok()?),
             None => (is_name || host == "*").then(|| host.to_ascii_lowercase())?,
@@ -61,11 +59,7 @@ impl Access {
     /// The worker does not allow them. The message names the setting.
     pub fn check_http_host(&self, key: &str, host: &str, port: u16) -> Result<(), ConfigError> {
         let host = host.to_ascii_lowercase();
-        if self
-            .http_hosts
-            .iter()
-            .any(|pattern| pattern.matches(&host, port))
-        {
+        if self.http_hosts.iter().any(|pattern| pattern.matches(&host, port)) {
             return Ok(());
         }
         let message = format!(
@@ -95,11 +89,7 @@ mod tests {
             let checked = access(pattern).unwrap().check_http_host("url", host, 80);
             assert_eq!(checked.is_ok(), is_allowed, "{pattern} {host}");
         }
-        assert!(
-            Access::default()
-                .check_http_host("url", "localhost", 80)
-                .is_err()
-        );
+        assert!(Access::default().check_http_host("url", "localhost", 80).is_err());
         for pattern in ["", "http://a", "a/b", "*a", "*.", "a:", "::1"] {
             assert!(access(pattern).is_err(), "{pattern}");
         }

@@ -10,9 +10,7 @@ const FLAGS: i32 = libc::O_NONBLOCK | libc::O_NOCTTY;
 
 #[cfg(target_os = "macos")]
 pub(super) fn open(real: &Path, options: &mut OpenOptions) -> io::Result<File> {
-    options
-        .custom_flags(FLAGS | libc::O_NOFOLLOW_ANY)
-        .open(real)
+    options.custom_flags(FLAGS | libc::O_NOFOLLOW_ANY).open(real)
 }
 
 /// Opens the directory, asks the kernel which one it is, and opens the file through that descriptor.
@@ -34,7 +32,5 @@ pub(super) fn open(real: &Path, options: &mut OpenOptions) -> io::Result<File> {
         let message = "its directory was moved or replaced by a link";
         return Err(io::Error::new(io::ErrorKind::NotFound, message));
     }
-    options
-        .custom_flags(FLAGS | libc::O_NOFOLLOW)
-        .open(pinned.join(name))
+    options.custom_flags(FLAGS | libc::O_NOFOLLOW).open(pinned.join(name))
 }

@@ -26,15 +26,7 @@ const SECRET_WORDS: [&str; 10] = [
 ];
 
 /// Parts of the word that introduces a secret in a message, as in `password=` and `Bearer `.
-const LABELS: [&str; 7] = [
-    "pass",
-    "pwd",
-    "secret",
-    "token",
-    "credential",
-    "bearer",
-    "login",
-];
+const LABELS: [&str; 7] = ["pass", "pwd", "secret", "token", "credential", "bearer", "login"];
 /// A longer secret is not in a text by chance.
 const MAX_ORDINARY_BYTES: usize = 12;
 /// The most characters on each side of a secret that are examined, or hidden with it.
@@ -48,9 +40,7 @@ pub(crate) fn is_secret(key: &str, value: &str, keys: &[ConfigKey]) -> bool {
     let declares =
         |known: &ConfigKey| known.is_named(key) || known.name.ends_with(".*") && known.covers(key);
     !is_reference
-        && (keys
-            .iter()
-            .any(|known| known.kind == KeyType::Password && declares(known))
+        && (keys.iter().any(|known| known.kind == KeyType::Password && declares(known))
             || SECRET_WORDS.iter().any(|word| lower.contains(word))
             || lower.ends_with("registry.url") && value.contains('@')
             || embedded_password(value).is_some())
@@ -94,41 +84,26 @@ impl Secrets {
     /// These values, also with the escapes that they have between quotes.
     pub fn of(secrets: &[String]) -> Self {
         let secrets = secrets.iter().map(|secret| secret.trim());
-        let forms = secrets
-            .filter(|secret| !secret.is_empty())
-            .flat_map(|secret| {
-                let quoted = format!("{secret:?}");
-                [secret.to_owned(), quoted[1..quoted.len() - 1].to_owned()]
-            });
-        Self {
-            values: forms.collect(),
-            shown: BTreeSet::new(),
-        }
+        let forms = secrets.filter(|secret| !secret.is_empty()).flat_map(|secret| {
+            let quoted = format!("{secret:?}");
+            [secret.to_owned(), quoted[1..quoted.len() - 1].to_owned()]
+        });
+        Self { values: forms.collect(), shown: BTreeSet::new() }
     }
 
     /// Notes which secrets equal text that messages have anyway: in the configuration as it was `submitted`, with its
     /// references, or in the definitions of its keys.
     #[must_use]
     pub fn beside(mut self, submitted: &Properties, keys: &[ConfigKey]) -> Self {
-        let open: Vec<_> = submitted
-            .iter()
-            .filter(|(key, value)| !is_secret(key, value, keys))
-            .collect();
-        let defined = keys
-            .iter()
-            .flat_map(|key| key.allowed.iter().chain([&key.name]));
-        let texts = open
-            .iter()
-            .map(|(_, value)| *value)
-            .chain(submitted.keys())
-            .chain(defined);
-        let words: BTreeSet<_> = texts
-            .flat_map(|text| text.split(|it: char| !it.is_alphanumeric()))
-            .collect();
+        let open: Vec<_> =
+            submitted.iter().filter(|(key, value)| !is_secret(key, value, keys)).collect();
+        let defined = keys.iter().flat_map(|key| key.allowed.iter().chain([&key.name]));
+        let texts = open.iter().map(|(_, value)| *value).chain(submitted.keys()).chain(defined);
+        let words: BTreeSet<_> =
+            texts.flat_map(|text| text.split(|it: char| !it.is_alphanumeric())).collect();
         let is_name = |secret: &str| {
-            let mut names = open
-                .iter()
-                .filter(|(key, _)| key.contains("user") || key.ends_with("name"));
+            let mut names =
+                open.iter().filter(|(key, _)| key.contains("user") || key.ends_with("name"));
             names.any(|(_, name)| name.trim() == secret)
         };
         let is_shown = |secret: &&String| {
@@ -140,13 +115,9 @@ impl Secrets {
 
     /// Returns `text` with `[hidden]` in place of the secrets.
     pub fn mask(&self, text: &str) -> String {
-        let found = self
-            .values
-            .iter()
-            .flat_map(|secret| text.match_indices(secret.as_str()));
-        let mut gaps: Vec<_> = found
-            .filter_map(|(at, secret)| self.gap(text, at..at + secret.len()))
-            .collect();
+        let found = self.values.iter().flat_map(|secret| text.match_indices(secret.as_str()));
+        let mut gaps: Vec<_> =
+            found.filter_map(|(at, secret)| self.gap(text, at..at + secret.len())).collect();
         gaps.sort_by_key(|gap| gap.start);
         let (mut masked, mut copied) = (String::with_capacity(text.len()), 0);
         for gap in gaps {
@@ -160,10 +131,7 @@ impl Secrets {
 
     /// What to hide for the secret at `found`, or `None` if it is there by chance.
     fn gap(&self, text: &str, found: Range<usize>) -> Option<Range<usize>> {
-        let (secret, word) = (
-            &text[found.clone()],
-            widen(text, &found, char::is_alphanumeric),
-        );
+        let (secret, word) = (&text[found.clone()], widen(text, &found, char::is_alphanumeric));
         // In `\ntest`, the first letter belongs to an escape, and in `mysql -ptest` to an option.
         let is_part = word != found
             && is_ordinary(&text[word.clone()])
@@ -202,10 +170,7 @@ fn is_labelled(text: &str, found: &Range<usize>) -> bool {
 /// Extends a range of `text` over the adjacent characters that `belongs` accepts.
 fn widen(text: &str, range: &Range<usize>, belongs: impl Fn(char) -> bool) -> Range<usize> {
     let bytes = |side: &mut dyn Iterator<Item = char>| -> usize {
-        side.take(MAX_CONTEXT_CHARS)
-            .take_while(|it| belongs(*it))
-            .map(char::len_utf8)
-            .sum()
+        side.take(MAX_CONTEXT_CHARS).take_while(|it| belongs(*it)).map(char::len_utf8).sum()
     };
     range.start - bytes(&mut text[..range.start].chars().rev())
         ..range.end + bytes(&mut text[range.end..].chars())
@@ -220,58 +185,29 @@ impl std::fmt::Debug for Secrets {
 #[test]
 fn the_logins_of_a_schema_registry_are_secret() {
     assert!(is_secret("key.converter.basic.auth.user.info", "u:p", &[]));
-    assert!(is_secret(
-        "key.converter.schema.registry.url",
-        "http://a,http://u:p/q@b",
-        &[]
-    ));
+    assert!(is_secret("key.converter.schema.registry.url", "http://a,http://u:p/q@b", &[]));
 }
 
 #[test]
 fn the_place_of_a_gap_does_not_reveal_the_secret() {
     let mask = |password: &str, text: &str| {
-        let config = [
-            ("db.password", password),
-            ("db.user", "app_1"),
-            ("url", "pg://postgres:5432/shop"),
-        ];
-        let config = config
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into();
-        Secrets::new(&config, &[], Vec::new())
-            .beside(&config, &[])
-            .mask(text)
+        let config =
+            [("db.password", password), ("db.user", "app_1"), ("url", "pg://postgres:5432/shop")];
+        let config = config.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        Secrets::new(&config, &[], Vec::new()).beside(&config, &[]).mask(text)
     };
     let message =
         "password of user \"app_1\" for postgres:5432/shop: expected latest, not [hidden]";
-    for password in [
-        "test", "e", "43", "5432", "postgres", "shop", "password", "app_1", "hidden",
-    ] {
+    for password in ["test", "e", "43", "5432", "postgres", "shop", "password", "app_1", "hidden"] {
         assert_eq!(mask(password, message), message, "{password}");
     }
     for (password, text, expected) in [
-        (
-            "test",
-            "latest: wrong password test",
-            "latest: wrong password [hidden]",
-        ),
-        (
-            "test",
-            r"a%3Atest, b\ntest, x_test",
-            r"a%[hidden], b\[hidden], [hidden]",
-        ),
-        (
-            "shop",
-            r#"shop: {"pwd": "shop"} a:shop@b"#,
-            r#"shop: {"pwd": "[hidden]"} a:[hidden]@b"#,
-        ),
+        ("test", "latest: wrong password test", "latest: wrong password [hidden]"),
+        ("test", r"a%3Atest, b\ntest, x_test", r"a%[hidden], b\[hidden], [hidden]"),
+        ("shop", r#"shop: {"pwd": "shop"} a:shop@b"#, r#"shop: {"pwd": "[hidden]"} a:[hidden]@b"#),
         ("test", "failed: mysql -ptest", "failed: [hidden]"),
         ("such", "failed: no such file (2)", "failed: [hidden] (2)"),
-        (
-            "hunter2",
-            "got xhunter2y and hunter2hunter2",
-            "got [hidden] and [hidden]",
-        ),
+        ("hunter2", "got xhunter2y and hunter2hunter2", "got [hidden] and [hidden]"),
         ("a\"b", r#"got "a\"b""#, r#"got "[hidden]""#),
     ] {
         assert_eq!(mask(password, text), expected);

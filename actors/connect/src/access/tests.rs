@@ -13,11 +13,7 @@ fn setup() -> (TempDir, PathBuf, Access) {
         fs::write(root.join(name).join("secret"), "secret").unwrap();
     }
     let (files, data) = (root.join("files"), root.join("files/data"));
-    (
-        dir,
-        root,
-        Access::new(vec![files], vec![data], BTreeMap::new()),
-    )
+    (dir, root, Access::new(vec![files], vec![data], BTreeMap::new()))
 }
 
 #[test]
@@ -26,23 +22,10 @@ fn paths_that_lead_outside_or_into_the_data_directory_are_denied() {
     symlink(root.join("outside"), root.join("files/out")).unwrap();
     symlink("data/secret", root.join("files/in")).unwrap();
     let (absolute, sibling) = (root.join("outside/secret"), root.join("files2/x"));
-    let relative = [
-        "../outside/secret",
-        "out/secret",
-        "out/new",
-        "in",
-        "data/new/x",
-        "./data/../data",
-    ];
-    for path in relative
-        .map(PathBuf::from)
-        .into_iter()
-        .chain([absolute, sibling])
-    {
-        for error in [
-            access.open(&path).unwrap_err(),
-            access.append(&path).unwrap_err(),
-        ] {
+    let relative =
+        ["../outside/secret", "out/secret", "out/new", "in", "data/new/x", "./data/../data"];
+    for path in relative.map(PathBuf::from).into_iter().chain([absolute, sibling]) {
+        for error in [access.open(&path).unwrap_err(), access.append(&path).unwrap_err()] {
             let message = error.to_string();
             assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{message}");
             assert!(message.contains(FILE_DIRS) && message.contains(root.to_str().unwrap()));
@@ -57,10 +40,7 @@ fn links_and_dots_within_the_allowed_directory_work() {
     let (_dir, root, access) = setup();
     access.append("real").unwrap();
     symlink("real", root.join("files/link")).unwrap();
-    assert_eq!(
-        access.resolve("../files/link").unwrap(),
-        root.join("files/real")
-    );
+    assert_eq!(access.resolve("../files/link").unwrap(), root.join("files/real"));
     access.open("link").unwrap();
 }
 
@@ -91,12 +71,7 @@ fn fifo_is_rejected_without_blocking() {
     let made = std::process::Command::new("mkfifo").arg(&fifo).status();
     assert!(made.unwrap().success());
     for result in [access.open("fifo"), access.append("fifo")] {
-        assert!(
-            result
-                .unwrap_err()
-                .to_string()
-                .contains("not a regular file")
-        );
+        assert!(result.unwrap_err().to_string().contains("not a regular file"));
     }
     no_follow::open(&fifo, OpenOptions::new().read(true)).unwrap();
 }

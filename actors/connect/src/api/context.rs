@@ -196,8 +196,7 @@ impl TaskContext {
         partition: &TopicPartition,
         record: Option<Bookmark>,
     ) -> Result<LogState> {
-        self.request(|reply| SinkRequest::Inspect(partition.clone(), record, reply))
-            .await
+        self.request(|reply| SinkRequest::Inspect(partition.clone(), record, reply)).await
     }
 
     /// Returns the first value that a task of this sink has given for `subject`. It is stored until the connector is

@@ -21,18 +21,12 @@ pub struct ConnectError {
 impl ConnectError {
     /// An error that may pass. The task restarts with backoff from its last committed position.
     pub fn retriable(message: impl fmt::Display) -> Self {
-        Self {
-            message: message.to_string(),
-            is_fatal: false,
-        }
+        Self { message: message.to_string(), is_fatal: false }
     }
 
     /// An error that needs an operator. The task stays `FAILED` until it is restarted or reconfigured.
     pub fn fatal(message: impl fmt::Display) -> Self {
-        Self {
-            message: message.to_string(),
-            is_fatal: true,
-        }
+        Self { message: message.to_string(), is_fatal: true }
     }
 
     /// Converts a boxed error, as in `.map_err(ConnectError::boxed)?`. It is retriable unless it holds a fatal

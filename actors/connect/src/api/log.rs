@@ -22,10 +22,7 @@ impl Bookmark {
         crc.update(&record.timestamp_ms.to_be_bytes());
         crc.update(record.key.as_deref().unwrap_or_default());
         crc.update(record.value.as_deref().unwrap_or_default());
-        Self {
-            offset: record.offset,
-            checksum: crc.finalize(),
-        }
+        Self { offset: record.offset, checksum: crc.finalize() }
     }
 }
 
@@ -67,10 +64,7 @@ impl OffsetKeys {
         if last.is_some_and(|last| last < record.offset) {
             return Ok(());
         }
-        let (topic, id) = (
-            &partition.topic,
-            task.inspect_log(partition, None).await?.topic_id,
-        );
+        let (topic, id) = (&partition.topic, task.inspect_log(partition, None).await?.topic_id);
         if task.pin(&format!("topic:{topic}"), &id).await? == id {
             return Ok(());
         }

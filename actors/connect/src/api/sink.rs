@@ -167,19 +167,11 @@ impl SinkRecord {
             value: None,
             headers: Vec::new(),
         };
-        Self {
-            record,
-            original,
-            rejections: None,
-        }
+        Self { record, original, rejections: None }
     }
 
     pub(crate) fn consumed(record: Record, original: ConsumedRecord, to: Rejections) -> Self {
-        Self {
-            record,
-            original,
-            rejections: Some(to),
-        }
+        Self { record, original, rejections: Some(to) }
     }
 
     /// The record as it was consumed: its partition, offset and bytes before any transform.

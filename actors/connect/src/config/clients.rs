@@ -9,10 +9,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 #[derive(Debug, Deserialize, JsonSchema)]
-#[expect(
-    dead_code,
-    reason = "`acks` and `enable.idempotence` are only validated"
-)]
+#[expect(dead_code, reason = "`acks` and `enable.idempotence` are only validated")]
 pub(crate) struct ProducerKeys {
     /// The client id. Default: `connector-producer-NAME-TASK`.
     pub(crate) client_id: Option<String>,
@@ -93,10 +90,7 @@ impl ProducerKeys {
             batch_bytes: size(self.batch_size, default.batch_bytes),
             buffer_bytes: size(self.buffer_memory, 8 << 20),
             max_request_bytes: size(self.max_request_size, default.max_request_bytes),
-            max_in_flight: size(
-                self.max_in_flight_requests_per_connection,
-                default.max_in_flight,
-            ),
+            max_in_flight: size(self.max_in_flight_requests_per_connection, default.max_in_flight),
             request_timeout: millis(self.request_timeout_ms, default.request_timeout),
             delivery_timeout: millis(self.delivery_timeout_ms, default.delivery_timeout),
             max_block: millis(self.max_block_ms, default.max_block),

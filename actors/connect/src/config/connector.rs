@@ -15,18 +15,9 @@ use crate::plugin::PluginKind;
 
 /// The converters' keys, each with the class that applies if the worker's configuration names none.
 const CONVERTERS: [(&str, &str); 3] = [
-    (
-        "key.converter",
-        "org.apache.kafka.connect.json.JsonConverter",
-    ),
-    (
-        "value.converter",
-        "org.apache.kafka.connect.json.JsonConverter",
-    ),
-    (
-        "header.converter",
-        "org.apache.kafka.connect.storage.SimpleHeaderConverter",
-    ),
+    ("key.converter", "org.apache.kafka.connect.json.JsonConverter"),
+    ("value.converter", "org.apache.kafka.connect.json.JsonConverter"),
+    ("header.converter", "org.apache.kafka.connect.storage.SimpleHeaderConverter"),
 ];
 
 /// A converter, transform or predicate that a configuration names.
@@ -47,10 +38,7 @@ pub(crate) struct Part {
 pub(crate) fn parts(properties: &Properties, worker: &WorkerConfig) -> Vec<Part> {
     let part = |kind, from: &Properties, class_key: String, prefix: String| Part {
         kind,
-        class: from
-            .get(&class_key)
-            .map_or("", |class| class.trim())
-            .to_owned(),
+        class: from.get(&class_key).map_or("", |class| class.trim()).to_owned(),
         properties: below(from, &prefix),
         class_key,
         prefix,
@@ -60,27 +48,17 @@ pub(crate) fn parts(properties: &Properties, worker: &WorkerConfig) -> Vec<Part>
     for (key, default) in CONVERTERS {
         // As in Kafka, a converter's settings come from where its class does.
         let is_default = !properties.contains_key(key);
-        let from = if is_default {
-            &worker.properties
-        } else {
-            properties
-        };
-        let mut converter = part(
-            PluginKind::Converter,
-            from,
-            key.to_owned(),
-            format!("{key}."),
-        );
+        let from = if is_default { &worker.properties } else { properties };
+        let mut converter = part(PluginKind::Converter, from, key.to_owned(), format!("{key}."));
         converter.is_default = is_default;
         if is_default && converter.class.is_empty() {
             default.clone_into(&mut converter.class);
         }
         parts.push(converter);
     }
-    for (kind, key) in [
-        (PluginKind::Predicate, "predicates"),
-        (PluginKind::Transformation, "transforms"),
-    ] {
+    for (kind, key) in
+        [(PluginKind::Predicate, "predicates"), (PluginKind::Transformation, "transforms")]
+    {
         for name in list(properties, key).into_iter().take(MAX_TRANSFORMS) {
             let prefix = format!("{key}.{name}.");
             parts.push(part(kind, properties, format!("{prefix}type"), prefix));
@@ -139,11 +117,9 @@ impl ConnectorConfig {
             check_common(common, properties, worker, &mut errors);
         }
         match (common, producer, direction) {
-            (Some(common), Some(producer), Some(direction)) if errors.is_empty() => Ok(Self {
-                common,
-                producer,
-                direction,
-            }),
+            (Some(common), Some(producer), Some(direction)) if errors.is_empty() => {
+                Ok(Self { common, producer, direction })
+            }
             _ => Err(errors),
         }
     }
@@ -180,20 +156,15 @@ fn check_common(
     if let Some(problem) = name_problem(&common.name) {
         invalid("name", &problem);
     }
-    for (key, names) in [
-        ("transforms", &common.transforms),
-        ("predicates", &common.predicates),
-    ] {
+    for (key, names) in [("transforms", &common.transforms), ("predicates", &common.predicates)] {
         if names.len() > MAX_TRANSFORMS {
             invalid(key, &format!("expected at most {MAX_TRANSFORMS} names"));
         } else if (1..names.len()).any(|at| names[..at].contains(&names[at])) {
             invalid(key, "expected each name once");
         }
     }
-    let (key, dead_letters) = (
-        "errors.deadletterqueue.topic.name",
-        &*common.errors_deadletterqueue_topic_name,
-    );
+    let (key, dead_letters) =
+        ("errors.deadletterqueue.topic.name", &*common.errors_deadletterqueue_topic_name);
     if dead_letters.is_empty() {
     } else if !is_topic_name(dead_letters) {
         invalid(key, TOPIC_NAME_RULE);
@@ -215,10 +186,8 @@ fn check_common(
                 let reason = format!("expected one of the names in predicates: [{known}]");
                 errors.push(ConfigError::invalid(&key, &predicate, reason));
             }
-            Some((None, true)) => errors.push(ConfigError::new(
-                &key,
-                format!("{prefix}negate is set, but {key} is not"),
-            )),
+            Some((None, true)) => errors
+                .push(ConfigError::new(&key, format!("{prefix}negate is set, but {key} is not"))),
             _ => {}
         }
     }
@@ -248,10 +217,7 @@ fn client<C: Config>(
                 names.join(", ")
             )
         };
-        errors.push(ConfigError::new(
-            format!("{prefix}{key}"),
-            format!("{prefix}{key} {reason}"),
-        ));
+        errors.push(ConfigError::new(format!("{prefix}{key}"), format!("{prefix}{key} {reason}")));
     }
     let mut all = below(&worker.properties, &format!("{which}."));
     // One group for all sinks would give each of them only a part of its records.
@@ -266,16 +232,8 @@ fn source(
     errors: &mut Vec<ConfigError>,
 ) -> Option<SourceConfig> {
     let keys = parse::<SourceKeys>(properties, "", errors)?;
-    if let Some(topic) = keys
-        .offsets_storage_topic
-        .as_ref()
-        .filter(|name| !is_topic_name(name))
-    {
-        errors.push(ConfigError::invalid(
-            "offsets.storage.topic",
-            topic,
-            TOPIC_NAME_RULE,
-        ));
+    if let Some(topic) = keys.offsets_storage_topic.as_ref().filter(|name| !is_topic_name(name)) {
+        errors.push(ConfigError::invalid("offsets.storage.topic", topic, TOPIC_NAME_RULE));
     }
     let interval = keys.transaction_boundary_interval_ms;
     if let Some(timeout) = producer.map(ProducerKeys::transaction_timeout)
@@ -293,10 +251,7 @@ fn source(
         ));
     }
     let topic_creation = TopicCreation::parse(properties, &keys.topic_creation_groups, errors);
-    Some(SourceConfig {
-        keys,
-        topic_creation,
-    })
+    Some(SourceConfig { keys, topic_creation })
 }
 
 fn sink(
@@ -322,13 +277,6 @@ fn sink(
     }
     let pattern = Some(&keys.topics_regex).filter(|pattern| !pattern.is_empty());
     let pattern = pattern.map(|pattern| JavaRegex::new("topics.regex", pattern));
-    let pattern = pattern
-        .transpose()
-        .map_err(|error| errors.push(error))
-        .ok()?;
-    Some(SinkConfig {
-        keys,
-        pattern,
-        consumer: consumer?,
-    })
+    let pattern = pattern.transpose().map_err(|error| errors.push(error)).ok()?;
+    Some(SinkConfig { keys, pattern, consumer: consumer? })
 }

@@ -34,20 +34,15 @@ pub(crate) struct Credentials(Vec<String>);
 
 impl Credentials {
     pub(crate) fn read(path: &str) -> Result<Self, ConfigError> {
-        let bytes = RealDisk
-            .read(path.as_ref())
-            .map_err(|error| ConfigError::invalid(KEY, path, error))?;
+        let bytes =
+            RealDisk.read(path.as_ref()).map_err(|error| ConfigError::invalid(KEY, path, error))?;
         Self::parse(&bytes).map_err(|reason| ConfigError::invalid(KEY, path, reason))
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = str::from_utf8(bytes).map_err(|_| "the file is not UTF-8")?;
         let pairs = parse_credentials(text)?.into_iter();
-        Ok(Self(
-            pairs
-                .map(|(user, password)| format!("{user}:{password}"))
-                .collect(),
-        ))
+        Ok(Self(pairs.map(|(user, password)| format!("{user}:{password}")).collect()))
     }
 
     /// Whether an `Authorization` header has one of the pairs.
@@ -55,11 +50,7 @@ impl Credentials {
         let basic = header.and_then(|header| header.split_once(' '));
         let basic = basic.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
         let given = basic.and_then(|(_, pair)| STANDARD.decode(pair.trim()).ok());
-        given.is_some_and(|given| {
-            self.0
-                .iter()
-                .any(|pair| pair.as_bytes().ct_eq(&given).into())
-        })
+        given.is_some_and(|given| self.0.iter().any(|pair| pair.as_bytes().ct_eq(&given).into()))
     }
 }
 
@@ -91,9 +82,6 @@ mod tests {
             Credentials::parse(b"a:b\nops:\n").err().unwrap(),
             "line 2 is not user:password"
         );
-        assert_eq!(
-            Credentials::parse(b"\n").err().unwrap(),
-            "the file has no user:password line"
-        );
+        assert_eq!(Credentials::parse(b"\n").err().unwrap(), "the file has no user:password line");
     }
 }

@@ -10,9 +10,7 @@ pub(super) const HTTPS_PREFIX: &str = "listeners.https.";
 
 /// Whether a key is one of a Kafka client's security settings.
 pub(super) fn is_client_key(key: &str) -> bool {
-    ["security.", "ssl.", "sasl."]
-        .iter()
-        .any(|prefix| key.starts_with(prefix))
+    ["security.", "ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 /// Returns the `ssl.*` keys of an `https` listener, with [`HTTPS_PREFIX`]. As in Kafka Connect, the keys without that
@@ -42,16 +40,11 @@ pub(super) fn client(
     let shares_stores = uses_https && below(properties, HTTPS_PREFIX).is_empty();
     let is_of_rest = |key: &&String| shares_stores && key.starts_with("ssl.");
     if let Some(key) = unused.iter().find(|key| !is_of_rest(key)) {
-        let protocol = own
-            .get("security.protocol")
-            .map_or("PLAINTEXT", |name| name.trim());
+        let protocol = own.get("security.protocol").map_or("PLAINTEXT", |name| name.trim());
         let message = format!(
             "{key} is a security setting that has no effect with security.protocol={protocol}"
         );
         return Err(ConfigError::new(key, message));
     }
-    Ok(ReloadingStores::new(&own).apply(ClientConfig {
-        bootstrap,
-        ..client
-    }))
+    Ok(ReloadingStores::new(&own).apply(ClientConfig { bootstrap, ..client }))
 }

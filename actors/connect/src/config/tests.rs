@@ -13,28 +13,18 @@ fn properties(text: &str) -> Properties {
 
 fn worker(text: &str) -> Result<WorkerConfig, String> {
     let joined = |errors: Vec<ConfigError>| {
-        errors
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join("; ")
+        errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
     };
     WorkerConfig::new(&properties(text), &[]).map_err(joined)
 }
 
 fn reviewed(worker_text: &str, text: &str) -> Review {
-    let (catalog, config) = (
-        Catalog::new(Vec::new()),
-        properties(&format!("name=n\nfile=f\n{text}")),
-    );
+    let (catalog, config) =
+        (Catalog::new(Vec::new()), properties(&format!("name=n\nfile=f\n{text}")));
     let plugins: Vec<_> = catalog.infos().collect();
-    let connector = find(
-        &plugins,
-        PluginKind::CONNECTORS,
-        "connector.class",
-        &config["connector.class"],
-    )
-    .unwrap();
+    let connector =
+        find(&plugins, PluginKind::CONNECTORS, "connector.class", &config["connector.class"])
+            .unwrap();
     review(&config, connector, &plugins, &worker(worker_text).unwrap())
 }
 
@@ -44,31 +34,16 @@ const SINK: &str = "connector.class=FileStreamSinkConnector\ntopics=t\n";
 #[test]
 fn each_bad_key_is_named_with_its_allowed_values() {
     for (base, line, key, expected) in [
-        (
-            SOURCE,
-            "errors.tolerance=some",
-            "errors.tolerance",
-            "one of none, all",
-        ),
+        (SOURCE, "errors.tolerance=some", "errors.tolerance", "one of none, all"),
         (SOURCE, "tasks.max=0", "tasks.max", "from 1 to 1000"),
-        (
-            SOURCE,
-            "transaction.boundary=connector",
-            "transaction.boundary",
-            "one of poll, interval",
-        ),
+        (SOURCE, "transaction.boundary=connector", "transaction.boundary", "one of poll, interval"),
         (
             SOURCE,
             "value.converter=io.apicurio.registry.utils.converter.AvroConverter",
             "value.converter",
             "are not implemented",
         ),
-        (
-            SOURCE,
-            "key.converter=Nothing",
-            "key.converter",
-            "ByteArray",
-        ),
+        (SOURCE, "key.converter=Nothing", "key.converter", "ByteArray"),
         (
             SOURCE,
             "value.converter=JsonConverter\nvalue.converter.schemas.enable=no",
@@ -88,12 +63,7 @@ fn each_bad_key_is_named_with_its_allowed_values() {
             "transforms.a.predicate",
             "names in predicates",
         ),
-        (
-            SOURCE,
-            "producer.override.acks=2",
-            "producer.override.acks",
-            "all",
-        ),
+        (SOURCE, "producer.override.acks=2", "producer.override.acks", "all"),
         (
             SOURCE,
             "producer.override.sasl.jaas.config=x",
@@ -107,18 +77,8 @@ fn each_bad_key_is_named_with_its_allowed_values() {
             "or -1",
         ),
         (SINK, "topics.regex=t.*", "topics", "exactly one of"),
-        (
-            SINK,
-            "topics=\ntopics.regex=a)(b",
-            "topics.regex",
-            "regular expression",
-        ),
-        (
-            SINK,
-            "topics=odeon-connect-connect-cluster",
-            "topics",
-            "control topic",
-        ),
+        (SINK, "topics=\ntopics.regex=a)(b", "topics.regex", "regular expression"),
+        (SINK, "topics=odeon-connect-connect-cluster", "topics", "control topic"),
         (
             SINK,
             "errors.deadletterqueue.topic.name=t",
@@ -133,9 +93,7 @@ fn each_bad_key_is_named_with_its_allowed_values() {
         ),
     ] {
         let errors = reviewed("", &format!("{base}{line}")).errors;
-        let [error] = &errors[..] else {
-            panic!("{line}: {errors:?}")
-        };
+        let [error] = &errors[..] else { panic!("{line}: {errors:?}") };
         assert_eq!(error.key, key);
         assert!(
             error.to_string().contains(key) && error.message.contains(expected),
@@ -178,11 +136,7 @@ fn client_overrides_get_a_warning_if_they_are_safe_to_ignore_and_an_error_otherw
         ("producer.override.partitioner.ignore.keys=true", 1, 0),
     ] {
         let review = reviewed("", &format!("{SINK}{line}"));
-        assert_eq!(
-            (review.errors.len(), review.warnings.len()),
-            (errors, warnings),
-            "{line}"
-        );
+        assert_eq!((review.errors.len(), review.warnings.len()), (errors, warnings), "{line}");
     }
     assert_eq!(worker("producer.acks=1").unwrap().warnings().len(), 1);
 }
@@ -202,10 +156,8 @@ fn a_topic_is_created_by_the_first_rule_that_includes_it() {
     let rules = "topic.creation.groups=big\ntopic.creation.default.partitions=2\ntopic.creation.default.replication.factor=3\n\
                  topic.creation.big.include=big.*,huge\ntopic.creation.big.exclude=bigot\n\
                  topic.creation.big.partitions=9\ntopic.creation.big.cleanup.policy=compact";
-    let Direction::Source(source) = reviewed("", &format!("{SOURCE}{rules}"))
-        .config
-        .unwrap()
-        .direction
+    let Direction::Source(source) =
+        reviewed("", &format!("{SOURCE}{rules}")).config.unwrap().direction
     else {
         panic!()
     };
@@ -215,14 +167,8 @@ fn a_topic_is_created_by_the_first_rule_that_includes_it() {
             .topic(name)
             .map(|one| (one.partitions, one.replication_factor, one.configs.len()))
     };
-    assert_eq!(
-        ["big-1", "huge"].map(created),
-        [Some((Some(9), Some(3), 1)); 2]
-    );
-    assert_eq!(
-        ["bigot", "not-huge"].map(created),
-        [Some((Some(2), Some(3), 0)); 2]
-    );
+    assert_eq!(["big-1", "huge"].map(created), [Some((Some(9), Some(3), 1)); 2]);
+    assert_eq!(["bigot", "not-huge"].map(created), [Some((Some(2), Some(3), 0)); 2]);
 }
 
 #[test]
@@ -237,10 +183,7 @@ fn a_kafka_worker_file_is_accepted_and_its_unused_keys_are_reported() {
         (config.control_topic(), config.offsets_topic()),
         ("odeon-connect-etl".to_owned(), "o".to_owned())
     );
-    assert_eq!(
-        config.listener().map(|one| (&*one.host, one.port)),
-        Some(("", 8084))
-    );
+    assert_eq!(config.listener().map(|one| (&*one.host, one.port)), Some(("", 8084)));
     assert_eq!(
         config.warnings(),
         [
@@ -248,10 +191,7 @@ fn a_kafka_worker_file_is_accepted_and_its_unused_keys_are_reported() {
             "session.timeout.ms is unknown or not implemented, and has no effect",
         ]
     );
-    assert_eq!(
-        worker("odeon.connect.group.id=g").unwrap().offsets_topic(),
-        "g-offsets"
-    );
+    assert_eq!(worker("odeon.connect.group.id=g").unwrap().offsets_topic(), "g-offsets");
 }
 
 #[test]
@@ -261,35 +201,17 @@ fn a_security_setting_that_is_not_honoured_stops_the_start() {
             "rest.extension.classes=BasicAuthSecurityRestExtension",
             "rest.extension.classes is a security setting",
         ),
-        (
-            "admin.listeners=http://localhost:1",
-            "admin.listeners is a security setting",
-        ),
-        (
-            "listeners.https.ssl.client.auth=required",
-            "needs listeners=https://",
-        ),
-        (
-            "super.users=User:admin",
-            "super.users is a security setting",
-        ),
-        (
-            "security.protocol=SSL\nssl.truststore.location=t.jks",
-            "t.jks: cannot read",
-        ),
+        ("admin.listeners=http://localhost:1", "admin.listeners is a security setting"),
+        ("listeners.https.ssl.client.auth=required", "needs listeners=https://"),
+        ("super.users=User:admin", "super.users is a security setting"),
+        ("security.protocol=SSL\nssl.truststore.location=t.jks", "t.jks: cannot read"),
         ("security.protocol=SASL_PLAINTEXT", "GSSAPI"),
         (
             "producer.security.protocol=SSL",
             "producer.security.protocol must equal security.protocol",
         ),
-        (
-            "ssl.cipher.suites=x",
-            "ssl.cipher.suites is a security setting",
-        ),
-        (
-            "connector.client.config.override.policy=Principal",
-            "one of All, None",
-        ),
+        ("ssl.cipher.suites=x", "ssl.cipher.suites is a security setting"),
+        ("connector.client.config.override.policy=Principal", "one of All, None"),
     ] {
         let error = worker(text).unwrap_err();
         assert!(error.contains(expected), "{text}: {error}");
@@ -320,10 +242,7 @@ fn an_https_listener_takes_the_general_ssl_keys_only_if_it_has_none_of_its_own()
         let config = worker(&format!("listeners=HTTPS://:1\n{text}")).unwrap();
         config.https().unwrap().keys().cloned().collect::<Vec<_>>()
     };
-    assert_eq!(
-        keys("ssl.client.auth=none"),
-        ["listeners.https.ssl.client.auth"]
-    );
+    assert_eq!(keys("ssl.client.auth=none"), ["listeners.https.ssl.client.auth"]);
     assert_eq!(
         keys("security.protocol=SSL\nssl.protocol=TLS\nlisteners.https.ssl.client.auth=none"),
         ["listeners.https.ssl.client.auth"]

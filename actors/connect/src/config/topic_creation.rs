@@ -36,9 +36,7 @@ impl TopicCreation {
                 let key = format!("topic.creation.{name}.{which}");
                 let compile = |pattern| JavaRegex::new(&key, pattern);
                 let compiled = list(properties, &key).into_iter().map(compile);
-                compiled
-                    .filter_map(|one| one.map_err(|error| errors.push(error)).ok())
-                    .collect()
+                compiled.filter_map(|one| one.map_err(|error| errors.push(error)).ok()).collect()
             };
             groups.push(Group {
                 include: patterns("include"),
@@ -55,13 +53,8 @@ impl TopicCreation {
         let matches = |patterns: &[JavaRegex]| patterns.iter().any(|one| one.matches(topic));
         let mut groups = self.groups.iter();
         let group = groups.find(|group| matches(&group.include) && !matches(&group.exclude));
-        let template = group
-            .map(|group| &group.template)
-            .or(self.default.as_ref())?;
-        Some(NewTopic {
-            name: topic.to_owned(),
-            ..template.clone()
-        })
+        let template = group.map(|group| &group.template).or(self.default.as_ref())?;
+        Some(NewTopic { name: topic.to_owned(), ..template.clone() })
     }
 }
 
@@ -83,11 +76,7 @@ fn template(
             Ok(count) if (1..=max).contains(&count) => Some(count),
             _ => {
                 let reason = format!("expected 1 to {max}, or -1 for the broker's default");
-                errors.push(ConfigError::invalid(
-                    &format!("{prefix}{name}"),
-                    &text,
-                    reason,
-                ));
+                errors.push(ConfigError::invalid(&format!("{prefix}{name}"), &text, reason));
                 None
             }
         }

@@ -11,10 +11,7 @@ use crate::plugin::{PluginInfo, PluginKind};
 
 /// Kafka's keys that have no effect here, and why.
 const WITHOUT_EFFECT: [(&str, &str); 3] = [
-    (
-        "config.action.reload",
-        "config providers are read when a task starts",
-    ),
+    ("config.action.reload", "config providers are read when a task starts"),
     ("tasks.max.enforce", "tasks.max is always enforced"),
     ("plugin.version", "a worker has one version of each plugin"),
 ];
@@ -49,10 +46,9 @@ pub(crate) fn find<'a>(
     names.dedup();
     let expected = format!("expected one of {}", names.join(", "));
     Err(match unsupported(class.trim()) {
-        _ if class.is_empty() => ConfigError::new(
-            key,
-            format!("Missing required configuration \"{key}\": {expected}"),
-        ),
+        _ if class.is_empty() => {
+            ConfigError::new(key, format!("Missing required configuration \"{key}\": {expected}"))
+        }
         Some(reason) => ConfigError::invalid(key, class, reason),
         None => ConfigError::invalid(key, class, format!("no worker has this plugin; {expected}")),
     })
@@ -71,9 +67,7 @@ pub(crate) fn worker_keys(kind: PluginKind) -> Vec<(String, ConfigKey)> {
         Some("predicates") => "Predicates",
         _ => "Common",
     };
-    keys.into_iter()
-        .map(|key| (group(&key).to_owned(), key))
-        .collect()
+    keys.into_iter().map(|key| (group(&key).to_owned(), key)).collect()
 }
 
 /// Checks everything that needs no plugin code.
@@ -103,11 +97,7 @@ pub(crate) fn review(
             if source.keys.exactly_once_support == ExactlyOnce::Required && !connector.is_exactly_once)
         {
             let reason = "this connector may repeat records after a restart; expected requested";
-            review.errors.push(ConfigError::invalid(
-                "exactly.once.support",
-                "required",
-                reason,
-            ));
+            review.errors.push(ConfigError::invalid("exactly.once.support", "required", reason));
         }
         if config.dead_letter_topic().is_some() && config.common.errors_tolerance == Tolerance::None
         {
@@ -116,9 +106,7 @@ pub(crate) fn review(
             review.warnings.push(warning.to_owned());
         }
     }
-    let unused = properties
-        .keys()
-        .filter_map(|key| review.why_unused(key, properties, connector));
+    let unused = properties.keys().filter_map(|key| review.why_unused(key, properties, connector));
     let unused: Vec<_> = unused.collect();
     review.warnings.extend(unused);
     review
@@ -150,8 +138,7 @@ impl Review {
             Ok(plugin) => {
                 self.classes.push(plugin.class.clone());
                 let errors = check(&plugin.keys, &part.properties).into_iter();
-                self.errors
-                    .extend(errors.map(|error| prefixed(&part.prefix, error)));
+                self.errors.extend(errors.map(|error| prefixed(&part.prefix, error)));
                 if !part.is_default {
                     self.add_keys(group, &part.prefix, plugin.keys.clone());
                 }
@@ -182,9 +169,7 @@ impl Review {
         {
             return None;
         }
-        let converter = key
-            .find(".converter.")
-            .map(|at| &key[..at + ".converter".len()]);
+        let converter = key.find(".converter.").map(|at| &key[..at + ".converter".len()]);
         let known = WITHOUT_EFFECT.iter().find(|(name, _)| key.ends_with(name));
         Some(match (known, converter) {
             (Some((_, reason)), _) => format!("{key} has no effect: {reason}"),

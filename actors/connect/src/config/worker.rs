@@ -33,18 +33,9 @@ const WITHOUT_EFFECT: [(&str, &str); 9] = [
     ),
     ("plugin.", "plugins are compiled into the binary"),
     ("rest.advertised.", "workers do not call each other"),
-    (
-        "exactly.once.source.support",
-        "sources always use transactions",
-    ),
-    (
-        "offset.storage.file.filename",
-        "positions are in offset.storage.topic",
-    ),
-    (
-        "scheduled.rebalance.",
-        "a dead worker's tasks move immediately",
-    ),
+    ("exactly.once.source.support", "sources always use transactions"),
+    ("offset.storage.file.filename", "positions are in offset.storage.topic"),
+    ("scheduled.rebalance.", "a dead worker's tasks move immediately"),
     ("consumer.group.id", "each sink has its own group"),
 ];
 
@@ -181,36 +172,19 @@ impl WorkerConfig {
         };
         let one = |error| vec![error];
         let bootstrap = parse_addresses(&keys.bootstrap_servers).map_err(|error| {
-            one(ConfigError::invalid(
-                "bootstrap.servers",
-                &keys.bootstrap_servers,
-                error,
-            ))
+            one(ConfigError::invalid("bootstrap.servers", &keys.bootstrap_servers, error))
         })?;
         let absolute = |dir: &String| std::path::absolute(dir).unwrap_or_else(|_| dir.into());
-        let dirs = keys
-            .odeon_connect_file_dirs
-            .iter()
-            .filter(|dir| !dir.is_empty());
+        let dirs = keys.odeon_connect_file_dirs.iter().filter(|dir| !dir.is_empty());
         let file_dirs: Vec<PathBuf> = dirs.map(absolute).collect();
         let programs = below(&properties, PROGRAMS_PREFIX).into_iter();
-        let programs = programs
-            .map(|(name, path)| (name, path.trim().into()))
-            .collect();
+        let programs = programs.map(|(name, path)| (name, path.trim().into())).collect();
         let credentials = keys.odeon_connect_rest_credentials_file.as_deref();
         let config = Self {
             client: security::client(&properties, bootstrap, uses_https).map_err(one)?,
             https: uses_https.then(|| security::https_settings(&properties)),
-            listener: keys
-                .listeners
-                .as_deref()
-                .map(listener)
-                .transpose()
-                .map_err(one)?,
-            credentials: credentials
-                .map(Credentials::read)
-                .transpose()
-                .map_err(one)?,
+            listener: keys.listeners.as_deref().map(listener).transpose().map_err(one)?,
+            credentials: credentials.map(Credentials::read).transpose().map_err(one)?,
             file_dir: file_dirs.first().cloned(),
             access: Arc::new(
                 Access::new(file_dirs, data_dirs.to_vec(), programs)
@@ -223,10 +197,9 @@ impl WorkerConfig {
             keys,
             warnings,
         };
-        for (key, topic) in [
-            ("group.id", config.control_topic()),
-            ("offset.storage.topic", config.offsets_topic()),
-        ] {
+        for (key, topic) in
+            [("group.id", config.control_topic()), ("offset.storage.topic", config.offsets_topic())]
+        {
             if !is_topic_name(&topic) {
                 let message =
                     format!("{key} gives the topic name '{topic}', but {TOPIC_NAME_RULE}");
@@ -307,9 +280,7 @@ impl WorkerConfig {
 impl std::fmt::Debug for WorkerConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         // The properties may contain passwords.
-        f.debug_struct("WorkerConfig")
-            .field("group", &self.group())
-            .finish_non_exhaustive()
+        f.debug_struct("WorkerConfig").field("group", &self.group()).finish_non_exhaustive()
     }
 }
 
@@ -370,10 +341,7 @@ fn unused_keys(
                 "{key} must equal {rest}: all of a worker's clients connect in the same way"
             );
             errors.push(ConfigError::new(key, message));
-        } else if SECURITY_PREFIXES
-            .iter()
-            .any(|prefix| rest.starts_with(prefix))
-        {
+        } else if SECURITY_PREFIXES.iter().any(|prefix| rest.starts_with(prefix)) {
             errors.push(ConfigError::new(
                 key,
                 match key.starts_with(HTTPS_PREFIX) {
@@ -385,15 +353,12 @@ fn unused_keys(
                     ),
                 },
             ));
-        } else if let Some((_, reason)) = WITHOUT_EFFECT
-            .iter()
-            .find(|(prefix, _)| key.starts_with(prefix))
+        } else if let Some((_, reason)) =
+            WITHOUT_EFFECT.iter().find(|(prefix, _)| key.starts_with(prefix))
         {
             warnings.push(format!("{key} has no effect: {reason}"));
         } else {
-            warnings.push(format!(
-                "{key} is unknown or not implemented, and has no effect"
-            ));
+            warnings.push(format!("{key} is unknown or not implemented, and has no effect"));
         }
     }
     warnings
@@ -414,15 +379,10 @@ fn listener(text: &str) -> Result<HostPort, ConfigError> {
     }
     let expected = || invalid("expected one address, such as http://127.0.0.1:8083");
     let address = address.trim_end_matches('/');
-    let (host, port) = address
-        .rsplit_once(':')
-        .filter(|_| !text.contains(','))
-        .ok_or_else(expected)?;
+    let (host, port) =
+        address.rsplit_once(':').filter(|_| !text.contains(',')).ok_or_else(expected)?;
     match host {
-        "" => Ok(HostPort {
-            host: String::new(),
-            port: port.parse().map_err(|_| expected())?,
-        }),
+        "" => Ok(HostPort { host: String::new(), port: port.parse().map_err(|_| expected())? }),
         _ => parse_address(address).map_err(|_| expected()),
     }
 }

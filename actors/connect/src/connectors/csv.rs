@@ -106,11 +106,7 @@ impl<'a> Rows<'a> {
             decimal_commas,
             sampled_until: 0,
             options,
-            delimiter: if layout.delimiter.is_ascii() {
-                layout.delimiter as u8
-            } else {
-                b','
-            },
+            delimiter: if layout.delimiter.is_ascii() { layout.delimiter as u8 } else { b',' },
             schema: options.schema(&layout.columns),
             max_bytes,
             unclosed_until: 0,
@@ -190,9 +186,8 @@ impl<'a> Rows<'a> {
         }
         cells.resize(expected, Text::new());
         let cells = cells.into_iter().enumerate();
-        let values = cells
-            .map(|(column, cell)| self.cell(column, cell))
-            .collect::<Result<_, _>>()?;
+        let values =
+            cells.map(|(column, cell)| self.cell(column, cell)).collect::<Result<_, _>>()?;
         let row = Struct::new(Arc::clone(&self.schema), values);
         Ok(Some(row.map_err(|error| error.to_string())?.into()))
     }
@@ -215,9 +210,7 @@ impl<'a> Rows<'a> {
         if !is_undecided(&self.decimal_commas) {
             return true;
         }
-        self.sampled_until = rows
-            .last()
-            .map_or(start, |row| sample.starts[row.lines.end]);
+        self.sampled_until = rows.last().map_or(start, |row| sample.starts[row.lines.end]);
         sample.is_full || lines.is_complete || lines.chunk.len() - start > self.max_bytes
     }
 
@@ -233,12 +226,7 @@ impl<'a> Rows<'a> {
         {
             *decided = Some(true);
         }
-        let problem = match self
-            .decimal_commas
-            .get(column)
-            .copied()
-            .unwrap_or(Some(false))
-        {
+        let problem = match self.decimal_commas.get(column).copied().unwrap_or(Some(false)) {
             None if form.needs_decision() => {
                 "has another value with a decimal comma than with a decimal point"
             }

@@ -66,17 +66,11 @@ impl DatagenConfig {
             Ok(schema) => Ok((schema, "")),
             Err(error) => Err(format!("the schema is not JSON: {error}")),
         };
-        let (key, schema) = match (
-            &*self.quickstart,
-            &*self.schema_string,
-            &*self.schema_filename,
-        ) {
+        let (key, schema) = match (&*self.quickstart, &*self.schema_string, &*self.schema_filename)
+        {
             (name, "", "") => ("quickstart", quickstarts::schema(name)),
             ("", text, "") => ("schema.string", parse(text)),
-            ("", "", path) => (
-                "schema.filename",
-                read(access, path).and_then(|text| parse(&text)),
-            ),
+            ("", "", path) => ("schema.filename", read(access, path).and_then(|text| parse(&text))),
             _ => (
                 "quickstart",
                 Err("set only one of quickstart, schema.string and schema.filename".to_owned()),
@@ -103,14 +97,9 @@ impl DatagenConfig {
 
 fn read(access: &Access, path: &str) -> Result<String, String> {
     let (file, mut text) = (access.open(path), String::new());
-    match file.and_then(|file| {
-        file.take(MAX_SCHEMA_BYTES as u64 + 1)
-            .read_to_string(&mut text)
-    }) {
+    match file.and_then(|file| file.take(MAX_SCHEMA_BYTES as u64 + 1).read_to_string(&mut text)) {
         Ok(..=MAX_SCHEMA_BYTES) => Ok(text),
-        Ok(_) => Err(format!(
-            "a schema may have at most {MAX_SCHEMA_BYTES} bytes"
-        )),
+        Ok(_) => Err(format!("a schema may have at most {MAX_SCHEMA_BYTES} bytes")),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -147,19 +136,15 @@ impl Source for DatagenSource {
     }
 
     async fn open(config: DatagenConfig, task: &TaskContext) -> Result<Self> {
-        let (generator, key_field) = config
-            .generator(task.access())
-            .map_err(ConnectError::fatal)?;
-        let next = task
-            .position(&partition(task))
-            .map_or(Some(0), |offset| offset[ITERATION].as_i64());
-        let next = next
-            .and_then(|next| u64::try_from(next).ok())
-            .ok_or_else(|| {
-                ConnectError::fatal(format!(
-                    "the stored position has no valid {ITERATION}; reset the connector's offsets"
-                ))
-            })?;
+        let (generator, key_field) =
+            config.generator(task.access()).map_err(ConnectError::fatal)?;
+        let next =
+            task.position(&partition(task)).map_or(Some(0), |offset| offset[ITERATION].as_i64());
+        let next = next.and_then(|next| u64::try_from(next).ok()).ok_or_else(|| {
+            ConnectError::fatal(format!(
+                "the stored position has no valid {ITERATION}; reset the connector's offsets"
+            ))
+        })?;
         let intervals = Rng::from_seed(
             config.random_seed.unwrap_or_else(|| task.clock().now_ms()) as u64
                 ^ (u64::from(task.index()) << 48),
@@ -181,19 +166,11 @@ impl Source for DatagenSource {
         self.due = self.due.max(now.saturating_sub(MAX_DELAY));
         while self.due <= now && bytes < SourceBatch::TARGET_BYTES {
             if self.config.iterations > 0 && self.next >= self.config.iterations as u64 {
-                self.task
-                    .set_progress(format!("finished after {} records", self.next));
+                self.task.set_progress(format!("finished after {} records", self.next));
                 break;
             }
-            let value = self
-                .generator
-                .record(self.seed, self.next)
-                .map_err(ConnectError::fatal)?;
-            let key = self
-                .generator
-                .schema
-                .field(&self.key_field)
-                .zip(value.get(&self.key_field));
+            let value = self.generator.record(self.seed, self.next).map_err(ConnectError::fatal)?;
+            let key = self.generator.schema.field(&self.key_field).zip(value.get(&self.key_field));
             let record = Record::to(&*self.config.kafka_topic)
                 .key(key.map(|(field, key)| Data::new(field.schema.clone(), key.clone())))
                 .value(Data::new(self.generator.schema.clone(), value));
@@ -201,8 +178,7 @@ impl Source for DatagenSource {
             batch.push(record);
             self.next += 1;
             self.due += Duration::from_micros(
-                self.intervals
-                    .below(self.config.max_interval.max(0) as u64 * 1000),
+                self.intervals.below(self.config.max_interval.max(0) as u64 * 1000),
             );
         }
         if !batch.is_empty() {

@@ -207,13 +207,9 @@ impl FileSource {
         let name = followed::display(&file.path, &self.access);
         self.output.template.key = match self.config.key {
             Key::None => Data::NULL,
-            Key::Name => Data::from(
-                &*file
-                    .origin
-                    .file_name()
-                    .unwrap_or_default()
-                    .to_string_lossy(),
-            ),
+            Key::Name => {
+                Data::from(&*file.origin.file_name().unwrap_or_default().to_string_lossy())
+            }
             Key::Path => followed::display(&file.origin, &self.access).into(),
         };
         let mut size = CHUNK_BYTES;
@@ -233,8 +229,7 @@ impl FileSource {
                     file.rejected = Some(seen);
                 }
             } else if file.cursor.position > start {
-                file.content
-                    .extend(&text[..(file.cursor.position - start) as usize]);
+                file.content.extend(&text[..(file.cursor.position - start) as usize]);
                 file.read = chunk.fingerprint(file.cursor.position);
                 (file.read_modified, size) = (file.stamp.modified, CHUNK_BYTES);
             } else if !is_last && size < self.parser.window() {

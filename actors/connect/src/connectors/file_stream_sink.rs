@@ -48,12 +48,7 @@ impl Sink for FileStreamSink {
         let path = access.absolute(config.file);
         let file = open(&access, &path)?;
         let buffer = Vec::new();
-        Ok(Self {
-            access,
-            path,
-            file,
-            buffer,
-        })
+        Ok(Self { access, path, file, buffer })
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {

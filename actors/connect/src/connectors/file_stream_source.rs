@@ -118,10 +118,7 @@ impl Source for FileStreamSource {
 
     async fn poll(&mut self) -> Result<SourceBatch> {
         let before = (self.cursor.position, self.fingerprint);
-        let Some(file) = self
-            .file
-            .take()
-            .map_or_else(|| self.open_file(), |it| Ok(Some(it)))?
+        let Some(file) = self.file.take().map_or_else(|| self.open_file(), |it| Ok(Some(it)))?
         else {
             self.report_missing(true);
             return Ok(SourceBatch::new());
@@ -214,9 +211,7 @@ impl FileStreamSource {
                 false => End::Open,
             };
             let (name, cursor) = (&self.name, &mut self.cursor);
-            let parsed = self
-                .parser
-                .parse(name, cursor, &chunk, end, &mut self.output);
+            let parsed = self.parser.parse(name, cursor, &chunk, end, &mut self.output);
             parsed
                 .map_err(|reason| ConnectError::fatal(format!("cannot read {name:?}: {reason}")))?;
             let used = (self.cursor.position - start) as usize;

@@ -67,11 +67,7 @@ pub(super) struct Lines<'a> {
 impl Lines<'_> {
     /// The size of a code unit in bytes.
     pub(super) fn unit(&self) -> usize {
-        if self.encoding == UTF_16LE || self.encoding == UTF_16BE {
-            2
-        } else {
-            1
-        }
+        if self.encoding == UTF_16LE || self.encoding == UTF_16BE { 2 } else { 1 }
     }
 
     /// Returns the line that starts at `start`, unless its end has not been written yet.
@@ -91,10 +87,7 @@ impl Lines<'_> {
             (Some(0x0d), None) if !self.is_complete => return None,
             _ => 1,
         };
-        Some(Line {
-            text: start..end,
-            next: end + units * unit,
-        })
+        Some(Line { text: start..end, next: end + units * unit })
     }
 
     fn unit_at(&self, at: usize) -> Option<u16> {

@@ -67,8 +67,7 @@ impl Output {
             return false;
         }
         self.has_rejected = true;
-        self.batch
-            .reject(self.template.clone().value(input), reason);
+        self.batch.reject(self.template.clone().value(input), reason);
         self.records += 1;
         true
     }

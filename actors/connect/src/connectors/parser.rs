@@ -29,9 +29,7 @@ pub(super) fn encoding(label: Option<&str>) -> Result<Option<&'static Encoding>,
         .filter(|encoding| *encoding != encoding_rs::ISO_2022_JP);
     let reason =
         "expected an encoding such as utf-8, utf-16le, windows-1252, iso-8859-2 or shift_jis";
-    found
-        .map(Some)
-        .ok_or_else(|| ConfigError::invalid("encoding", label, reason))
+    found.map(Some).ok_or_else(|| ConfigError::invalid("encoding", label, reason))
 }
 
 #[derive(Debug)]
@@ -136,10 +134,7 @@ impl Parser {
                     Some(line) => format!("line {}", line.saturating_add(1)),
                     None => format!("byte {}", cursor.position + at as u64),
                 };
-                output.reject(
-                    chunk.slice(at..until),
-                    format!("{name:?}, {place}: {reason}"),
-                )
+                output.reject(chunk.slice(at..until), format!("{name:?}, {place}: {reason}"))
             };
             if cursor.skipping || length > self.max_line_bytes {
                 let limit = self.max_line_bytes;

@@ -277,9 +277,7 @@ fn collect_secrets(config: &Json, is_secret: bool, secrets: &mut Vec<String>) {
     const WORDS: [&str; 6] = ["pass", "secret", "token", "_key", "apikey", "credential"];
     match config {
         Json::String(text) if is_secret => secrets.push(text.clone()),
-        Json::Array(items) => items
-            .iter()
-            .for_each(|it| collect_secrets(it, is_secret, secrets)),
+        Json::Array(items) => items.iter().for_each(|it| collect_secrets(it, is_secret, secrets)),
         Json::Object(entries) => entries.iter().for_each(|(key, value)| {
             let key = key.to_lowercase();
             let is_secret = is_secret || WORDS.iter().any(|word| key.contains(word));

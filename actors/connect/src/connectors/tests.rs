@@ -34,9 +34,7 @@ struct Fixture {
 }
 
 fn parse<C: Config>(settings: Settings<'_>) -> C {
-    let pairs = settings
-        .iter()
-        .map(|(key, value)| (key.to_string(), value.to_string()));
+    let pairs = settings.iter().map(|(key, value)| (key.to_string(), value.to_string()));
     config::parse(&pairs.collect::<Properties>()).unwrap()
 }
 
@@ -45,11 +43,7 @@ impl Fixture {
     fn new() -> Self {
         let dir = TempDir::new().unwrap();
         let programs = BTreeMap::from([("tap".into(), dir.path().join("tap"))]);
-        let access = Access::new(
-            vec![dir.path().into()],
-            vec![dir.path().join("data")],
-            programs,
-        );
+        let access = Access::new(vec![dir.path().into()], vec![dir.path().join("data")], programs);
         Self {
             dir,
             access: Arc::new(access),
@@ -83,10 +77,7 @@ impl Fixture {
     fn open<S: Source>(&self, settings: Settings<'_>) -> S {
         let config = parse(settings);
         S::validate(&config, &self.access).unwrap();
-        S::open(config, &self.context())
-            .now_or_never()
-            .unwrap()
-            .unwrap()
+        S::open(config, &self.context()).now_or_never().unwrap().unwrap()
     }
 
     /// Opens a `FileSource` that scans at every poll.
@@ -97,10 +88,8 @@ impl Fixture {
 
     fn commit(&mut self, batch: &SourceBatch) {
         let records = batch.records();
-        self.records
-            .extend(records.map(|it| (it.key.to_string(), it.value.to_string())));
-        self.rejections
-            .extend(batch.rejected().map(|(_, reason)| reason.to_owned()));
+        self.records.extend(records.map(|it| (it.key.to_string(), it.value.to_string())));
+        self.rejections.extend(batch.rejected().map(|(_, reason)| reason.to_owned()));
         for position in batch.positions() {
             let key = position.partition.to_string();
             match position.offset.is_null() {

@@ -39,10 +39,7 @@ impl Liveness {
         match entry {
             Entry::Heartbeat(id, true) if *id == self.own_id => {
                 // After an outage of the topic the others need time to reconnect, so counting starts again.
-                let gap = self
-                    .last_seen
-                    .replace(now)
-                    .map(|last| now.saturating_sub(last));
+                let gap = self.last_seen.replace(now).map(|last| now.saturating_sub(last));
                 let was_interrupted = gap.is_some_and(|gap| gap > self.interval * 3);
                 for missed in self.missed.values_mut() {
                     *missed = if was_interrupted { 1 } else { *missed + 1 };
@@ -86,11 +83,7 @@ impl Liveness {
 
 /// Whether a later worker runs in the same node, which proves that the node has restarted.
 fn is_replaced(state: &State, id: &str) -> bool {
-    let Some(old) = state
-        .workers
-        .get(id)
-        .filter(|old| old.location.node.is_some())
-    else {
+    let Some(old) = state.workers.get(id).filter(|old| old.location.node.is_some()) else {
         return false;
     };
     let mut workers = state.workers.values();

@@ -38,14 +38,7 @@ impl ControlLog {
             ..ProducerConfig::default()
         })?;
         let partition = TopicPartition::new(topic, 0);
-        Ok((
-            Self {
-                client,
-                partition,
-                producer,
-            },
-            reader,
-        ))
+        Ok((Self { client, partition, producer }, reader))
     }
 
     /// Appends the entries in order, and returns the offset after the last one.
@@ -53,9 +46,7 @@ impl ControlLog {
         let mut deliveries = Vec::with_capacity(entries.len());
         for entry in entries {
             let (key, value) = entry.encode();
-            let record = Record::to(self.partition.topic.clone())
-                .partition(0)
-                .key(key);
+            let record = Record::to(self.partition.topic.clone()).partition(0).key(key);
             deliveries.push(self.producer.enqueue(Record { value, ..record }).await?);
         }
         let mut last = 0;
@@ -82,10 +73,7 @@ impl ControlLog {
         let mut entries = Vec::new();
         for (record, entry) in reader.poll(decode).await? {
             let entry = entry.unwrap_or_else(|error| {
-                tracing::warn!(
-                    error,
-                    "Connect worker cannot use a record of its control topic"
-                );
+                tracing::warn!(error, "Connect worker cannot use a record of its control topic");
                 Entry::in_place_of(&key(&record), &error)
             });
             entries.extend(entry.map(|entry| (record.offset, entry)));

@@ -86,9 +86,8 @@ impl Planner {
 
         let assigned = state.assignments.keys().map(|task| &task.connector);
         let names: BTreeSet<&String> = state.connectors.keys().chain(assigned).collect();
-        for name in names
-            .into_iter()
-            .filter(|name| !busy.contains(*name) && state.error_of(name).is_none())
+        for name in
+            names.into_iter().filter(|name| !busy.contains(*name) && state.error_of(name).is_none())
         {
             round.place(name);
         }
@@ -120,12 +119,7 @@ impl<'a> Round<'a> {
                 *tasks += 1;
             }
         }
-        Self {
-            state,
-            load,
-            stopped: BTreeSet::new(),
-            plan: Plan::default(),
-        }
+        Self { state, load, stopped: BTreeSet::new(), plan: Plan::default() }
     }
 
     /// The worker with the fewest tasks among those that can run another of `connector`, and their number.
@@ -139,17 +133,13 @@ impl<'a> Round<'a> {
 
     fn place(&mut self, name: &str) {
         let state = self.state;
-        let outdated = state
-            .assignments_of(name)
-            .filter(|(task, one)| !state.is_current(task, one));
+        let outdated =
+            state.assignments_of(name).filter(|(task, one)| !state.is_current(task, one));
         let outdated: Vec<_> = outdated.collect();
         if !outdated.is_empty() {
             // A new configuration may divide the input differently, so all old tasks are fenced first.
             if outdated.iter().all(|(task, _)| self.stopped.contains(task)) {
-                self.clean_up(
-                    name,
-                    outdated.iter().map(|(task, _)| (*task).clone()).collect(),
-                );
+                self.clean_up(name, outdated.iter().map(|(task, _)| (*task).clone()).collect());
             }
             return;
         }
@@ -173,9 +163,7 @@ impl<'a> Round<'a> {
                     is_revoked: false,
                     sink_group: connector.sink_group.clone(),
                 };
-                self.plan
-                    .entries
-                    .push(Entry::Assignment(task, Some(assignment)));
+                self.plan.entries.push(Entry::Assignment(task, Some(assignment)));
             } else if is_assigned {
                 without_successor.push(task);
             }
@@ -214,13 +202,8 @@ impl<'a> Round<'a> {
             (here >= there + 2).then_some((here, task, assignment))
         });
         if let Some((_, task, assignment)) = movable.max_by_key(|(here, _, _)| *here) {
-            let revoked = Assignment {
-                is_revoked: true,
-                ..assignment.value.clone()
-            };
-            self.plan
-                .entries
-                .push(Entry::Assignment(task.clone(), Some(revoked)));
+            let revoked = Assignment { is_revoked: true, ..assignment.value.clone() };
+            self.plan.entries.push(Entry::Assignment(task.clone(), Some(revoked)));
         }
     }
 

@@ -77,8 +77,7 @@ impl State {
     /// The oldest format version among this worker and the other live ones; `None` if one runs Odeon 0.1.0.
     pub(crate) fn group_format(&self, dead: &BTreeSet<String>) -> Option<u32> {
         let live = self.workers.iter().filter(|(id, _)| !dead.contains(*id));
-        live.map(|(_, worker)| worker.format)
-            .fold(Some(FORMAT), Ord::min)
+        live.map(|(_, worker)| worker.format).fold(Some(FORMAT), Ord::min)
     }
 
     pub(crate) fn apply(&mut self, offset: i64, entry: Entry) {

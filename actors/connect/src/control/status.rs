@@ -36,10 +36,7 @@ pub(crate) fn tasks(state: &State, dead: &BTreeSet<String>, name: &str) -> Vec<T
         return Vec::new();
     };
     let indexes: Vec<u32> = match state.target(name) {
-        Target::Stopped => state
-            .assignments_of(name)
-            .map(|(task, _)| task.index)
-            .collect(),
+        Target::Stopped => state.assignments_of(name).map(|(task, _)| task.index).collect(),
         _ => (0..connector.tasks).collect(),
     };
     let report = |index| task(state, dead, &TaskId::new(name, index), connector);
@@ -52,11 +49,7 @@ fn task(
     task: &TaskId,
     connector: &ConnectorRecord,
 ) -> TaskReport {
-    let mut report = TaskReport {
-        index: task.index,
-        state: "UNASSIGNED",
-        ..TaskReport::default()
-    };
+    let mut report = TaskReport { index: task.index, state: "UNASSIGNED", ..TaskReport::default() };
     let assignment = state.assignments.get(task);
     let assignment = assignment.filter(|one| !dead.contains(&one.worker));
     let Some((assignment, worker)) =
@@ -92,17 +85,9 @@ fn why_unassigned(
     connector: &ConnectorRecord,
 ) -> Option<String> {
     let live = || state.workers.iter().filter(|(id, _)| !dead.contains(*id));
-    let mut capable = live()
-        .filter(|(_, worker)| can_run(worker, connector))
-        .peekable();
+    let mut capable = live().filter(|(_, worker)| can_run(worker, connector)).peekable();
     if capable.peek().is_some() {
-        let load = |id| {
-            state
-                .assignments
-                .values()
-                .filter(|one| one.worker == id)
-                .count()
-        };
+        let load = |id| state.assignments.values().filter(|one| one.worker == id).count();
         let is_full = capable.all(|(id, _)| load(id.clone()) >= MAX_TASKS_PER_WORKER);
         let reason =
             format!("every suitable worker runs its limit of {MAX_TASKS_PER_WORKER} tasks");
@@ -111,10 +96,7 @@ fn why_unassigned(
     if let Some(location) = &connector.location
         && !live().any(|(_, worker)| location.admits(&worker.location))
     {
-        let dir = location
-            .dir
-            .as_ref()
-            .map(|dir| format!(" with the file directory {dir}"));
+        let dir = location.dir.as_ref().map(|dir| format!(" with the file directory {dir}"));
         return Some(format!(
             "no worker runs on host {}{}, where the connector's files are; set odeon.host to move the connector, \
              or remove it and set odeon.shared.files=true if every worker sees the same files",
@@ -123,7 +105,5 @@ fn why_unassigned(
         ));
     }
     let plugins = connector.plugins.join(", ");
-    Some(format!(
-        "no suitable worker has all of these plugins: {plugins}"
-    ))
+    Some(format!("no suitable worker has all of these plugins: {plugins}"))
 }

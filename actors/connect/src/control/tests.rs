@@ -34,10 +34,7 @@ fn plugin(class: &str) -> PluginInfo {
 }
 
 fn at(host: &str) -> Location {
-    Location {
-        host: host.to_owned(),
-        ..Location::default()
-    }
+    Location { host: host.to_owned(), ..Location::default() }
 }
 
 fn worker(id: &str, classes: &[&str], location: Location) -> Entry {
@@ -45,12 +42,7 @@ fn worker(id: &str, classes: &[&str], location: Location) -> Entry {
     let name = id.to_owned();
     Entry::Worker(
         name.clone(),
-        Some(Arc::new(WorkerRecord {
-            name,
-            location,
-            plugins,
-            format: None,
-        })),
+        Some(Arc::new(WorkerRecord { name, location, plugins, format: None })),
     )
 }
 
@@ -81,9 +73,7 @@ fn status(epoch: i64, state: TaskState) -> Option<TaskStatus> {
 impl Group {
     fn of(workers: &[&str]) -> Self {
         let mut group = Self::default();
-        workers
-            .iter()
-            .for_each(|id| group.write(worker(id, &["x"], at(id))));
+        workers.iter().for_each(|id| group.write(worker(id, &["x"], at(id))));
         group
     }
 
@@ -94,34 +84,22 @@ impl Group {
     }
 
     fn plan(&mut self) -> Plan {
-        self.planner
-            .plan(&self.state, &self.dead, &BTreeSet::new(), self.now)
+        self.planner.plan(&self.state, &self.dead, &BTreeSet::new(), self.now)
     }
 
     /// Plans and applies until nothing changes.
     fn settle(&mut self) {
         for _ in 0..500 {
-            let Plan {
-                mut entries,
-                cleanups,
-            } = self.plan();
+            let Plan { mut entries, cleanups } = self.plan();
             let fenced = cleanups.into_iter().flat_map(|cleanup| cleanup.tasks);
             entries.extend(fenced.map(|(task, _, _)| Entry::Assignment(task, None)));
-            for (task, assignment) in self
-                .state
-                .assignments
-                .iter()
-                .filter(|_| entries.is_empty())
-                .collect::<Vec<_>>()
+            for (task, assignment) in
+                self.state.assignments.iter().filter(|_| entries.is_empty()).collect::<Vec<_>>()
             {
                 let must_stop = assignment.is_revoked || !self.state.is_current(task, assignment);
                 let actual = status(
                     assignment.offset,
-                    if must_stop {
-                        TaskState::Stopped
-                    } else {
-                        TaskState::Running
-                    },
+                    if must_stop { TaskState::Stopped } else { TaskState::Running },
                 );
                 if self.state.status(task) != actual.as_ref() {
                     entries.push(Entry::Status(task.clone(), actual));
@@ -136,13 +114,8 @@ impl Group {
     }
 
     fn tasks_of(&self, worker: &str) -> Vec<(String, i64)> {
-        let own = self
-            .state
-            .assignments
-            .iter()
-            .filter(|(_, one)| one.worker == worker);
-        own.map(|(task, one)| (task.to_string(), one.offset))
-            .collect()
+        let own = self.state.assignments.iter().filter(|(_, one)| one.worker == worker);
+        own.map(|(task, one)| (task.to_string(), one.offset)).collect()
     }
 }
 
@@ -174,10 +147,7 @@ fn a_new_worker_gets_one_task_at_a_time_and_only_after_it_has_stopped() {
     group.write(revoked);
     assert_eq!(group.plan(), Plan::default());
     group.settle();
-    assert_eq!(
-        [group.tasks_of("a").len(), group.tasks_of("b").len()],
-        [2, 2]
-    );
+    assert_eq!([group.tasks_of("a").len(), group.tasks_of("b").len()], [2, 2]);
 }
 
 #[test]
@@ -206,27 +176,12 @@ fn a_task_that_no_worker_can_run_is_fenced_and_its_status_says_why() {
     group.settle();
     assert_eq!(group.tasks_of("b").len(), 1);
     group.dead.insert("b".to_owned());
-    assert_eq!(
-        status::tasks(&group.state, &group.dead, "files")[0].state,
-        "UNASSIGNED"
-    );
+    assert_eq!(status::tasks(&group.state, &group.dead, "files")[0].state, "UNASSIGNED");
     assert_eq!(group.plan().cleanups[0].connector, "files");
     group.settle();
-    let trace = |name| {
-        status::tasks(&group.state, &group.dead, name)[0]
-            .trace
-            .clone()
-            .unwrap()
-    };
-    assert!(
-        trace("files").starts_with("no worker runs on host b, where"),
-        "{}",
-        trace("files")
-    );
-    assert_eq!(
-        trace("custom"),
-        "no suitable worker has all of these plugins: y"
-    );
+    let trace = |name| status::tasks(&group.state, &group.dead, name)[0].trace.clone().unwrap();
+    assert!(trace("files").starts_with("no worker runs on host b, where"), "{}", trace("files"));
+    assert_eq!(trace("custom"), "no suitable worker has all of these plugins: y");
 }
 
 #[test]
@@ -234,28 +189,16 @@ fn a_status_of_an_older_epoch_is_not_reported() {
     let mut group = Group::of(&["a"]);
     group.write(connector("n", "x", 1, None));
     group.settle();
-    assert_eq!(
-        status::tasks(&group.state, &group.dead, "n")[0].state,
-        "RUNNING"
-    );
+    assert_eq!(status::tasks(&group.state, &group.dead, "n")[0].state, "RUNNING");
     let task = TaskId::new("n", 0);
-    group.write(Entry::Assignment(
-        task.clone(),
-        Some(group.state.assignments[&task].value.clone()),
-    ));
-    assert_eq!(
-        status::tasks(&group.state, &group.dead, "n")[0].state,
-        "UNASSIGNED"
-    );
+    group
+        .write(Entry::Assignment(task.clone(), Some(group.state.assignments[&task].value.clone())));
+    assert_eq!(status::tasks(&group.state, &group.dead, "n")[0].state, "UNASSIGNED");
 }
 
 #[test]
 fn files_stay_with_their_directory_and_with_a_node_whose_host_name_changes() {
-    let location = |host, dir: &str, node| Location {
-        dir: Some(dir.to_owned()),
-        node,
-        ..at(host)
-    };
+    let location = |host, dir: &str, node| Location { dir: Some(dir.to_owned()), node, ..at(host) };
     let pinned = location("h", "/a", Some(1));
     assert!(pinned.admits(&location("h", "/a", Some(2))));
     assert!(pinned.admits(&location("renamed", "/a", Some(1))));
@@ -269,19 +212,13 @@ fn a_worker_is_dead_after_five_own_heartbeats_unless_the_topic_was_unavailable()
     let group = Group::of(&["me", "other"]);
     let interval = Duration::from_millis(200);
     let mut liveness = Liveness::new("me", interval, 5);
-    group
-        .log
-        .iter()
-        .for_each(|entry| liveness.observe(entry, Duration::ZERO));
+    group.log.iter().for_each(|entry| liveness.observe(entry, Duration::ZERO));
     let mut beat = |id: &str, at: u32| {
         liveness.observe(&Entry::Heartbeat(id.to_owned(), true), interval * at);
         liveness.dead(&group.state).len()
     };
     assert_eq!([1, 2, 3, 4].map(|at| beat("me", at)), [0; 4]);
-    assert_eq!(
-        [20, 21, 22, 23, 24].map(|at| beat("me", at)),
-        [0, 0, 0, 0, 1]
-    );
+    assert_eq!([20, 21, 22, 23, 24].map(|at| beat("me", at)), [0, 0, 0, 0, 1]);
     assert_eq!(beat("other", 24), 0);
     liveness.exited("other");
     assert_eq!(liveness.dead(&group.state).len(), 1);
@@ -291,14 +228,7 @@ fn a_worker_is_dead_after_five_own_heartbeats_unless_the_topic_was_unavailable()
 fn a_restarted_nodes_earlier_worker_is_dead_at_once() {
     let mut group = Group::default();
     for id in ["old", "new"] {
-        group.write(worker(
-            id,
-            &["x"],
-            Location {
-                node: Some(1),
-                ..at("h")
-            },
-        ));
+        group.write(worker(id, &["x"], Location { node: Some(1), ..at("h") }));
     }
     let liveness = Liveness::new("new", Duration::from_millis(200), 5);
     assert_eq!(liveness.dead(&group.state), ["old".to_owned()].into());
@@ -308,10 +238,7 @@ fn a_restarted_nodes_earlier_worker_is_dead_at_once() {
 fn a_group_has_the_format_of_its_oldest_live_worker() {
     let group = Group::of(&["old"]);
     assert_eq!(group.state.group_format(&group.dead), None);
-    assert_eq!(
-        group.state.group_format(&["old".to_owned()].into()),
-        Some(FORMAT)
-    );
+    assert_eq!(group.state.group_format(&["old".to_owned()].into()), Some(FORMAT));
 }
 
 #[test]
@@ -339,10 +266,7 @@ fn stored_records_keep_their_format() {
             r#"{"name":"h:8083","location":{"host":"h","dir":null,"node":null},"plugins":[{"class":"x","aliases":[],"kind":"sink","documentation":"","keys":[{"name":"k","kind":"INT","required":true,"default":null,"documentation":""}],"max_tasks":1,"is_host_bound":false,"is_exactly_once":false}]}"#,
         ),
         ("heartbeat/w", ""),
-        (
-            "assignment/a/b/0",
-            r#"{"worker":"w","config":3,"is_revoked":false,"sink_group":null}"#,
-        ),
+        ("assignment/a/b/0", r#"{"worker":"w","config":3,"is_revoked":false,"sink_group":null}"#),
         (
             "status/a/b/0",
             r#"{"epoch":4,"state":"FAILED","error":"e","is_retrying":true,"counters":{"restarts":1,"records":2,"skipped":3,"last_commit_ms":4,"lag":null}}"#,
@@ -350,10 +274,7 @@ fn stored_records_keep_their_format() {
         ("topic/a/b/orders", ""),
         ("pin/a/b/unit:orders:copy:at", r#""milliseconds""#),
         // Since format version 7.
-        (
-            "signal/a/b/9-0a",
-            r#"{"value":"{}","state":"rejected","error":"e"}"#,
-        ),
+        ("signal/a/b/9-0a", r#"{"value":"{}","state":"rejected","error":"e"}"#),
         (
             "config/a",
             concat!(
@@ -376,10 +297,7 @@ fn stored_records_keep_their_format() {
     ];
     for (key, value) in records {
         for value in [Some(value.as_bytes()), None] {
-            let encoded = Entry::decode(key.as_bytes(), value)
-                .unwrap()
-                .unwrap()
-                .encode();
+            let encoded = Entry::decode(key.as_bytes(), value).unwrap().unwrap().encode();
             assert_eq!((&*encoded.0, encoded.1.as_deref()), (key, value));
         }
     }

@@ -31,22 +31,14 @@ fn spawn_source(
     source: Box<dyn Handler<SourceMessage>>,
     parent: ActorCell,
 ) -> BoxFuture<'static, Started<SourceMessage>> {
-    Box::pin(Mailbox::spawn(
-        Adapter::<SourceMessage>(PhantomData),
-        Boxed(source),
-        parent,
-    ))
+    Box::pin(Mailbox::spawn(Adapter::<SourceMessage>(PhantomData), Boxed(source), parent))
 }
 
 fn spawn_sink(
     sink: Box<dyn Handler<SinkMessage>>,
     parent: ActorCell,
 ) -> BoxFuture<'static, Started<SinkMessage>> {
-    Box::pin(Mailbox::spawn(
-        Adapter::<SinkMessage>(PhantomData),
-        Boxed(sink),
-        parent,
-    ))
+    Box::pin(Mailbox::spawn(Adapter::<SinkMessage>(PhantomData), Boxed(sink), parent))
 }
 
 /// Turns a message into a call of the connector.

@@ -25,13 +25,8 @@ pub(crate) enum PluginKind {
 
 impl PluginKind {
     pub(crate) const CONNECTORS: &[Self] = &[Self::Source, Self::Sink];
-    pub(crate) const ALL: &[Self] = &[
-        Self::Source,
-        Self::Sink,
-        Self::Converter,
-        Self::Transformation,
-        Self::Predicate,
-    ];
+    pub(crate) const ALL: &[Self] =
+        &[Self::Source, Self::Sink, Self::Converter, Self::Transformation, Self::Predicate];
 }
 
 /// Everything about a plugin that a worker without it needs to validate a configuration and to place tasks.
@@ -61,9 +56,7 @@ impl PluginInfo {
     pub(crate) fn short_name(&self) -> &str {
         let simple = self.class.rsplit('.').next().unwrap_or(&self.class);
         let pruned = simple.strip_suffix("Connector");
-        pruned
-            .filter(|pruned| self.aliases.iter().any(|alias| alias == pruned))
-            .unwrap_or(simple)
+        pruned.filter(|pruned| self.aliases.iter().any(|alias| alias == pruned)).unwrap_or(simple)
     }
 
     pub(crate) fn of(plugin: &Plugin) -> Self {
@@ -134,23 +127,11 @@ impl Catalog {
                 Plugin::source::<SingerSource>(),
                 Plugin::source::<DatagenSource>(),
             ]);
-            plugins.extend(
-                odeon_connect_data::converters()
-                    .into_iter()
-                    .map(Plugin::converter),
-            );
+            plugins.extend(odeon_connect_data::converters().into_iter().map(Plugin::converter));
             let mappings = registry::mappings().into_iter();
             plugins.extend(mappings.map(Implementation::RegistryConverter).map(Plugin));
-            plugins.extend(
-                odeon_connect_data::transforms()
-                    .into_iter()
-                    .map(Plugin::transform),
-            );
-            plugins.extend(
-                odeon_connect_data::predicates()
-                    .into_iter()
-                    .map(Plugin::predicate),
-            );
+            plugins.extend(odeon_connect_data::transforms().into_iter().map(Plugin::transform));
+            plugins.extend(odeon_connect_data::predicates().into_iter().map(Plugin::predicate));
             let mut all: Vec<(PluginInfo, Plugin)> = Vec::new();
             for plugin in plugins {
                 if !all.iter().any(|(known, _)| known.class == plugin.class()) {

@@ -32,12 +32,7 @@ pub(crate) struct Mailbox<M> {
 impl<M: Send + 'static> Mailbox<M> {
     #[cfg(feature = "actix")]
     pub(super) fn new(send: impl Fn(M) + Send + Sync + 'static, exit: &Exit) -> Self {
-        Self {
-            send: Box::new(send),
-            exit: exit.subscribe(),
-            cells: None,
-            should_crash: None,
-        }
+        Self { send: Box::new(send), exit: exit.subscribe(), cells: None, should_crash: None }
     }
 
     /// Spawns `actor` on the calling thread's runtime, below `parent`.
@@ -70,15 +65,8 @@ impl<M: Send + 'static> Mailbox<M> {
 
     /// An injected crash stands for the death of the worker, so it is not held against the connector.
     fn crash_point(&self) -> Result<(), Failure> {
-        match self
-            .should_crash
-            .as_ref()
-            .is_some_and(|should_crash| should_crash())
-        {
-            true => Err(Failure::new(
-                Cause::Infrastructure,
-                "a test crashed the task",
-            )),
+        match self.should_crash.as_ref().is_some_and(|should_crash| should_crash()) {
+            true => Err(Failure::new(Cause::Infrastructure, "a test crashed the task")),
             false => Ok(()),
         }
     }
@@ -124,9 +112,7 @@ fn failed_start(error: SpawnErr) -> Failure {
     match error {
         SpawnErr::StartupFailed(error) => {
             let known = ConnectError::from_boxed(&*error);
-            known
-                .unwrap_or_else(|| ConnectError::retriable(error))
-                .into()
+            known.unwrap_or_else(|| ConnectError::retriable(error)).into()
         }
         other => ConnectError::retriable(other).into(),
     }

@@ -31,16 +31,8 @@ fn page() -> Result<String, std::fmt::Error> {
             "Each connector has these keys and those of its class.",
             definition::<CommonKeys>(),
         ),
-        (
-            "### Sources",
-            "Each source also has these.",
-            definition::<SourceKeys>(),
-        ),
-        (
-            "### Sinks",
-            "Each sink also has these.",
-            definition::<SinkKeys>(),
-        ),
+        ("### Sources", "Each source also has these.", definition::<SourceKeys>()),
+        ("### Sinks", "Each sink also has these.", definition::<SinkKeys>()),
         (
             "### Producer",
             "After `producer.override.`, or the worker's `producer.`.",
@@ -51,31 +43,18 @@ fn page() -> Result<String, std::fmt::Error> {
             "After `consumer.override.`, or the worker's `consumer.`.",
             definition::<ConsumerKeys>(),
         ),
-        (
-            "### Every transform",
-            "After `transforms.NAME.`.",
-            definition::<StepKeys>(),
-        ),
+        ("### Every transform", "After `transforms.NAME.`.", definition::<StepKeys>()),
     ] {
         section(&mut page, heading, text, &keys)?;
     }
-    plugins(
-        &mut page,
-        &Catalog::new(Vec::new()).infos().collect::<Vec<_>>(),
-    )?;
+    plugins(&mut page, &Catalog::new(Vec::new()).infos().collect::<Vec<_>>())?;
     Ok(page)
 }
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the page is a file of the repository"
-)]
+#[expect(clippy::disallowed_methods, reason = "the page is a file of the repository")]
 fn the_reference_page_is_current() {
-    let path = concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/connect/reference.md"
-    );
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/connect/reference.md");
     if std::env::var_os("ODEON_UPDATE_DOCS").is_some() {
         std::fs::write(path, page().unwrap()).unwrap();
     }

@@ -112,10 +112,8 @@ impl Mapping for AvroMapping {
     fn describe(&self, schema: Option<&Arc<Schema>>, _: &[Arc<Resolved>]) -> Result<String, Error> {
         match schema {
             Some(schema) => {
-                Ok(
-                    avro::Schema::parse(&describe::schema(*self, schema)?.to_string(), &[], false)?
-                        .text(),
-                )
+                Ok(avro::Schema::parse(&describe::schema(*self, schema)?.to_string(), &[], false)?
+                    .text())
             }
             None => Ok(schemaless::SCHEMA.to_owned()),
         }
@@ -180,10 +178,7 @@ fn keyword(kind: &Type) -> &'static str {
 
 fn logical_type(schema: &Schema) -> Option<&'static str> {
     let Some(logical) = schema.logical() else {
-        let (_, name) = schema
-            .parameters
-            .iter()
-            .find(|(key, _)| key == LOGICAL_TYPE)?;
+        let (_, name) = schema.parameters.iter().find(|(key, _)| key == LOGICAL_TYPE)?;
         return LONG_TIMES
             .into_iter()
             .map(|(known, _)| known)
@@ -199,9 +194,7 @@ fn logical_type(schema: &Schema) -> Option<&'static str> {
 
 /// A type's entry in [`LONG_TIMES`].
 fn long_time(node: &avro::Node) -> Option<(&'static str, &'static str)> {
-    let name = node
-        .property("logicalType")
-        .filter(|_| matches!(node.kind, avro::Kind::Long))?;
+    let name = node.property("logicalType").filter(|_| matches!(node.kind, avro::Kind::Long))?;
     LONG_TIMES.into_iter().find(|(known, _)| *known == name)
 }
 
@@ -220,8 +213,5 @@ fn entry(node: &avro::Node) -> Option<[avro::NodeId; 2]> {
 }
 
 fn mismatch(value: &Value) -> Error {
-    Error::new(format!(
-        "the value is {}, which does not fit its Avro type",
-        value.type_name()
-    ))
+    Error::new(format!("the value is {}, which does not fit its Avro type", value.type_name()))
 }

@@ -18,13 +18,8 @@ use crate::tls::{TlsOptions, rustls};
 
 const URL: &str = "schema.registry.url";
 /// How the keys of logins, TLS, proxies and field encryption start, after an optional `schema.registry.`.
-const SECURITY_PREFIXES: [&str; 5] = [
-    "basic.auth.",
-    "bearer.auth.",
-    "ssl.",
-    "proxy.",
-    "rule.executors",
-];
+const SECURITY_PREFIXES: [&str; 5] =
+    ["basic.auth.", "bearer.auth.", "ssl.", "proxy.", "rule.executors"];
 /// The time that each request adds to the task's call, because one batch may need many.
 const CALL_EXTENSION: Duration = Duration::from_secs(60);
 
@@ -104,10 +99,7 @@ pub(super) fn client(
         "" => environment.local.clone().ok_or_else(missing),
         _ => settings.http(urls, environment),
     };
-    let transport = Extending(
-        transport.map_err(|error| vec![error])?,
-        environment.task.clone(),
-    );
+    let transport = Extending(transport.map_err(|error| vec![error])?, environment.task.clone());
     Ok(RegistryClient::new(Arc::new(transport)))
 }
 
@@ -116,9 +108,7 @@ fn check_security_keys(properties: &Properties, urls: &str) -> Result<(), Config
     for (key, value) in properties {
         let name = key.trim_start_matches("schema.registry.");
         let problem = if value.trim().is_empty()
-            || !SECURITY_PREFIXES
-                .iter()
-                .any(|start| name.starts_with(start))
+            || !SECURITY_PREFIXES.iter().any(|start| name.starts_with(start))
         {
             continue;
         } else if key.starts_with("ssl.") {
@@ -143,17 +133,13 @@ impl Settings {
         urls: &str,
         environment: &Environment<'_>,
     ) -> Result<Arc<dyn Transport>, ConfigError> {
-        let tls = (!self.schema_registry_ssl.is_empty())
-            .then(|| self.tls(environment))
-            .transpose()?;
+        let tls =
+            (!self.schema_registry_ssl.is_empty()).then(|| self.tls(environment)).transpose()?;
         let http = Http::new(urls, self.login()?, tls.as_ref());
         let mut http = http.map_err(|error| ConfigError::new(URL, error.to_string()))?;
         for (name, value) in [
             ("target-sr-cluster", &self.bearer_auth_logical_cluster),
-            (
-                "confluent-identity-pool-id",
-                &self.bearer_auth_identity_pool_id,
-            ),
+            ("confluent-identity-pool-id", &self.bearer_auth_identity_pool_id),
         ] {
             value.iter().for_each(|value| http.add_header(name, value));
         }
@@ -161,14 +147,9 @@ impl Settings {
     }
 
     fn login(&self) -> Result<Login, ConfigError> {
-        let (pair, token) = (
-            self.basic_auth_user_info.expose(),
-            self.bearer_auth_token.expose().to_owned(),
-        );
-        let sources = (
-            &self.basic_auth_credentials_source,
-            &self.bearer_auth_credentials_source,
-        );
+        let (pair, token) =
+            (self.basic_auth_user_info.expose(), self.bearer_auth_token.expose().to_owned());
+        let sources = (&self.basic_auth_credentials_source, &self.bearer_auth_credentials_source);
         let given =
             [pair, &token, &self.bearer_auth_issuer_endpoint_url].map(|value| !value.is_empty());
         let client = [
@@ -203,10 +184,7 @@ impl Settings {
 
     fn oauth(&self) -> Result<Login, ConfigError> {
         let url = &*self.bearer_auth_issuer_endpoint_url;
-        let (id, secret) = (
-            &*self.bearer_auth_client_id,
-            self.bearer_auth_client_secret.expose(),
-        );
+        let (id, secret) = (&*self.bearer_auth_client_id, self.bearer_auth_client_secret.expose());
         let invalid = |reason: &str| ConfigError::new("bearer.auth.issuer.endpoint.url", reason);
         // A `file:` URL would send any of the worker's files to the registry.
         if !url.starts_with("http") || id.is_empty() || secret.is_empty() {
@@ -232,9 +210,7 @@ impl Settings {
         if !environment.is_worker_default {
             inline_stores(&mut keys, environment.task.access())?;
         }
-        let keys = keys
-            .into_iter()
-            .map(|(key, value)| (format!("ssl.{key}"), value));
+        let keys = keys.into_iter().map(|(key, value)| (format!("ssl.{key}"), value));
         TlsSettings::of_client(&keys.collect())
             .and_then(|settings| {
                 TlsContext::load(&settings, &settings.read_files()?)?.client_config()

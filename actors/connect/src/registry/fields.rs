@@ -39,18 +39,16 @@ pub(super) fn or_default<'a>(schema: &'a Schema, value: &'a Value, keep_null: bo
 pub(super) fn time_unit(schema: &Schema) -> Option<&'static str> {
     let name = schema.name.as_deref()?;
     let simple = name.strip_prefix("io.debezium.time.");
-    Some(
-        match simple.or(name.strip_prefix("org.apache.kafka.connect.data."))? {
-            "Date" => "date",
-            "Time" => "time-millis",
-            "MicroTime" => "time-micros",
-            "NanoTime" => "time-nanos",
-            "Timestamp" => "timestamp-millis",
-            "MicroTimestamp" => "timestamp-micros",
-            "NanoTimestamp" => "timestamp-nanos",
-            _ => return None,
-        },
-    )
+    Some(match simple.or(name.strip_prefix("org.apache.kafka.connect.data."))? {
+        "Date" => "date",
+        "Time" => "time-millis",
+        "MicroTime" => "time-micros",
+        "NanoTime" => "time-nanos",
+        "Timestamp" => "timestamp-millis",
+        "MicroTimestamp" => "timestamp-micros",
+        "NanoTimestamp" => "timestamp-nanos",
+        _ => return None,
+    })
 }
 
 /// The values that a record may still expand to. Absent fields take no bytes, so its size does not bound them.

@@ -146,15 +146,12 @@ impl JsonMapping {
             (Type::Array(own), Type::Array(target)) | (Type::Map(_, own), Type::Map(_, target)) => {
                 self.check_units(own, target)
             }
-            _ => own
-                .fields()
-                .iter()
-                .try_for_each(|field| match target.field(&field.name) {
-                    Some(other) => self
-                        .check_units(&field.schema, &other.schema)
-                        .map_err(in_field(&field.name)),
-                    None => Ok(()),
-                }),
+            _ => own.fields().iter().try_for_each(|field| match target.field(&field.name) {
+                Some(other) => {
+                    self.check_units(&field.schema, &other.schema).map_err(in_field(&field.name))
+                }
+                None => Ok(()),
+            }),
         }
     }
 
@@ -183,15 +180,9 @@ impl JsonMapping {
             Type::Struct(fields) => {
                 let fields = fields.iter().enumerate();
                 let fields = fields.map(|(index, field)| {
-                    Ok((
-                        field.name.to_string(),
-                        self.schema(&field.schema, Some(index))?,
-                    ))
+                    Ok((field.name.to_string(), self.schema(&field.schema, Some(index))?))
                 });
-                keywords.push((
-                    "properties",
-                    Json::Object(fields.collect::<Result<_, Error>>()?),
-                ));
+                keywords.push(("properties", Json::Object(fields.collect::<Result<_, Error>>()?)));
                 keywords.extend(
                     (!self.object_additional_properties)
                         .then_some(("additionalProperties", Json::Bool(false))),
@@ -205,16 +196,10 @@ impl JsonMapping {
         }
         keywords.extend(schema.name.as_deref().map(|name| ("title", name.into())));
         keywords.extend(schema.doc.as_deref().map(|doc| ("description", doc.into())));
-        keywords.extend(
-            schema
-                .version
-                .map(|version| ("connect.version", number(version))),
-        );
+        keywords.extend(schema.version.map(|version| ("connect.version", number(version))));
         if !schema.parameters.is_empty() {
-            let parameters = schema
-                .parameters
-                .iter()
-                .map(|(key, value)| (&**key, Json::from(&**value)));
+            let parameters =
+                schema.parameters.iter().map(|(key, value)| (&**key, Json::from(&**value)));
             keywords.push(("connect.parameters", Json::object(parameters)));
         }
         if let Some(default) = &schema.default {
@@ -223,10 +208,7 @@ impl JsonMapping {
         if schema.optional {
             keywords = vec![(
                 "oneOf",
-                Json::Array(vec![
-                    Json::object([("type", "null".into())]),
-                    Json::object(keywords),
-                ]),
+                Json::Array(vec![Json::object([("type", "null".into())]), Json::object(keywords)]),
             )];
         }
         keywords.extend(index.map(|index| ("connect.index", number(index))));
@@ -234,65 +216,56 @@ impl JsonMapping {
     }
 
     fn value(self, schema: &Schema, value: &Value) -> Result<Json, Error> {
-        Ok(
-            match (
-                or_default(schema, value, self.ignore_default_for_nullables),
-                &schema.kind,
-            ) {
-                (Value::Null, _) => Json::Null,
-                (&Value::Bool(flag), _) => Json::Bool(flag),
-                (Value::String(text), _) => Json::from(&**text),
-                (Value::Bytes(bytes), _) => Json::String(BASE64_STANDARD.encode(bytes)),
-                (Value::Decimal(decimal), _) if self.decimal_format == DecimalFormat::Numeric => {
-                    number(decimal)
-                }
-                (Value::Decimal(decimal), _) => {
-                    let scaled = schema.scale().and_then(|scale| decimal.with_scale(scale));
-                    let scaled = scaled
-                        .ok_or_else(|| Error::new("the decimal does not fit its schema's scale"))?;
-                    Json::String(BASE64_STANDARD.encode(scaled.unscaled_bytes()))
-                }
-                (Value::Date(count) | Value::Time(count), _) => number(count),
-                (Value::Timestamp(millis), _) => number(millis),
-                (Value::Array(items), Type::Array(schema)) => Json::Array(
-                    items
-                        .iter()
-                        .map(|item| self.value(schema, item))
-                        .collect::<Result<_, _>>()?,
-                ),
-                (Value::Map(entries), Type::Map(keys, values)) if is_property_name(keys) => {
-                    let entries = entries
-                        .iter()
-                        .map(|(key, value)| Ok((key.to_string(), self.value(values, value)?)));
-                    Json::Object(entries.collect::<Result<_, Error>>()?)
-                }
-                (Value::Map(entries), Type::Map(keys, values)) => {
-                    let entries = entries.iter().map(|(key, value)| {
-                        Ok(Json::object([
-                            ("key", self.value(keys, key)?),
-                            ("value", self.value(values, value)?),
-                        ]))
-                    });
-                    Json::Array(entries.collect::<Result<_, Error>>()?)
-                }
-                (Value::Struct(row), _) => {
-                    let fields = row.fields().map(|(field, value)| {
-                        Ok((
-                            field.name.to_string(),
-                            self.value(&field.schema, value)
-                                .map_err(in_field(&field.name))?,
-                        ))
-                    });
-                    Json::Object(fields.collect::<Result<_, Error>>()?)
-                }
-                (other, _) => match other.as_f64() {
-                    Some(finite) if finite.is_finite() => number(other),
-                    // JSON has no such numbers, so Jackson writes their names.
-                    Some(special) => Json::String(special.to_string().replace("inf", "Infinity")),
-                    None => return Err(Error::new("the value does not have its schema's type")),
-                },
+        Ok(match (or_default(schema, value, self.ignore_default_for_nullables), &schema.kind) {
+            (Value::Null, _) => Json::Null,
+            (&Value::Bool(flag), _) => Json::Bool(flag),
+            (Value::String(text), _) => Json::from(&**text),
+            (Value::Bytes(bytes), _) => Json::String(BASE64_STANDARD.encode(bytes)),
+            (Value::Decimal(decimal), _) if self.decimal_format == DecimalFormat::Numeric => {
+                number(decimal)
+            }
+            (Value::Decimal(decimal), _) => {
+                let scaled = schema.scale().and_then(|scale| decimal.with_scale(scale));
+                let scaled = scaled
+                    .ok_or_else(|| Error::new("the decimal does not fit its schema's scale"))?;
+                Json::String(BASE64_STANDARD.encode(scaled.unscaled_bytes()))
+            }
+            (Value::Date(count) | Value::Time(count), _) => number(count),
+            (Value::Timestamp(millis), _) => number(millis),
+            (Value::Array(items), Type::Array(schema)) => Json::Array(
+                items.iter().map(|item| self.value(schema, item)).collect::<Result<_, _>>()?,
+            ),
+            (Value::Map(entries), Type::Map(keys, values)) if is_property_name(keys) => {
+                let entries = entries
+                    .iter()
+                    .map(|(key, value)| Ok((key.to_string(), self.value(values, value)?)));
+                Json::Object(entries.collect::<Result<_, Error>>()?)
+            }
+            (Value::Map(entries), Type::Map(keys, values)) => {
+                let entries = entries.iter().map(|(key, value)| {
+                    Ok(Json::object([
+                        ("key", self.value(keys, key)?),
+                        ("value", self.value(values, value)?),
+                    ]))
+                });
+                Json::Array(entries.collect::<Result<_, Error>>()?)
+            }
+            (Value::Struct(row), _) => {
+                let fields = row.fields().map(|(field, value)| {
+                    Ok((
+                        field.name.to_string(),
+                        self.value(&field.schema, value).map_err(in_field(&field.name))?,
+                    ))
+                });
+                Json::Object(fields.collect::<Result<_, Error>>()?)
+            }
+            (other, _) => match other.as_f64() {
+                Some(finite) if finite.is_finite() => number(other),
+                // JSON has no such numbers, so Jackson writes their names.
+                Some(special) => Json::String(special.to_string().replace("inf", "Infinity")),
+                None => return Err(Error::new("the value does not have its schema's type")),
             },
-        )
+        })
     }
 }
 

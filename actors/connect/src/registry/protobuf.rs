@@ -110,10 +110,8 @@ impl Mapping for ProtobufMapping {
     ) -> Result<Writer, Error> {
         memory.add(target.memory_bytes)?;
         let message = message_for(as_protobuf(target)?.file(), schema);
-        let (mapping, message) = (
-            *self,
-            message.ok_or_else(|| Error::new("the schema has no message"))?,
-        );
+        let (mapping, message) =
+            (*self, message.ok_or_else(|| Error::new("the schema has no message"))?);
         Ok(Box::new(move |value, out| {
             out.extend(protobuf::write(&write::message(mapping, &message, value)?));
             Ok(())
@@ -141,9 +139,7 @@ fn as_protobuf(resolved: &Resolved) -> Result<&protobuf::Schema, Error> {
 /// The message that has the schema's name, or else the first one.
 fn message_for(file: &FileDescriptor, schema: Option<&Arc<Schema>>) -> Option<MessageDescriptor> {
     let name = schema.and_then(|schema| schema.name.as_deref());
-    file.messages()
-        .find(|message| Some(message.full_name()) == name)
-        .or(file.messages().next())
+    file.messages().find(|message| Some(message.full_name()) == name).or(file.messages().next())
 }
 
 /// The entry of [`NULLS`] for a field.
@@ -156,8 +152,5 @@ fn null_marker(number: u32) -> Vec<u8> {
 /// Whether a message is `google.protobuf.StringValue` or another wrapper of one primitive.
 fn is_wrapper(message: &MessageDescriptor) -> bool {
     message.package_name() == "google.protobuf"
-        && message
-            .fields()
-            .map(|field| field.name() == "value")
-            .eq([true])
+        && message.fields().map(|field| field.name() == "value").eq([true])
 }

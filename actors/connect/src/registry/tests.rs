@@ -19,10 +19,7 @@ pub(super) struct OneSchema {
 impl OneSchema {
     pub(super) fn with(format: Format, text: impl ToString) -> Arc<Self> {
         let schema = Some(Definition::new(format, text.to_string())).into();
-        Arc::new(Self {
-            schema,
-            ..Self::default()
-        })
+        Arc::new(Self { schema, ..Self::default() })
     }
 }
 
@@ -37,22 +34,16 @@ impl Transport for OneSchema {
             if let Err(error) = odeon_formats::Schema::parse(new.format, &new.text, &[], true) {
                 return Ok((
                     422,
-                    json!({"error_code": 42201, "message": error.to_string()})
-                        .to_string()
-                        .into(),
+                    json!({"error_code": 42201, "message": error.to_string()}).to_string().into(),
                 ));
             }
             *stored = Some(new);
         }
         let (status, body) = match &*stored {
-            Some(one) => (
-                200,
-                json!({"id": 1, "version": 1, "schemaType": one.format, "schema": one.text}),
-            ),
-            None => (
-                404,
-                json!({"error_code": 40403, "message": "Schema not found"}),
-            ),
+            Some(one) => {
+                (200, json!({"id": 1, "version": 1, "schemaType": one.format, "schema": one.text}))
+            }
+            None => (404, json!({"error_code": 40403, "message": "Schema not found"})),
         };
         Ok((status, body.to_string().into()))
     }
@@ -96,27 +87,20 @@ impl Transport for Subject {
         let last = path.split('?').next().unwrap().rsplit('/').next().unwrap();
         let id = match (method, last) {
             ("GET", "versions") => {
-                return Ok((
-                    200,
-                    json!(Vec::from_iter(1..=versions.len())).to_string().into(),
-                ));
+                return Ok((200, json!(Vec::from_iter(1..=versions.len())).to_string().into()));
             }
             ("GET", _) => last.parse().unwrap_or(versions.len()),
             _ => {
                 let definition = serde_json::from_slice(body).unwrap();
                 let new = parse(&definition);
-                match versions
-                    .iter()
-                    .position(|old| parse(old).identity() == new.identity())
-                {
+                match versions.iter().position(|old| parse(old).identity() == new.identity()) {
                     Some(at) => at + 1,
                     None if last != "versions" => {
                         return Ok((404, br#"{"error_code":40403,"message":""}"#.into()));
                     }
                     None => {
-                        let problems = versions
-                            .last()
-                            .map(|old| new.incompatibilities(&parse(old)).unwrap());
+                        let problems =
+                            versions.last().map(|old| new.incompatibilities(&parse(old)).unwrap());
                         assert_eq!(problems.unwrap_or_default(), [""; 0], "{}", definition.text);
                         versions.push(definition);
                         versions.len()
@@ -137,21 +121,12 @@ impl Transport for Subject {
 /// A change event that inserts a row with these columns.
 pub(super) fn event(columns: &[(&str, Schema, Value)]) -> Data {
     use odeon_connect_data::Struct;
-    let row = Schema::structure(
-        columns
-            .iter()
-            .map(|(name, schema, _)| (*name, schema.clone())),
-    );
+    let row = Schema::structure(columns.iter().map(|(name, schema, _)| (*name, schema.clone())));
     let row = Arc::new(row.named("shop.Value").optional());
-    let after = Struct::new(
-        row.clone(),
-        columns.iter().map(|(.., value)| value.clone()).collect(),
-    );
+    let after = Struct::new(row.clone(), columns.iter().map(|(.., value)| value.clone()).collect());
     let envelope =
         Schema::structure([("before", row.clone()), ("after", row)]).named("shop.Envelope");
-    Struct::new(envelope.into(), vec![Value::Null, after.unwrap().into()])
-        .unwrap()
-        .into()
+    Struct::new(envelope.into(), vec![Value::Null, after.unwrap().into()]).unwrap().into()
 }
 
 /// A value converter on `registry`.
@@ -168,40 +143,23 @@ fn converter_on(
     config: &Json,
     registry: Arc<dyn Transport>,
 ) -> Result<RegistryConverter, Vec<ConfigError>> {
-    let mapping = mappings()
-        .into_iter()
-        .find(|one| one.is_named(class))
-        .unwrap();
+    let mapping = mappings().into_iter().find(|one| one.is_named(class)).unwrap();
     let text = |value: &Json| value.to_string().trim_matches('"').to_owned();
-    let properties = config
-        .as_object()
-        .unwrap()
-        .iter()
-        .map(|(key, value)| (key.clone(), text(value)));
+    let properties =
+        config.as_object().unwrap().iter().map(|(key, value)| (key.clone(), text(value)));
     let task = &TaskContext::new("c", 0, 1);
-    let environment = Environment {
-        task,
-        local: Some(registry),
-        is_worker_default: false,
-    };
+    let environment = Environment { task, local: Some(registry), is_worker_default: false };
     RegistryConverter::new(&mapping, &properties.collect(), Part::Value, &environment)
 }
 
 fn json_converter() -> Box<dyn Converter> {
-    let factory = converters()
-        .into_iter()
-        .find(|one| one.is_named("JsonConverter"))
-        .unwrap();
-    factory
-        .create(&[("replace.null.with.default".into(), "false".into())].into())
-        .unwrap()
+    let factory = converters().into_iter().find(|one| one.is_named("JsonConverter")).unwrap();
+    factory.create(&[("replace.null.with.default".into(), "false".into())].into()).unwrap()
 }
 
 /// The data in one of `JsonConverter`'s envelopes.
 pub(super) fn from_envelope(envelope: &impl ToString) -> Data {
-    json_converter()
-        .decode("t", Some(envelope.to_string().into()))
-        .unwrap()
+    json_converter().decode("t", Some(envelope.to_string().into())).unwrap()
 }
 
 pub(super) fn to_envelope(data: &Data) -> Json {
@@ -226,25 +184,19 @@ pub(super) fn read(
 ) -> Result<Json, String> {
     let mut converter = converter(class, &json!({}), &OneSchema::with(format, schema)).unwrap();
     let data = converter.decode("t", Some([&prefix(1)[..], payload].concat().into()), &[]);
-    data.map(|data| to_envelope(&data)["payload"].take())
-        .map_err(|error| error.to_string())
+    data.map(|data| to_envelope(&data)["payload"].take()).map_err(|error| error.to_string())
 }
 
 pub(super) fn every_type() -> Data {
     use odeon_connect_data::{Decimal, Struct};
-    let inner = Schema::structure([("id", Schema::int64())])
-        .named("shop.Value")
-        .optional();
+    let inner = Schema::structure([("id", Schema::int64())]).named("shop.Value").optional();
     let row = Struct::new(inner.clone().into(), vec![i64::MIN.into()]).unwrap();
     let (schemas, values): (Vec<Schema>, Vec<Value>) = [
         (inner.clone(), Value::Null),
         (inner, row.into()),
         (Schema::int8().optional(), 0_i8.into()),
         (Schema::int32().optional().default_value(5), Value::Null),
-        (
-            Schema::int64().named("io.debezium.time.MicroTime"),
-            7_i64.into(),
-        ),
+        (Schema::int64().named("io.debezium.time.MicroTime"), 7_i64.into()),
         (Schema::float32(), 0.1_f32.into()),
         (Schema::float64(), f64::INFINITY.into()),
         (Schema::boolean(), false.into()),
@@ -254,10 +206,7 @@ pub(super) fn every_type() -> Data {
         (Schema::date(), Value::Date(-1)),
         (Schema::time(), Value::Time(86_399_999)),
         (Schema::timestamp(), Value::Timestamp(-1)),
-        (
-            Schema::array(Schema::int16()),
-            Value::Array(vec![1_i16.into()]),
-        ),
+        (Schema::array(Schema::int16()), Value::Array(vec![1_i16.into()])),
         (
             Schema::map(Schema::string(), Schema::date()),
             Value::Map(vec![("k".into(), Value::Date(1))]),
@@ -269,36 +218,19 @@ pub(super) fn every_type() -> Data {
     ]
     .into_iter()
     .unzip();
-    let fields = schemas
-        .into_iter()
-        .enumerate()
-        .map(|(at, schema)| (format!("f{at}"), schema));
-    Struct::new(
-        Schema::structure(fields)
-            .named("shop.Envelope")
-            .version(1)
-            .into(),
-        values,
-    )
-    .unwrap()
-    .into()
+    let fields = schemas.into_iter().enumerate().map(|(at, schema)| (format!("f{at}"), schema));
+    Struct::new(Schema::structure(fields).named("shop.Envelope").version(1).into(), values)
+        .unwrap()
+        .into()
 }
 
 #[test]
 fn equal_schemas_are_registered_once_for_each_topic() {
     let row = json!({"schema": {"type": "struct", "name": "n.R", "fields": []}, "payload": {}});
     for (key, value, path) in [
-        (
-            "normalize.schemas",
-            "true",
-            "t-value/versions?normalize=true",
-        ),
+        ("normalize.schemas", "true", "t-value/versions?normalize=true"),
         ("auto.register.schemas", "false", "t-value?normalize=false"),
-        (
-            "value.subject.name.strategy",
-            "RecordNameStrategy",
-            "n.R/versions?normalize=false",
-        ),
+        ("value.subject.name.strategy", "RecordNameStrategy", "n.R/versions?normalize=false"),
         (
             "value.subject.name.strategy",
             "TopicRecordNameStrategy",
@@ -308,20 +240,11 @@ fn equal_schemas_are_registered_once_for_each_topic() {
         let registry = OneSchema::with(Format::Avro, "\"int\"");
         let mut converter = converter("Avro", &json!({key: value}), &registry).unwrap();
         for topic in ["t", "u", "t", "u"] {
-            assert_eq!(
-                *converter
-                    .encode(topic, &from_envelope(&row))
-                    .unwrap()
-                    .unwrap(),
-                prefix(1)
-            );
+            assert_eq!(*converter.encode(topic, &from_envelope(&row)).unwrap().unwrap(), prefix(1));
         }
         let mut requests = registry.requests.lock().unwrap();
         requests.retain(|path| path.starts_with("/subjects/"));
-        assert_eq!(
-            (requests.len(), &requests[0]),
-            (2, &format!("/subjects/{path}"))
-        );
+        assert_eq!((requests.len(), &requests[0]), (2, &format!("/subjects/{path}")));
     }
 }
 
@@ -338,10 +261,8 @@ fn a_full_cache_evicts_only_as_much_as_it_must() {
 fn an_unknown_schema_is_requested_again_in_the_next_batch() {
     let registry = Arc::default();
     let mut converter = converter("Avro", &json!({}), &registry).unwrap();
-    let headers = [RecordHeader {
-        key: "__value_schema_id".into(),
-        value: Some(vec![1; 17].into()),
-    }];
+    let headers =
+        [RecordHeader { key: "__value_schema_id".into(), value: Some(vec![1; 17].into()) }];
     let record = || Some(Bytes::from_static(&[14]));
     for _ in 0..2 {
         assert!(matches!(
@@ -352,10 +273,7 @@ fn an_unknown_schema_is_requested_again_in_the_next_batch() {
     assert_eq!(registry.requests.lock().unwrap().len(), 1);
     *registry.schema.lock().unwrap() = Some(Definition::new(Format::Avro, "\"int\""));
     converter.start_batch();
-    assert_eq!(
-        converter.decode("t", record(), &headers).unwrap().value,
-        Value::Int32(7)
-    );
+    assert_eq!(converter.decode("t", record(), &headers).unwrap().value, Value::Int32(7));
 }
 
 #[test]
@@ -363,47 +281,20 @@ fn a_security_setting_that_is_not_honoured_is_rejected_without_showing_a_passwor
     let oauth = "bearer.auth.credentials.source=OAUTHBEARER bearer.auth.client.id=a bearer.auth.client.secret=hunter2 \
                  bearer.auth.issuer.endpoint.url=file:token";
     for (url, settings, expected) in [
-        (
-            "",
-            "basic.auth.user.info=u:hunter2",
-            "without schema.registry.url",
-        ),
+        ("", "basic.auth.user.info=u:hunter2", "without schema.registry.url"),
         ("ftp://u:hunter2@r", "", "expected URLs"),
-        (
-            "http://r",
-            "schema.registry.ssl.key.password=hunter2",
-            "no effect on an http URL",
-        ),
-        (
-            "https://r",
-            "schema.registry.ssl.truststore.location=ca.pem",
-            "odeon.connect.file.dirs",
-        ),
-        (
-            "https://r",
-            "schema.registry.ssl.other=hunter2",
-            "not a TLS property",
-        ),
+        ("http://r", "schema.registry.ssl.key.password=hunter2", "no effect on an http URL"),
+        ("https://r", "schema.registry.ssl.truststore.location=ca.pem", "odeon.connect.file.dirs"),
+        ("https://r", "schema.registry.ssl.other=hunter2", "not a TLS property"),
         ("http://r", "rule.executors=encrypt", "not implemented"),
-        (
-            "http://r",
-            "basic.auth.credentials.source=USER_INFO",
-            "expected one registry login",
-        ),
-        (
-            "http://r",
-            "bearer.auth.client.secret=hunter2",
-            "no effect without it",
-        ),
+        ("http://r", "basic.auth.credentials.source=USER_INFO", "expected one registry login"),
+        ("http://r", "bearer.auth.client.secret=hunter2", "no effect without it"),
         ("http://r", oauth, "expected an http or https URL"),
     ] {
         let settings = settings.split(' ').filter_map(|pair| pair.split_once('='));
         let config = settings.chain([("schema.registry.url", url)]).collect();
         let errors = format!("{:?}", converter("Avro", &config, &Arc::default()).err());
-        assert!(
-            errors.contains(expected) && !errors.contains("hunter2"),
-            "{errors}"
-        );
+        assert!(errors.contains(expected) && !errors.contains("hunter2"), "{errors}");
     }
 }
 

@@ -44,9 +44,7 @@ pub(super) fn merge(mut config: Properties, changes: &Json) -> Result<Properties
 
 /// Adds the key `name`, or checks the one that is there.
 fn named(mut config: Properties, name: &str) -> Result<Properties, Response> {
-    let inner = config
-        .entry("name".to_owned())
-        .or_insert_with(|| name.to_owned());
+    let inner = config.entry("name".to_owned()).or_insert_with(|| name.to_owned());
     if inner.trim() != name {
         let message =
             format!("The key name ({inner}) does not match the connector's name ({name})");
@@ -59,10 +57,7 @@ pub(super) async fn create(worker: &Arc<Shared>, request: &Request) -> Outcome {
     let body = request.parse_named_body(worker)?;
     let (Some(name), Some(config)) = (body["name"].as_str().map(str::trim), body.get("config"))
     else {
-        return Err(Response::error(
-            400,
-            r#"The body must be {"name": "...", "config": {...}}"#,
-        ));
+        return Err(Response::error(400, r#"The body must be {"name": "...", "config": {...}}"#));
     };
     let target = match body["initial_state"].as_str().map(str::to_uppercase) {
         None => Target::Running,
@@ -88,39 +83,20 @@ pub(super) async fn create(worker: &Arc<Shared>, request: &Request) -> Outcome {
 
 pub(super) async fn put(worker: &Arc<Shared>, name: &str, request: &Request) -> Outcome {
     let config = named(merge(Properties::new(), &request.parse_body()?)?, name)?;
-    store(
-        worker,
-        &request.rights(worker),
-        name,
-        config,
-        Target::Running,
-        || Ok(()),
-    )
-    .await
+    store(worker, &request.rights(worker), name, config, Target::Running, || Ok(())).await
 }
 
 pub(super) async fn patch(worker: &Arc<Shared>, name: &str, request: &Request) -> Outcome {
     let base = connector(worker, name)?;
     let config = named(merge(base.config.clone(), &request.parse_body()?)?, name)?;
-    let conflict = || {
-        Response::error(
-            409,
-            format!("Connector {name} changed during the request; try again"),
-        )
-    };
-    store(
-        worker,
-        &request.rights(worker),
-        name,
-        config,
-        Target::Running,
-        || {
-            connector(worker, name)
-                .is_ok_and(|now| now.offset == base.offset)
-                .then_some(())
-                .ok_or_else(conflict)
-        },
-    )
+    let conflict =
+        || Response::error(409, format!("Connector {name} changed during the request; try again"));
+    store(worker, &request.rights(worker), name, config, Target::Running, || {
+        connector(worker, name)
+            .is_ok_and(|now| now.offset == base.offset)
+            .then_some(())
+            .ok_or_else(conflict)
+    })
     .await
 }
 
@@ -186,28 +162,13 @@ async fn store(
                 format!("The group has its limit of {MAX_CONNECTORS} connectors"),
             ));
         }
-        _ => {
-            worker
-                .write(&[Entry::Target(name.to_owned(), Some(initial)), entry])
-                .await?
-        }
+        _ => worker.write(&[Entry::Target(name.to_owned(), Some(initial)), entry]).await?,
     }
-    tracing::info!(
-        connector = name,
-        is_new = !exists,
-        "stored connector configuration"
-    );
+    tracing::info!(connector = name, is_new = !exists, "stored connector configuration");
     for warning in validated.warnings {
-        tracing::warn!(
-            connector = name,
-            warning,
-            "connector setting is not honoured"
-        );
+        tracing::warn!(connector = name, warning, "connector setting is not honoured");
     }
-    Ok(Response::new(
-        if exists { 200 } else { 201 },
-        queries::info(name, &record, worker),
-    ))
+    Ok(Response::new(if exists { 200 } else { 201 }, queries::info(name, &record, worker)))
 }
 
 fn record(
@@ -218,29 +179,17 @@ fn record(
     users: Vec<User>,
     old: Option<&ConnectorRecord>,
 ) -> ConnectorRecord {
-    let Validated {
-        plugin,
-        classes,
-        parsed,
-        ..
-    } = validated;
+    let Validated { plugin, classes, parsed, .. } = validated;
     let (sink_group, own_offsets_topic) = match &parsed.direction {
         Direction::Sink(sink) => (
-            Some(
-                sink.consumer
-                    .group_id
-                    .clone()
-                    .unwrap_or_else(|| format!("connect-{name}")),
-            ),
+            Some(sink.consumer.group_id.clone().unwrap_or_else(|| format!("connect-{name}"))),
             None,
         ),
         Direction::Source(source) => (None, source.keys.offsets_storage_topic.clone()),
     };
     let had_default_topic =
         |old: &&ConnectorRecord| !old.config.contains_key("offsets.storage.topic");
-    let old_offsets_topic = old
-        .filter(had_default_topic)
-        .map(|old| old.offsets_topic.clone());
+    let old_offsets_topic = old.filter(had_default_topic).map(|old| old.offsets_topic.clone());
     let mut record = ConnectorRecord {
         config,
         tasks: parsed.common.tasks_max.unsigned_abs().min(plugin.max_tasks),
@@ -254,10 +203,7 @@ fn record(
             .unwrap_or_else(|| worker.config.offsets_topic()),
     };
     record.location = match parsed.common.odeon_host.clone() {
-        Some(host) => Some(Location {
-            host,
-            ..Location::default()
-        }),
+        Some(host) => Some(Location { host, ..Location::default() }),
         None if plugin.is_host_bound && !parsed.common.odeon_shared_files => old
             .and_then(|old| old.location.clone())
             .or_else(|| Some(first_location(worker, &record))),
@@ -271,11 +217,7 @@ fn first_location(worker: &Shared, record: &ConnectorRecord) -> Location {
     let (own, state) = (worker.record(), worker.state.borrow());
     let mut workers =
         std::iter::once(&own).chain(state.workers.values().map(|other| &*other.value));
-    workers
-        .find(|one| can_run(one, record))
-        .unwrap_or(&own)
-        .location
-        .clone()
+    workers.find(|one| can_run(one, record)).unwrap_or(&own).location.clone()
 }
 
 fn check_exists(worker: &Shared, name: &str) -> Result<(), Response> {
@@ -286,10 +228,8 @@ fn check_exists(worker: &Shared, name: &str) -> Result<(), Response> {
 pub(super) async fn delete(worker: &Shared, name: &str) -> Outcome {
     let _changing = worker.rest.changes.lock().await;
     check_exists(worker, name)?;
-    let mut entries = vec![
-        Entry::Config(name.to_owned(), None),
-        Entry::Target(name.to_owned(), None),
-    ];
+    let mut entries =
+        vec![Entry::Config(name.to_owned(), None), Entry::Target(name.to_owned(), None)];
     // The connector may be created again before the planner has removed its pins.
     let deleted = |subject: &String| Entry::Pin(name.to_owned(), subject.clone(), None);
     entries.extend(worker.state.borrow().pins_of(name).map(deleted));
@@ -306,9 +246,7 @@ pub(super) async fn set_target(
 ) -> Outcome {
     let _changing = worker.rest.changes.lock().await;
     check_exists(worker, name)?;
-    worker
-        .write(&[Entry::Target(name.to_owned(), Some(target))])
-        .await?;
+    worker.write(&[Entry::Target(name.to_owned(), Some(target))]).await?;
     tracing::info!(connector = name, state = ?target, "changed connector's target state");
     empty(status)
 }
@@ -317,9 +255,7 @@ pub(super) async fn set_target(
 async fn reassign(worker: &Shared, name: &str, indexes: &[u32]) -> Result<(), Response> {
     let entries: Vec<_> = {
         let state = worker.state.borrow();
-        let assigned = state
-            .assignments_of(name)
-            .filter(|(task, _)| indexes.contains(&task.index));
+        let assigned = state.assignments_of(name).filter(|(task, _)| indexes.contains(&task.index));
         assigned
             .map(|(task, one)| Entry::Assignment(task.clone(), Some(one.value.clone())))
             .collect()
@@ -336,18 +272,10 @@ pub(super) async fn restart(worker: &Shared, name: &str, request: &Request) -> O
         return empty(204);
     }
     let mut indexes = Vec::new();
-    for task in status["tasks"]
-        .as_array_mut()
-        .into_iter()
-        .flatten()
-        .filter_map(Json::as_object_mut)
+    for task in status["tasks"].as_array_mut().into_iter().flatten().filter_map(Json::as_object_mut)
     {
         if include_tasks && (!only_failed || task["state"] == "FAILED") {
-            indexes.extend(
-                task["id"]
-                    .as_u64()
-                    .and_then(|index| u32::try_from(index).ok()),
-            );
+            indexes.extend(task["id"].as_u64().and_then(|index| u32::try_from(index).ok()));
             task.insert("state".to_owned(), json!("RESTARTING"));
         }
     }
@@ -369,10 +297,8 @@ pub(super) async fn restart_task(worker: &Shared, name: &str, index: &str) -> Ou
 
 pub(super) async fn reset_topics(worker: &Shared, name: &str) -> Outcome {
     let topics = worker.state.borrow().topics_of(name);
-    let entries: Vec<_> = topics
-        .into_iter()
-        .map(|topic| Entry::Topic(name.to_owned(), topic, false))
-        .collect();
+    let entries: Vec<_> =
+        topics.into_iter().map(|topic| Entry::Topic(name.to_owned(), topic, false)).collect();
     if !entries.is_empty() {
         worker.write(&entries).await?;
     }

@@ -28,27 +28,13 @@ pub(super) async fn connector(worker: &Shared, name: &str) -> Outcome {
     let record = super::connector(worker, name)?;
     let (reports, known) = (queries::reports(worker, name), Known::of(worker));
     let plugins = known.plugins();
-    let class = record
-        .config
-        .get("connector.class")
-        .map_or("", String::as_str);
+    let class = record.config.get("connector.class").map_or("", String::as_str);
     let plugin = find(&plugins, PluginKind::CONNECTORS, "connector.class", class).ok();
     let review = plugin.map(|plugin| review(&record.config, plugin, &plugins, &worker.config));
-    let (keys, warnings) = review
-        .map(|review| (review.keys, review.warnings))
-        .unwrap_or_default();
+    let (keys, warnings) = review.map(|review| (review.keys, review.warnings)).unwrap_or_default();
     let keys: Vec<_> = keys.into_iter().map(|(_, key)| key).collect();
     let config: BTreeMap<_, _> = (record.config.iter())
-        .map(|(key, value)| {
-            (
-                key,
-                if is_secret(key, value, &keys) {
-                    HIDDEN
-                } else {
-                    value
-                },
-            )
-        })
+        .map(|(key, value)| (key, if is_secret(key, value, &keys) { HIDDEN } else { value }))
         .collect();
     let lag = match &record.sink_group {
         Some(group) => {
@@ -105,38 +91,30 @@ async fn sink_lag(
     group: &str,
     record: &ConnectorRecord,
 ) -> Result<Option<u64>, ClientError> {
-    let (client, committed) = (
-        worker.admin().await?,
-        offsets::of_group(worker, group).await?,
-    );
+    let (client, committed) = (worker.admin().await?, offsets::of_group(worker, group).await?);
     let members;
-    let mut names: Vec<&str> = match record
-        .config
-        .get("topics")
-        .filter(|topics| !topics.trim().is_empty())
-    {
-        Some(topics) => topics.split(',').map(str::trim).collect(),
-        None => {
-            members = client.admin().describe_group(group).await?.members;
-            if members.is_empty() && committed.is_empty() {
-                return Ok(None);
+    let mut names: Vec<&str> =
+        match record.config.get("topics").filter(|topics| !topics.trim().is_empty()) {
+            Some(topics) => topics.split(',').map(str::trim).collect(),
+            None => {
+                members = client.admin().describe_group(group).await?.members;
+                if members.is_empty() && committed.is_empty() {
+                    return Ok(None);
+                }
+                let mut names: Vec<&str> = committed.keys().map(|one| &*one.topic).collect();
+                // The group keeps the offsets of topics that an earlier pattern selected.
+                if let Some(pattern) =
+                    record.config.get("topics.regex").filter(|it| !it.contains("${"))
+                    && let Ok(pattern) = JavaRegex::new("topics.regex", pattern.trim())
+                {
+                    names.retain(|name| pattern.matches(name));
+                }
+                for member in &members {
+                    names.extend(member.assignment.iter().map(|one| &*one.topic));
+                }
+                names
             }
-            let mut names: Vec<&str> = committed.keys().map(|one| &*one.topic).collect();
-            // The group keeps the offsets of topics that an earlier pattern selected.
-            if let Some(pattern) = record
-                .config
-                .get("topics.regex")
-                .filter(|it| !it.contains("${"))
-                && let Ok(pattern) = JavaRegex::new("topics.regex", pattern.trim())
-            {
-                names.retain(|name| pattern.matches(name));
-            }
-            for member in &members {
-                names.extend(member.assignment.iter().map(|one| &*one.topic));
-            }
-            names
-        }
-    };
+        };
     names.sort_unstable();
     names.dedup();
     let rights = Rights::of_connector(worker, &record.users);
@@ -149,16 +127,12 @@ async fn sink_lag(
         .into_iter()
         .filter_map(|(_, topic)| topic.ok())
     {
-        for partition in topic
-            .partitions
-            .iter()
-            .map(|one| TopicPartition::new(topic.name.clone(), one.index))
+        for partition in
+            topic.partitions.iter().map(|one| TopicPartition::new(topic.name.clone(), one.index))
         {
             let start = committed
                 .get(&partition)
-                .map_or(Start::Find(OffsetSpec::Earliest), |offset| {
-                    Start::At(*offset)
-                });
+                .map_or(Start::Find(OffsetSpec::Earliest), |offset| Start::At(*offset));
             starts.push((partition, start));
         }
     }
@@ -193,10 +167,7 @@ pub(super) fn workers(worker: &Shared) -> Outcome {
     let planner = planner::planner(&state, &dead);
     let live = state.workers.iter().filter(|(id, _)| !dead.contains(*id));
     let describe = |id: &String, record: &WorkerRecord| {
-        let tasks = state
-            .assignments
-            .iter()
-            .filter(|(_, assignment)| assignment.worker == *id);
+        let tasks = state.assignments.iter().filter(|(_, assignment)| assignment.worker == *id);
         json!({
             "worker_id": record.name,
             "host": record.location.host,

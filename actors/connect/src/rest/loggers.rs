@@ -16,9 +16,7 @@ pub(super) fn get(caller: &Rights, name: Option<&str>) -> Outcome {
     let loggers = log_levels::installed().map(|levels| levels.levels());
     let loggers = loggers.unwrap_or_default();
     let Some(name) = name else {
-        let all = loggers
-            .iter()
-            .map(|(name, one)| (name.clone(), to_json(one)));
+        let all = loggers.iter().map(|(name, one)| (name.clone(), to_json(one)));
         return ok(Json::Object(all.collect()));
     };
     match loggers.get(name) {
@@ -31,10 +29,7 @@ pub(super) fn get(caller: &Rights, name: Option<&str>) -> Outcome {
 pub(super) fn put(caller: &Rights, name: &str, request: &Request) -> Outcome {
     caller.check_alter_cluster_configs()?;
     let levels = log_levels::installed().ok_or_else(|| Response::error(501, NOT_INSTALLED))?;
-    if request
-        .query("scope")
-        .any(|scope| !scope.eq_ignore_ascii_case("worker"))
-    {
+    if request.query("scope").any(|scope| !scope.eq_ignore_ascii_case("worker")) {
         let message = "Only scope=worker is supported; send the request to each worker";
         return Err(Response::error(400, message));
     }

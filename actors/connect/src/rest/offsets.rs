@@ -84,10 +84,9 @@ async fn require_stopped(worker: &Shared, name: &str) -> Result<(), Response> {
                 "Offsets can change only in the STOPPED state; stop the connector with PUT /connectors/{name}/stop"
             ),
         )),
-        Err(_) => Err(Response::error(
-            503,
-            "The connector's tasks have not stopped yet; try again",
-        )),
+        Err(_) => {
+            Err(Response::error(503, "The connector's tasks have not stopped yet; try again"))
+        }
     }
 }
 
@@ -100,14 +99,12 @@ pub(super) async fn alter(worker: &Arc<Shared>, name: &str, request: &Request) -
         (partition.is_object() && (offset.is_object() || offset.is_null()))
             .then_some(Position { partition, offset })
     };
-    let changes: Option<Vec<_>> = body["offsets"]
-        .as_array()
-        .and_then(|all| all.iter().map(position).collect());
+    let changes: Option<Vec<_>> =
+        body["offsets"].as_array().and_then(|all| all.iter().map(position).collect());
     let shape =
         r#"The body must be {"offsets": [{"partition": {...}, "offset": {...} or null}, ...]}"#;
-    let changes = changes
-        .filter(|changes| !changes.is_empty())
-        .ok_or_else(|| Response::error(400, shape))?;
+    let changes =
+        changes.filter(|changes| !changes.is_empty()).ok_or_else(|| Response::error(400, shape))?;
     require_stopped(worker, name).await?;
     match &record.sink_group {
         Some(group) => {
@@ -132,17 +129,8 @@ pub(super) async fn reset(worker: &Arc<Shared>, name: &str, request: &Request) -
         }
         None => {
             let stored = of_source(worker, name, &record, End::Confirmed).await?;
-            let deleted = |one: Stored| Position {
-                offset: Json::Null,
-                ..one.position
-            };
-            store(
-                worker,
-                name,
-                &record,
-                stored.into_iter().map(deleted).collect(),
-            )
-            .await?;
+            let deleted = |one: Stored| Position { offset: Json::Null, ..one.position };
+            store(worker, name, &record, stored.into_iter().map(deleted).collect()).await?;
         }
     }
     tracing::info!(connector = name, "reset connector's offsets");
@@ -151,11 +139,7 @@ pub(super) async fn reset(worker: &Arc<Shared>, name: &str, request: &Request) -
 
 fn ignore_missing_group(result: Result<(), ClientError>) -> Result<(), ClientError> {
     result.or_else(|error| {
-        if error.code() == Some(ErrorCode::GroupIdNotFound) {
-            Ok(())
-        } else {
-            Err(error)
-        }
+        if error.code() == Some(ErrorCode::GroupIdNotFound) { Ok(()) } else { Err(error) }
     })
 }
 
@@ -172,9 +156,7 @@ async fn store(
     let mut producer = client.transactional_producer(config).await?;
     let transaction = producer.begin().await?;
     for position in &changes {
-        transaction
-            .enqueue(positions::record(topic, name, position))
-            .await?;
+        transaction.enqueue(positions::record(topic, name, position)).await?;
     }
     transaction.commit().await
 }
@@ -188,22 +170,12 @@ async fn alter_group(
 ) -> Result<Vec<TopicPartition>, Response> {
     // Kafka accepts the numbers as strings too.
     let number = |value: &Json| {
-        value
-            .as_i64()
-            .or_else(|| value.as_str()?.parse().ok())
-            .filter(|number| *number >= 0)
+        value.as_i64().or_else(|| value.as_str()?.parse().ok()).filter(|number| *number >= 0)
     };
     let parse = |Position { partition, offset }: &Position| {
         let index = number(&partition["kafka_partition"])?.try_into().ok()?;
-        let offset = if offset.is_null() {
-            None
-        } else {
-            Some(number(&offset["kafka_offset"])?)
-        };
-        Some((
-            TopicPartition::new(partition["kafka_topic"].as_str()?, index),
-            offset,
-        ))
+        let offset = if offset.is_null() { None } else { Some(number(&offset["kafka_offset"])?) };
+        Some((TopicPartition::new(partition["kafka_topic"].as_str()?, index), offset))
     };
     let shape = "A sink's partition needs kafka_topic and kafka_partition, and its offset is null or has kafka_offset; \
                  the numbers must not be negative";
@@ -227,18 +199,12 @@ async fn alter_group(
             .pop()
             .and_then(|(_, topic)| topic.ok());
         if topic.is_none_or(|topic| topic.partition(partition.partition).is_none()) {
-            return Err(Response::error(
-                400,
-                format!("Partition {partition} does not exist"),
-            ));
+            return Err(Response::error(400, format!("Partition {partition} does not exist")));
         }
     }
     admin.alter_group_offsets(group, &set).await?;
-    let deleted: Vec<_> = changes
-        .keys()
-        .filter(|partition| !set.contains_key(partition))
-        .cloned()
-        .collect();
+    let deleted: Vec<_> =
+        changes.keys().filter(|partition| !set.contains_key(partition)).cloned().collect();
     if !deleted.is_empty() {
         ignore_missing_group(admin.delete_group_offsets(group, &deleted).await)?;
     }

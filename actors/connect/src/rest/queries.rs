@@ -10,20 +10,14 @@ use crate::rights::Rights;
 use crate::shared::Shared;
 
 pub(super) fn kind(record: &ConnectorRecord) -> &'static str {
-    if record.sink_group.is_some() {
-        "sink"
-    } else {
-        "source"
-    }
+    if record.sink_group.is_some() { "sink" } else { "source" }
 }
 
 /// The ids of a connector's tasks. A stopped connector has none.
 fn task_ids(name: &str, record: &ConnectorRecord, worker: &Shared) -> Vec<Json> {
     let is_stopped = worker.state.borrow().target(name) == Target::Stopped;
     let count = if is_stopped { 0 } else { record.tasks };
-    (0..count)
-        .map(|index| json!({"connector": name, "task": index}))
-        .collect()
+    (0..count).map(|index| json!({"connector": name, "task": index})).collect()
 }
 
 pub(super) fn info(name: &str, record: &ConnectorRecord, worker: &Shared) -> Json {
@@ -53,9 +47,7 @@ pub(super) fn list(worker: &Shared, request: &Request) -> Outcome {
         let exists = worker.state.borrow().has(&name);
         exists.then_some((name, Json::Object(parts)))
     };
-    ok(Json::Object(
-        names.into_iter().filter_map(expanded).collect(),
-    ))
+    ok(Json::Object(names.into_iter().filter_map(expanded).collect()))
 }
 
 pub(super) fn reports(worker: &Shared, name: &str) -> Vec<TaskReport> {
@@ -143,10 +135,7 @@ pub(super) fn tasks(worker: &Shared, name: &str) -> Outcome {
         );
         return Err(Response::error(500, message));
     }
-    ok(ids
-        .into_iter()
-        .map(|id| json!({"id": id, "config": record.config}))
-        .collect())
+    ok(ids.into_iter().map(|id| json!({"id": id, "config": record.config})).collect())
 }
 
 const MAX_TASK_CONFIG_BYTES: usize = 16 << 20;

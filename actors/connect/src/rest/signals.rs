@@ -45,11 +45,7 @@ pub(super) async fn send(worker: &Shared, name: &str, request: &Request) -> Outc
         let message = format!("Connector {name} rejected the signal: {reason}");
         return Err(Response::error(400, message));
     }
-    let status = if signal.state == SignalState::Queued {
-        202
-    } else {
-        200
-    };
+    let status = if signal.state == SignalState::Queued { 202 } else { 200 };
     Ok(Response::new(status, describe(&key.1, &signal)))
 }
 
@@ -96,18 +92,10 @@ async fn enqueue(worker: &Shared, name: &str, value: String) -> Result<String, R
         let expired = handled.into_iter().rev().skip(KEPT_OUTCOMES);
         let deleted = expired.map(|(id, _)| Entry::Signal(name.to_owned(), id.clone(), None));
         // The lock gives each of this worker's signals another position.
-        let id = format!(
-            "{}-{:08x}",
-            state.position,
-            crc32fast::hash(worker.id.as_bytes())
-        );
+        let id = format!("{}-{:08x}", state.position, crc32fast::hash(worker.id.as_bytes()));
         (id, deleted.collect::<Vec<_>>())
     };
-    let signal = SignalRecord {
-        value,
-        state: SignalState::Queued,
-        error: None,
-    };
+    let signal = SignalRecord { value, state: SignalState::Queued, error: None };
     entries.push(Entry::Signal(name.to_owned(), id.clone(), Some(signal)));
     worker.write(&entries).await?;
     Ok(id)

@@ -88,14 +88,9 @@ fn source_topics(
         let info = worker.catalog.infos().find(|info| info.class == *class);
         info.is_some_and(|info| info.kind != PluginKind::Transformation || is_plain)
     };
-    let connector = worker
-        .catalog
-        .connector(class)
-        .filter(|_| classes.iter().all(keeps_topics));
+    let connector = worker.catalog.connector(class).filter(|_| classes.iter().all(keeps_topics));
     let topics = connector.into_iter().flat_map(|one| (one.topics)(config));
-    topics
-        .filter(|topic| !topic.is_empty() && !topic.contains("${"))
-        .collect()
+    topics.filter(|topic| !topic.is_empty() && !topic.contains("${")).collect()
 }
 
 /// Finds every error of a configuration. It fails if the connector's class is unknown, or `rights` forbid a reference.
@@ -141,9 +136,7 @@ pub(super) async fn validate(
 
 /// Tools submit the stored configuration again and again, which must also succeed while the connector's server is down.
 fn is_stored(worker: &Shared, config: &Properties) -> bool {
-    let stored = config
-        .get("name")
-        .and_then(|name| super::connector(worker, name).ok());
+    let stored = config.get("name").and_then(|name| super::connector(worker, name).ok());
     stored.is_some_and(|stored| stored.config == *config)
 }
 
@@ -153,18 +146,13 @@ async fn discover(worker: &Shared, config: &Properties) -> Result<(), Response> 
     let is_missing = |kinds, class: &str| {
         !class.is_empty()
             && odeon_connect_data::unsupported(class).is_none()
-            && !worker
-                .catalog
-                .infos()
-                .any(|info| info.matches(kinds, class))
+            && !worker.catalog.infos().any(|info| info.matches(kinds, class))
     };
     let parts = crate::config::connector::parts(config, &worker.config);
     let lacks_plugin = config
         .get("connector.class")
         .is_some_and(|class| is_missing(PluginKind::CONNECTORS, class))
-        || parts
-            .iter()
-            .any(|part| is_missing(PluginKind::ALL, &part.class));
+        || parts.iter().any(|part| is_missing(PluginKind::ALL, &part.class));
     if !lacks_plugin || worker.has_control_topic().await? {
         return Ok(());
     }
@@ -188,27 +176,19 @@ async fn run_plugins(
     properties: Properties,
     connects: bool,
 ) -> Vec<ConfigError> {
-    let failed = |reason: String| {
-        vec![ConfigError::new(
-            "connector.class",
-            format!("{class} {reason}"),
-        )]
-    };
+    let failed =
+        |reason: String| vec![ConfigError::new("connector.class", format!("{class} {reason}"))];
     {
         let mut stuck = worker.rest.stuck.lock().await;
         let threads = stuck.entry(class.to_owned()).or_default();
         threads.retain(|thread| !thread.is_finished());
         if threads.len() >= MAX_STUCK_THREADS {
-            return failed(format!(
-                "is still blocked in {MAX_STUCK_THREADS} earlier validations"
-            ));
+            return failed(format!("is still blocked in {MAX_STUCK_THREADS} earlier validations"));
         }
     }
     let ((reply, result), shared) = (oneshot::channel(), Arc::clone(worker));
     let task = TaskContext::new(properties.get("name").map_or("", |name| name.trim()), 0, 1);
-    let task = task
-        .with_properties(properties)
-        .with_access(rights.access(worker));
+    let task = task.with_properties(properties).with_access(rights.access(worker));
     let registry = rights.registry(worker);
     let check = worker.catalog.connector(class).map(|one| one.check);
     let validating = async move {
@@ -222,34 +202,20 @@ async fn run_plugins(
         check(task.with_created_format(format)).await
     };
     let work = async move { drop(reply.send(catch_panic(validating).await)) };
-    let limit = if connects {
-        CHECK_TIMEOUT
-    } else {
-        PLUGIN_TIMEOUT
-    };
+    let limit = if connects { CHECK_TIMEOUT } else { PLUGIN_TIMEOUT };
     let mut thread = match Isolated::spawn("odeon-validate", worker.blocking, work) {
         Ok(thread) => thread,
         Err(error) => return failed(format!("could not be validated: {error}")),
     };
     match clock::timeout(&*worker.clock, limit, result).await {
         Ok(Ok(Ok(checked))) => checked,
-        Ok(Ok(Err(panic))) => failed(format!(
-            "panicked while it validated the configuration: {panic}"
-        )),
+        Ok(Ok(Err(panic))) => {
+            failed(format!("panicked while it validated the configuration: {panic}"))
+        }
         Ok(Err(_)) | Err(_) => {
             thread.abandon();
-            worker
-                .rest
-                .stuck
-                .lock()
-                .await
-                .entry(class.to_owned())
-                .or_default()
-                .push(thread);
-            failed(format!(
-                "did not validate the configuration within {} s",
-                limit.as_secs()
-            ))
+            worker.rest.stuck.lock().await.entry(class.to_owned()).or_default().push(thread);
+            failed(format!("did not validate the configuration within {} s", limit.as_secs()))
         }
     }
 }

@@ -87,15 +87,7 @@ impl Task {
             problems: worker.stalls.track(&INCOMPLETE),
         });
         let notify = Box::new(notify);
-        Arc::new(Self {
-            id,
-            epoch,
-            record,
-            worker,
-            progress,
-            report: Arc::default(),
-            notify,
-        })
+        Arc::new(Self { id, epoch, record, worker, progress, report: Arc::default(), notify })
     }
 
     /// The actor's name in the supervision tree.
@@ -116,16 +108,12 @@ impl Task {
             async { Ok(spawning.await?) }
         };
         let spec = ChildSpec::new(self.actor_name(), Restart::Transient, start);
-        spec.backoff(backoff)
-            .shutdown(Shutdown::After(STOP_TIMEOUT))
+        spec.backoff(backoff).shutdown(Shutdown::After(STOP_TIMEOUT))
     }
 
     pub(crate) fn status(&self) -> TaskStatus {
         let mut status = self.progress().health.status().clone();
-        status
-            .counters
-            .report
-            .clone_from(&locks::lock(&self.report));
+        status.counters.report.clone_from(&locks::lock(&self.report));
         status
     }
 
@@ -211,10 +199,8 @@ impl Actor for ConnectorWorker {
         let now = task.worker.clock.monotonic();
         task.update(|health| health.start(now));
         let (stop, stopping) = watch::channel(false);
-        let (id, running) = (
-            task.id.clone(),
-            run::run(Arc::clone(&task), myself.get_cell(), stopping),
-        );
+        let (id, running) =
+            (task.id.clone(), run::run(Arc::clone(&task), myself.get_cell(), stopping));
         let run = TaskGuard::spawn(async move {
             let crashed = |panic| Err(Failure::crash(format!("the task panicked: {panic}")));
             if let Err(failure) = catch_panic(running).await.unwrap_or_else(crashed) {

@@ -36,11 +36,7 @@ impl BadRecord {
             timestamp_ms: Some(consumed.timestamp_ms).filter(|timestamp| *timestamp >= 0),
         };
         let offset = Some(consumed.offset);
-        Self {
-            record,
-            offset,
-            error,
-        }
+        Self { record, offset, error }
     }
 
     /// A source's record. Its converters may be what failed, so text and bytes stay as they are and the rest is JSON.
@@ -61,11 +57,7 @@ impl BadRecord {
             ..Record::to(polled.topic.clone())
         };
         let offset = None;
-        Self {
-            record,
-            offset,
-            error,
-        }
+        Self { record, offset, error }
     }
 
     fn origin(&self) -> String {
@@ -80,11 +72,7 @@ impl BadRecord {
 
     /// The failure of a task that does not tolerate errors.
     pub(super) fn failure(&self) -> Failure {
-        let RecordError {
-            stage,
-            class,
-            message,
-        } = &self.error;
+        let RecordError { stage, class, message } = &self.error;
         Failure::fatal(format!(
             "{} failed in stage {stage} ({class}): {message}. errors.tolerance=all would skip it",
             self.origin()
@@ -108,11 +96,7 @@ impl ErrorHandler {
         if let Some(topic) = run.config.dead_letter_topic().filter(|_| tolerates(run)) {
             let replicas = common.errors_deadletterqueue_topic_replication_factor;
             let topic = run.task.worker.new_topic(client, topic, 1, replicas);
-            run.kafka(
-                "create the dead letter topic",
-                crate::topics::ensure(client, topic),
-            )
-            .await?;
+            run.kafka("create the dead letter topic", crate::topics::ensure(client, topic)).await?;
         }
         Ok(Self::default())
     }
@@ -131,9 +115,7 @@ impl ErrorHandler {
         let common = &run.config.common;
         if common.errors_log_enable || run.now() >= self.next_log {
             let shown = |bytes: &Option<Bytes>| {
-                let bytes = bytes
-                    .as_ref()
-                    .filter(|_| common.errors_log_include_messages)?;
+                let bytes = bytes.as_ref().filter(|_| common.errors_log_include_messages)?;
                 Some(String::from_utf8_lossy(&bytes[..bytes.len().min(LOGGED_BYTES)]).into_owned())
             };
             tracing::warn!(
@@ -149,10 +131,7 @@ impl ErrorHandler {
             );
             (self.unlogged, self.next_log) = (0, run.now() + LOG_INTERVAL);
         }
-        Ok(run
-            .config
-            .dead_letter_topic()
-            .map(|topic| dead_letter(run, topic, bad, error)))
+        Ok(run.config.dead_letter_topic().map(|topic| dead_letter(run, topic, bad, error)))
     }
 }
 
@@ -161,26 +140,15 @@ pub(super) fn tolerates(run: &Run) -> bool {
 }
 
 fn dead_letter(run: &Run, topic: &str, bad: BadRecord, mut error: String) -> Record {
-    let BadRecord {
-        mut record,
-        offset,
-        error: cause,
-    } = bad;
+    let BadRecord { mut record, offset, error: cause } = bad;
     error.truncate(error.floor_char_boundary(LOGGED_BYTES));
     let origin = std::mem::replace(&mut record.topic, topic.into());
     let partition = record.partition.take();
     let mut context = Vec::new();
-    if run
-        .config
-        .common
-        .errors_deadletterqueue_context_headers_enable
-    {
+    if run.config.common.errors_deadletterqueue_context_headers_enable {
         let headers = [
             ("topic", Some(origin.to_string())),
-            (
-                "partition",
-                partition.map(|partition| partition.to_string()),
-            ),
+            ("partition", partition.map(|partition| partition.to_string())),
             ("offset", offset.map(|offset| offset.to_string())),
             ("connector.name", Some(run.task.id.connector.clone())),
             ("task.id", Some(run.task.id.index.to_string())),
@@ -194,10 +162,7 @@ fn dead_letter(run: &Run, topic: &str, bad: BadRecord, mut error: String) -> Rec
             ("exception.stacktrace", Some(error)),
         ];
         let header = |(name, value): (&str, Option<String>)| {
-            Some(RecordHeader::new(
-                format!("__connect.errors.{name}"),
-                value?,
-            ))
+            Some(RecordHeader::new(format!("__connect.errors.{name}"), value?))
         };
         context.extend(headers.into_iter().filter_map(header));
     }
@@ -207,10 +172,7 @@ fn dead_letter(run: &Run, topic: &str, bad: BadRecord, mut error: String) -> Rec
         // The record may be bad because of its size. Its start is more use than a failed task.
         let size = record.value.as_ref().map_or(0, Bytes::len).to_string();
         record.headers = context;
-        record.headers.push(RecordHeader::new(
-            "__connect.errors.truncated.from.bytes",
-            size,
-        ));
+        record.headers.push(RecordHeader::new("__connect.errors.truncated.from.bytes", size));
         for bytes in [&mut record.key, &mut record.value].into_iter().flatten() {
             bytes.truncate(limit / 4);
         }

@@ -92,9 +92,7 @@ impl Health {
         retry_timeout: Option<Duration>,
         now: Duration,
     ) -> Verdict {
-        let was_stable = self
-            .started
-            .is_some_and(|started| now >= started + STABLE_AFTER);
+        let was_stable = self.started.is_some_and(|started| now >= started + STABLE_AFTER);
         if was_stable && self.status.state == TaskState::Running {
             (self.crashes, self.failing_since) = (0, None);
         }
@@ -126,11 +124,7 @@ impl Health {
         self.status.state = TaskState::Failed;
         self.status.error = Some(message);
         self.status.is_retrying = !gives_up;
-        if gives_up {
-            Verdict::GiveUp
-        } else {
-            Verdict::Restart
-        }
+        if gives_up { Verdict::GiveUp } else { Verdict::Restart }
     }
 }
 
@@ -151,25 +145,15 @@ mod tests {
     #[test]
     fn a_restarted_task_stays_failed_until_it_commits_or_is_idle() {
         let mut health = Health::new(7);
-        assert_eq!(
-            fail(&mut health, Cause::Connector, None, 0),
-            Verdict::Restart
-        );
+        assert_eq!(fail(&mut health, Cause::Connector, None, 0), Verdict::Restart);
         health.start(seconds(1));
         health.opened();
         assert_eq!(health.status().state, TaskState::Failed);
         health.committed(3, 1, None, 1_000);
         let status = health.status();
+        assert_eq!((status.state, status.error.as_deref()), (TaskState::Running, Some("no")));
         assert_eq!(
-            (status.state, status.error.as_deref()),
-            (TaskState::Running, Some("no"))
-        );
-        assert_eq!(
-            (
-                status.counters.restarts,
-                status.counters.records,
-                status.counters.skipped
-            ),
+            (status.counters.restarts, status.counters.records, status.counters.skipped),
             (1, 3, 1)
         );
     }
@@ -203,21 +187,9 @@ mod tests {
     #[test]
     fn the_retry_timeout_limits_connector_errors_and_not_kafka_errors() {
         let (mut health, timeout) = (Health::new(0), Some(seconds(10)));
-        assert_eq!(
-            fail(&mut health, Cause::Connector, timeout, 5),
-            Verdict::Restart
-        );
-        assert_eq!(
-            fail(&mut health, Cause::Connector, timeout, 14),
-            Verdict::Restart
-        );
-        assert_eq!(
-            fail(&mut health, Cause::Infrastructure, timeout, 20),
-            Verdict::Restart
-        );
-        assert_eq!(
-            fail(&mut health, Cause::Connector, timeout, 21),
-            Verdict::GiveUp
-        );
+        assert_eq!(fail(&mut health, Cause::Connector, timeout, 5), Verdict::Restart);
+        assert_eq!(fail(&mut health, Cause::Connector, timeout, 14), Verdict::Restart);
+        assert_eq!(fail(&mut health, Cause::Infrastructure, timeout, 20), Verdict::Restart);
+        assert_eq!(fail(&mut health, Cause::Connector, timeout, 21), Verdict::GiveUp);
     }
 }

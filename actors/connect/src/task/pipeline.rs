@@ -59,12 +59,7 @@ struct Stage<T: ?Sized> {
 
 /// A converter's keys have no effect unless the connector also names its class.
 fn key_prefix(part: &Part) -> String {
-    let Part {
-        class_key,
-        class,
-        prefix,
-        ..
-    } = part;
+    let Part { class_key, class, prefix, .. } = part;
     match (part.is_default, part.properties.is_empty()) {
         (false, _) => prefix.clone(),
         (true, true) => format!("{class_key}={class} and {prefix}"),
@@ -91,11 +86,7 @@ impl<T: ?Sized> Stage<T> {
         {
             message = format!("{problem}; set {}{advice}", self.key_prefix);
         }
-        RecordError {
-            stage: self.name,
-            class: Arc::clone(&self.class),
-            message,
-        }
+        RecordError { stage: self.name, class: Arc::clone(&self.class), message }
     }
 
     fn registry_error(&self, error: RegistryError) -> PipelineError {
@@ -129,10 +120,7 @@ impl ConverterStage {
             Some(converts) => {
                 RegistryConverter::new(mapping, &part.properties, converts, environment)
             }
-            None => Err(vec![ConfigError::new(
-                "",
-                "this converter cannot convert headers",
-            )]),
+            None => Err(vec![ConfigError::new("", "this converter cannot convert headers")]),
         };
         let report = |found: Vec<_>| {
             errors.extend(found.into_iter().map(|error| prefixed(&part.prefix, error)))
@@ -149,10 +137,9 @@ impl ConverterStage {
     fn encode(&mut self, topic: &str, data: &Data) -> Result<Option<Bytes>, PipelineError> {
         match self {
             Self::Plain(stage) => Ok(stage.run(|converter| converter.encode(topic, data))?),
-            Self::Registry(stage) => stage
-                .plugin
-                .encode(topic, data)
-                .map_err(|error| stage.registry_error(error)),
+            Self::Registry(stage) => {
+                stage.plugin.encode(topic, data).map_err(|error| stage.registry_error(error))
+            }
         }
     }
 
@@ -201,12 +188,7 @@ fn create<T: ?Sized>(
         |found: Vec<_>| errors.extend(found.into_iter().map(|error| prefixed(&part.prefix, error)));
     let plugin = factory.create(&part.properties).map_err(report).ok()?;
     let class = factory.class().into();
-    Some(Stage {
-        name,
-        class,
-        plugin,
-        key_prefix: key_prefix(part),
-    })
+    Some(Stage { name, class, plugin, key_prefix: key_prefix(part) })
 }
 
 impl Pipeline {
@@ -232,44 +214,27 @@ impl Pipeline {
             .collect();
         let predicates = of(PluginKind::Predicate)
             .filter_map(|part| {
-                create(
-                    "TRANSFORMATION",
-                    catalog.predicate(&part.class),
-                    part,
-                    &mut errors,
-                )
+                create("TRANSFORMATION", catalog.predicate(&part.class), part, &mut errors)
             })
             .map(|stage| stage.plugin)
             .collect();
         let step = |part: &Part| {
-            let transform = create(
-                "TRANSFORMATION",
-                catalog.transform(&part.class),
-                part,
-                &mut errors,
-            )?;
+            let transform =
+                create("TRANSFORMATION", catalog.transform(&part.class), part, &mut errors)?;
             // `ConnectorConfig::parse` has reported invalid keys and unknown predicates.
             let keys = odeon_connect_data::config::parse::<StepKeys>(&part.properties).ok()?;
             let index = |name| {
                 of(PluginKind::Predicate)
                     .position(|part| part.prefix == format!("predicates.{name}."))
             };
-            let skip_if = keys
-                .predicate
-                .and_then(index)
-                .map(|index| (index, keys.negate));
+            let skip_if = keys.predicate.and_then(index).map(|index| (index, keys.negate));
             Some(Step { transform, skip_if })
         };
         let steps = of(PluginKind::Transformation).filter_map(step).collect();
         match <[_; 3]>::try_from(converters) {
-            Ok([key, value, header]) if errors.is_empty() => Ok(Self {
-                key,
-                value,
-                header,
-                predicates,
-                steps,
-                task: task.clone(),
-            }),
+            Ok([key, value, header]) if errors.is_empty() => {
+                Ok(Self { key, value, header, predicates, steps, task: task.clone() })
+            }
             _ => Err(errors),
         }
     }
@@ -285,12 +250,10 @@ impl Pipeline {
 
     /// Whether a header has the schema id of a part that a registry converter converts. It would contradict the result.
     fn is_id_header(&self, name: &[u8]) -> bool {
-        [&self.key, &self.value]
-            .into_iter()
-            .any(|converter| match converter {
-                ConverterStage::Registry(stage) => stage.plugin.id_header().as_bytes() == name,
-                ConverterStage::Plain(_) => false,
-            })
+        [&self.key, &self.value].into_iter().any(|converter| match converter {
+            ConverterStage::Registry(stage) => stage.plugin.id_header().as_bytes() == name,
+            ConverterStage::Plain(_) => false,
+        })
     }
 
     fn transform(&mut self, mut record: Record) -> Result<Option<Record>, RecordError> {
@@ -341,10 +304,7 @@ impl Pipeline {
         let ConverterStage::Plain(stage) = &mut self.value else {
             return;
         };
-        let (counter, replaced) = (
-            "nulls_replaced_by_default",
-            stage.plugin.take_replaced_nulls(),
-        );
+        let (counter, replaced) = ("nulls_replaced_by_default", stage.plugin.take_replaced_nulls());
         if replaced > 0 && self.task.count_event(counter, replaced) == replaced {
             tracing::warn!(
                 connector = self.task.connector(),
@@ -392,9 +352,8 @@ pub(crate) fn check_plugins(
     registry: Option<Arc<dyn Transport>>,
 ) -> Result<Pipeline, Vec<ConfigError>> {
     let (properties, access) = (task.properties(), task.access());
-    let connector = properties
-        .get("connector.class")
-        .and_then(|class| worker.catalog.connector(class));
+    let connector =
+        properties.get("connector.class").and_then(|class| worker.catalog.connector(class));
     let validated = connector.map_or(Ok(()), |connector| (connector.validate)(properties, access));
     match (validated, Pipeline::new(worker, task, registry)) {
         (Ok(()), pipeline) => pipeline,

@@ -47,19 +47,11 @@ pub(super) async fn run(
         cause: Cause::Connector,
         ..Failure::invalid_config(&errors)
     })?;
-    let class = resolved
-        .properties
-        .get("connector.class")
-        .map_or("", String::as_str);
+    let class = resolved.properties.get("connector.class").map_or("", String::as_str);
     let Some(connector) = worker.catalog.connector(class) else {
-        return Err(Failure::fatal(
-            "this worker does not have the connector's class",
-        ));
+        return Err(Failure::fatal("this worker does not have the connector's class"));
     };
-    let infos = worker
-        .catalog
-        .infos()
-        .filter(|info| record.plugins.contains(&info.class));
+    let infos = worker.catalog.infos().filter(|info| record.plugins.contains(&info.class));
     let keys: Vec<_> = infos.flat_map(|info| info.keys.clone()).collect();
     let secrets =
         Secrets::new(&resolved.properties, &keys, resolved.secrets).beside(&record.config, &keys);
@@ -138,10 +130,7 @@ impl Run {
                 format!("timed out after {} ms", limit.as_millis()),
             ),
         };
-        Err(Failure::new(
-            failure.cause,
-            format!("failed to {what}: {}", failure.message),
-        ))
+        Err(Failure::new(failure.cause, format!("failed to {what}: {}", failure.message)))
     }
 
     /// A client of this task alone, so that its requests never queue behind another task's.
@@ -152,47 +141,30 @@ impl Run {
     ) -> Result<Client, Failure> {
         let default = || format!("connector-{role}-{}", self.task.id);
         let client_id = client_id.cloned().unwrap_or_else(default);
-        self.kafka(
-            "connect to the cluster",
-            self.task.worker.connect(client_id),
-        )
-        .await
+        self.kafka("connect to the cluster", self.task.worker.connect(client_id)).await
     }
 
     /// Reads the control topic to its end, and fails if the task is no longer this worker's to run.
     pub(super) async fn check_assignment(&self) -> Result<(), Failure> {
-        self.kafka("read the control topic", self.task.worker.sync())
-            .await?;
+        self.kafka("read the control topic", self.task.worker.sync()).await?;
         self.is_assigned()
     }
 
     /// The same, also if a deposed leader still serves the topic: only the real one can acknowledge a write.
     pub(super) async fn confirm_assignment(&self) -> Result<(), Failure> {
-        self.kafka(
-            "write to the control topic",
-            self.task.worker.write(&[Entry::Barrier]),
-        )
-        .await?;
+        self.kafka("write to the control topic", self.task.worker.write(&[Entry::Barrier])).await?;
         self.is_assigned()
     }
 
     fn is_assigned(&self) -> Result<(), Failure> {
-        match self
-            .task
-            .worker
-            .state
-            .borrow()
-            .should_run(&self.task.id, self.task.epoch)
-        {
+        match self.task.worker.state.borrow().should_run(&self.task.id, self.task.epoch) {
             true => Ok(()),
             false => Err(Failure::new(Cause::Reassigned, "the task was reassigned")),
         }
     }
 
     pub(super) fn context(&self) -> TaskContext {
-        let Task {
-            id, record, worker, ..
-        } = &*self.task;
+        let Task { id, record, worker, .. } = &*self.task;
         TaskContext::new(&id.connector, id.index, record.tasks)
             .with_properties(self.properties.clone())
             .with_access(self.rights.access(worker))

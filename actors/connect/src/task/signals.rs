@@ -133,9 +133,7 @@ impl<'a> Signals<'a> {
                 Err(reason) => (SignalState::Rejected, Some(reason)),
             };
             let handled = [Entry::Signal(name.clone(), id, Some(record))];
-            self.run
-                .kafka("record the outcome of a signal", worker.write(&handled))
-                .await?;
+            self.run.kafka("record the outcome of a signal", worker.write(&handled)).await?;
         }
     }
 
@@ -159,21 +157,14 @@ impl<'a> Signals<'a> {
         loop {
             self.run.rights.check_read(&topic)?;
             // The lookup follows the poll, so that records of a recreated topic never get the old topic's id.
-            let found = self
-                .run
-                .kafka("look up the signal topic", self.describe(&topic))
-                .await?;
+            let found = self.run.kafka("look up the signal topic", self.describe(&topic)).await?;
             let id = found.as_ref().map_or(TopicId::ZERO, |topic| topic.id);
             let count = found.as_ref().map_or(0, |topic| topic.partitions.len());
             if assigned.replace((id, count)) != Some((id, count)) {
                 let (admin, found) = (self.client.admin(), Vec::from_iter(found.as_deref()));
-                lineages = self
-                    .run
-                    .kafka("describe the signal topic", admin.lineages(&found))
-                    .await?;
-                let partitions = (0..)
-                    .take(count)
-                    .map(|index| TopicPartition::new(&*topic, index));
+                lineages =
+                    self.run.kafka("describe the signal topic", admin.lineages(&found)).await?;
+                let partitions = (0..).take(count).map(|index| TopicPartition::new(&*topic, index));
                 let starts =
                     partitions.map(|one| self.start(&lineages, id, &one).map(|start| (one, start)));
                 consumer.assign(starts.collect::<Result<Vec<_>, _>>()?);
@@ -185,10 +176,7 @@ impl<'a> Signals<'a> {
                     false => _ = self.context.count_event("signals with another key", 1),
                 }
             }
-            records = self
-                .run
-                .kafka("read the signal topic", consumer.poll(POLL_WAIT))
-                .await?;
+            records = self.run.kafka("read the signal topic", consumer.poll(POLL_WAIT)).await?;
         }
     }
 
@@ -229,10 +217,7 @@ impl<'a> Signals<'a> {
             Some(value) => {
                 let offset = json!({"topic_id": origin.to_string(), "next": offset + 1});
                 // A rejection is logged and counted; a topic has no sender to report it to.
-                drop(
-                    self.deliver(Signal::at(value, channel(partition), offset))
-                        .await,
-                );
+                drop(self.deliver(Signal::at(value, channel(partition), offset)).await);
             }
             None => {}
         }
@@ -272,9 +257,6 @@ mod tests {
         let last = json!({"topic_id": origin.to_string(), "next": 7});
         let start = |id| resume_after(Some(&last), &lineages, id).unwrap();
         assert!(matches!(start(copy), Start::At(7)));
-        assert!(matches!(
-            start(recreated),
-            Start::Find(OffsetSpec::Earliest)
-        ));
+        assert!(matches!(start(recreated), Start::Find(OffsetSpec::Earliest)));
     }
 }

@@ -37,9 +37,7 @@ pub(super) async fn run(
 ) -> Result<(), Failure> {
     let (sender, requests) = mpsc::channel(1);
     let context = run.context().with_sink_requests(sender);
-    let Some(opened) = run
-        .unless_stopping(Box::pin(Sink::open(run, start, config, context)))
-        .await
+    let Some(opened) = run.unless_stopping(Box::pin(Sink::open(run, start, config, context))).await
     else {
         return Ok(());
     };
@@ -92,9 +90,7 @@ impl<'a> Sink<'a> {
         config: &'a SinkConfig,
         context: TaskContext,
     ) -> Result<Self, Failure> {
-        let client = run
-            .client("consumer", config.consumer.client_id.as_ref())
-            .await?;
+        let client = run.client("consumer", config.consumer.client_id.as_ref()).await?;
         let errors = ErrorHandler::new(run, &client).await?;
         run.check_assignment().await?;
         let thread = PluginThread::open(run, start, context.clone()).await?;
@@ -106,10 +102,8 @@ impl<'a> Sink<'a> {
             drop(changes.send(change));
             async {}
         }));
-        let dead_letters = run
-            .config
-            .dead_letter_topic()
-            .map(|_| client.producer(run.config.producer.config()));
+        let dead_letters =
+            run.config.dead_letter_topic().map(|_| client.producer(run.config.producer.config()));
         let mut sink = Self {
             run,
             config,
@@ -188,8 +182,7 @@ impl<'a> Sink<'a> {
     async fn check_subscription(&mut self) -> Result<(), Failure> {
         let run = self.run;
         let checking =
-            self.subscription
-                .check(run, self.config, &self.client, &self.group.group_id);
+            self.subscription.check(run, self.config, &self.client, &self.group.group_id);
         // A check that fails is repeated.
         if let Ok(Ok(true)) = clock::timeout(run.clock(), CHECK_TIMEOUT, checking).await {
             self.flush().await?;
@@ -222,8 +215,7 @@ impl<'a> Sink<'a> {
                     let mut starts = self.connector.assigned(partitions.clone()).await?;
                     starts.retain(|partition, _| partitions.contains(partition));
                     for (partition, offset) in &starts {
-                        self.consumer
-                            .seek(partition, odeon_client::Start::At(*offset));
+                        self.consumer.seek(partition, odeon_client::Start::At(*offset));
                     }
                     moved.append(&mut starts);
                 }
@@ -260,8 +252,7 @@ impl<'a> Sink<'a> {
         while let Some(next) = records.as_slice().first() {
             if run.is_stopping() || run.now() > poll_due {
                 // The group needs a poll to rebalance, so the rest is fetched again.
-                self.consumer
-                    .seek(&partition, odeon_client::Start::At(next.offset));
+                self.consumer.seek(&partition, odeon_client::Start::At(next.offset));
                 break;
             }
             let mut put = self.put(&mut records).await?;
@@ -270,10 +261,8 @@ impl<'a> Sink<'a> {
             }
             self.records += put.delivered;
             let topic_id = put.next_offset.and(self.consumer.topic_id(&partition));
-            self.topic_ids
-                .extend(topic_id.map(|id| (partition.clone(), id)));
-            self.delivered
-                .extend(put.next_offset.map(|offset| (partition.clone(), offset)));
+            self.topic_ids.extend(topic_id.map(|id| (partition.clone(), id)));
+            self.delivered.extend(put.next_offset.map(|offset| (partition.clone(), offset)));
             if let Some(bad) = put.bad.first().filter(|_| !tolerates(self.run)) {
                 // The records before it are committed, so that the group's offset points at the bad one.
                 self.flush().await?;
@@ -289,10 +278,7 @@ impl<'a> Sink<'a> {
 
     /// How long a call may take before the task fails or loses its partitions.
     fn call_timeout(&self) -> Duration {
-        self.run
-            .config
-            .call_timeout()
-            .min(self.group.rebalance_timeout)
+        self.run.config.call_timeout().min(self.group.rebalance_timeout)
     }
 
     fn records_until_flush(&self) -> usize {
@@ -323,15 +309,11 @@ impl<'a> Sink<'a> {
         let run = self.run;
         bad.append(&mut self.connector.take_rejected());
         for bad in bad {
-            if let Some((letter, producer)) = self
-                .errors
-                .handle(run, bad)?
-                .zip(self.dead_letters.as_ref())
+            if let Some((letter, producer)) =
+                self.errors.handle(run, bad)?.zip(self.dead_letters.as_ref())
             {
-                self.pending_dead_letters.push(
-                    run.kafka("write a dead letter", producer.enqueue(letter))
-                        .await?,
-                );
+                self.pending_dead_letters
+                    .push(run.kafka("write a dead letter", producer.enqueue(letter)).await?);
             }
         }
         if self.pending_dead_letters.len() > MAX_PENDING_DEAD_LETTERS {
@@ -360,10 +342,7 @@ impl<'a> Sink<'a> {
         let (count, timeout, started) = (self.records as usize, self.call_timeout(), run.now());
         let flushed = self.connector.flush(self.delivered.clone()).await;
         let (elapsed, has_succeeded) = (run.now() - started, flushed.is_ok());
-        run.task
-            .progress()
-            .flush_limit
-            .observe(count, elapsed, timeout, has_succeeded);
+        run.task.progress().flush_limit.observe(count, elapsed, timeout, has_succeeded);
         let mut safe = flushed?;
         self.next_flush =
             run.now() + Duration::from_millis(self.config.keys.odeon_flush_interval_ms);
@@ -374,33 +353,24 @@ impl<'a> Sink<'a> {
         self.await_dead_letters().await?;
         // A sink cannot commit what it has not received.
         safe.retain(|partition, offset| {
-            self.delivered
-                .get(partition)
-                .is_some_and(|next| (0..=*next).contains(offset))
+            self.delivered.get(partition).is_some_and(|next| (0..=*next).contains(offset))
         });
         safe.retain(|partition, offset| self.committed.get(partition) != Some(offset));
         // An offset of a deleted topic would skip the first records of its successor.
         let mut current = safe.clone();
         current.retain(|partition, _| {
-            let ids = self
-                .topic_ids
-                .get(partition)
-                .zip(self.consumer.topic_id(partition));
+            let ids = self.topic_ids.get(partition).zip(self.consumer.topic_id(partition));
             ids.is_none_or(|(delivered, now)| *delivered == now)
         });
         if !current.is_empty() {
-            run.kafka("commit offsets", self.consumer.commit_at(current))
-                .await?;
+            run.kafka("commit offsets", self.consumer.commit_at(current)).await?;
         }
         self.committed.append(&mut safe);
-        let (records, skipped) = (
-            std::mem::take(&mut self.records),
-            std::mem::take(&mut self.errors.skipped),
-        );
+        let (records, skipped) =
+            (std::mem::take(&mut self.records), std::mem::take(&mut self.errors.skipped));
         if records + skipped > 0 {
             let now_ms = run.clock().now_ms();
-            run.task
-                .update(|health| health.committed(records, skipped, None, now_ms));
+            run.task.update(|health| health.committed(records, skipped, None, now_ms));
         }
         Ok(())
     }

@@ -26,11 +26,7 @@ pub(super) async fn serve(
     while let Some(request) = requests.recv().await {
         match request {
             SinkRequest::Inspect(partition, record, reply) => {
-                reply.send(
-                    log_state(run, client, &partition, record)
-                        .await
-                        .map_err(retriable),
-                );
+                reply.send(log_state(run, client, &partition, record).await.map_err(retriable));
             }
             SinkRequest::Pin(subject, value, reply) => {
                 reply.send(pin(run, subject, value).await.map_err(retriable));
@@ -59,8 +55,7 @@ async fn pin(run: &Run, subject: String, value: String) -> Result<String, Failur
         );
     } else {
         let entries = [Entry::Pin(connector.clone(), subject, Some(value.clone()))];
-        run.kafka("write to the control topic", worker.write(&entries))
-            .await?;
+        run.kafka("write to the control topic", worker.write(&entries)).await?;
     }
     Ok(value)
 }
@@ -75,10 +70,7 @@ async fn log_state(
     let what = format!("read the log of {partition}");
     let state = run.kafka(&what, inspect(client, partition, record)).await?;
     state.ok_or_else(|| {
-        Failure::new(
-            Cause::Infrastructure,
-            format!("failed to {what}: it has no offsets"),
-        )
+        Failure::new(Cause::Infrastructure, format!("failed to {what}: it has no offsets"))
     })
 }
 
@@ -88,9 +80,7 @@ async fn inspect(
     record: Option<Bookmark>,
 ) -> Result<Option<LogState>, ClientError> {
     let admin = client.admin();
-    let described = Box::pin(admin.describe_topics(&[&partition.topic]))
-        .await?
-        .pop();
+    let described = Box::pin(admin.describe_topics(&[&partition.topic])).await?.pop();
     let topic = described.map(|(_, topic)| topic).transpose()?;
     let start = find(client, partition, OffsetSpec::Earliest).await?;
     let end = find(client, partition, OffsetSpec::Latest).await?;
@@ -119,10 +109,7 @@ async fn find(
     spec: OffsetSpec,
 ) -> Result<Option<i64>, ClientError> {
     let wanted = [(partition.clone(), spec)].into();
-    let mut found = client
-        .admin()
-        .list_offsets(&wanted, Isolation::ReadUncommitted)
-        .await?;
+    let mut found = client.admin().list_offsets(&wanted, Isolation::ReadUncommitted).await?;
     Ok(found.remove(partition).flatten().map(|found| found.offset))
 }
 

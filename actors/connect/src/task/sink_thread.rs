@@ -30,10 +30,8 @@ impl Put {
     /// Counts the first of `rejected`, and the records after it, as not delivered.
     pub(super) fn end_at(&mut self, rejected: Vec<BadRecord>) {
         if let Some(first) = rejected.first() {
-            let undelivered = self
-                .next_offset
-                .zip(first.offset)
-                .map_or(0, |(next, bad)| next.abs_diff(bad));
+            let undelivered =
+                self.next_offset.zip(first.offset).map_or(0, |(next, bad)| next.abs_diff(bad));
             self.delivered = self.delivered.saturating_sub(undelivered);
             self.next_offset = first.offset;
             self.bad = rejected;
@@ -88,47 +86,28 @@ impl SinkThread {
                 }
                 let delivered = records.len() as u64;
                 if !records.is_empty() {
-                    plugins
-                        .connector
-                        .call(|reply| SinkMessage::Put(records, reply))
-                        .await?;
+                    plugins.connector.call(|reply| SinkMessage::Put(records, reply)).await?;
                 }
-                Ok(Put {
-                    delivered,
-                    next_offset,
-                    bad,
-                })
+                Ok(Put { delivered, next_offset, bad })
             })
         })
     }
 
     pub(super) fn flush(&self, offsets: Offsets) -> Call<Offsets> {
         self.thread.call("flush", |plugins| {
-            Box::pin(
-                plugins
-                    .connector
-                    .call(|reply| SinkMessage::Flush(offsets, reply)),
-            )
+            Box::pin(plugins.connector.call(|reply| SinkMessage::Flush(offsets, reply)))
         })
     }
 
     pub(super) fn assigned(&self, partitions: Vec<TopicPartition>) -> Call<Offsets> {
         self.thread.call("assigned", |plugins| {
-            Box::pin(
-                plugins
-                    .connector
-                    .call(|reply| SinkMessage::Assigned(partitions, reply)),
-            )
+            Box::pin(plugins.connector.call(|reply| SinkMessage::Assigned(partitions, reply)))
         })
     }
 
     pub(super) fn revoked(&self, partitions: Vec<TopicPartition>) -> Call<()> {
         self.thread.call("revoked", |plugins| {
-            Box::pin(
-                plugins
-                    .connector
-                    .call(|reply| SinkMessage::Revoked(partitions, reply)),
-            )
+            Box::pin(plugins.connector.call(|reply| SinkMessage::Revoked(partitions, reply)))
         })
     }
 
@@ -137,14 +116,7 @@ impl SinkThread {
         let rejected = std::iter::from_fn(|| self.rejected.try_recv().ok());
         let bad = |(record, message)| {
             let (stage, class) = ("TASK_PUT", Arc::clone(&self.class));
-            BadRecord::consumed(
-                record,
-                RecordError {
-                    stage,
-                    class,
-                    message,
-                },
-            )
+            BadRecord::consumed(record, RecordError { stage, class, message })
         };
         rejected.map(bad).collect()
     }

@@ -40,10 +40,7 @@ pub(super) async fn run(
     start: &Start<SourceMessage>,
     config: &SourceConfig,
 ) -> Result<(), Failure> {
-    let Some(opened) = run
-        .unless_stopping(Box::pin(open(run, start, config)))
-        .await
-    else {
+    let Some(opened) = run.unless_stopping(Box::pin(open(run, start, config))).await else {
         return Ok(());
     };
     let (mut source, mut producer) = opened?;
@@ -74,21 +71,12 @@ async fn open<'a>(
     config: &'a SourceConfig,
 ) -> Result<(Source<'a>, TransactionalProducer), Failure> {
     let (task, worker) = (&run.task, &run.task.worker);
-    let client = run
-        .client("producer", run.config.producer.client_id.as_ref())
-        .await?;
+    let client = run.client("producer", run.config.producer.client_id.as_ref()).await?;
     let topic = &task.record.offsets_topic;
-    run.kafka(
-        "create the offsets topic",
-        worker.ensure_offsets_topic(&client, topic),
-    )
-    .await?;
+    run.kafka("create the offsets topic", worker.ensure_offsets_topic(&client, topic)).await?;
     let errors = ErrorHandler::new(run, &client).await?;
     let read_positions = || {
-        run.kafka(
-            "read the positions",
-            worker.positions(topic, &task.id.connector, End::Confirmed),
-        )
+        run.kafka("read the positions", worker.positions(topic, &task.id.connector, End::Confirmed))
     };
     let too_early = match is_planted(Bug::PositionsBeforeFencing) {
         true => Some(read_positions().await?),
@@ -148,8 +136,7 @@ struct Source<'a> {
 impl Source<'_> {
     fn start_poll(&mut self) -> &mut BoxFuture<'static, Result<Encoded, Failure>> {
         let (connector, committed) = (&self.connector, &mut self.committed);
-        self.poll
-            .get_or_insert_with(|| connector.poll(std::mem::take(committed).into_vec()))
+        self.poll.get_or_insert_with(|| connector.poll(std::mem::take(committed).into_vec()))
     }
 
     /// The result of the poll in progress, or of a new one. Cancel safe.
@@ -210,9 +197,7 @@ impl Source<'_> {
                 self.start_poll();
                 self.write(&transaction, batch).await?;
             } else if keys.transaction_boundary == Some(Boundary::Interval) {
-                run.clock()
-                    .sleep(IDLE_BACKOFF.max.min(deadline.saturating_sub(run.now())))
-                    .await;
+                run.clock().sleep(IDLE_BACKOFF.max.min(deadline.saturating_sub(run.now()))).await;
             } else {
                 break;
             }
@@ -221,13 +206,8 @@ impl Source<'_> {
                 break;
             }
             // Without an interval, records do not wait for a connector that waits for more.
-            let left = keys
-                .transaction_boundary
-                .map_or(left.min(POLL_LINGER), |_| left);
-            match run
-                .unless_stopping(clock::timeout(run.clock(), left, self.polled()))
-                .await
-            {
+            let left = keys.transaction_boundary.map_or(left.min(POLL_LINGER), |_| left);
+            match run.unless_stopping(clock::timeout(run.clock(), left, self.polled())).await {
                 Some(Ok(Ok(next))) => batch = next,
                 Some(Ok(Err(failed))) => {
                     failure = Err(failed);
@@ -238,25 +218,13 @@ impl Source<'_> {
         }
         // Positions go last: an open transaction in the offsets topic delays every task that starts.
         let (topic, name) = (&run.task.record.offsets_topic, &run.task.id.connector);
-        let stored = positions
-            .iter()
-            .map(|position| positions::record(topic, name, position));
+        let stored = positions.iter().map(|position| positions::record(topic, name, position));
         run.rights.check_state(&run.task.worker, &run.task.record)?;
-        run.kafka(
-            "write the positions",
-            enqueue(&transaction, stored.collect()),
-        )
-        .await?;
-        run.kafka("commit a transaction", transaction.commit())
-            .await?;
-        self.committed
-            .extend(self.signals.committed(positions.into_vec()));
-        let (skipped, now_ms) = (
-            std::mem::take(&mut self.errors.skipped),
-            run.clock().now_ms(),
-        );
-        run.task
-            .update(|health| health.committed(records, skipped, lag, now_ms));
+        run.kafka("write the positions", enqueue(&transaction, stored.collect())).await?;
+        run.kafka("commit a transaction", transaction.commit()).await?;
+        self.committed.extend(self.signals.committed(positions.into_vec()));
+        let (skipped, now_ms) = (std::mem::take(&mut self.errors.skipped), run.clock().now_ms());
+        run.task.update(|health| health.committed(records, skipped, lag, now_ms));
         failure
     }
 
@@ -272,8 +240,7 @@ impl Source<'_> {
         for bad in batch.bad {
             records.extend(self.errors.handle(run, bad)?);
         }
-        run.kafka("write records", enqueue(transaction, records))
-            .await
+        run.kafka("write records", enqueue(transaction, records)).await
     }
 
     /// Creates a topic at its first record, if the connector has a rule for it.
@@ -285,8 +252,7 @@ impl Source<'_> {
             return Ok(());
         }
         if let Some(new) = self.config.topic_creation.topic(topic) {
-            run.kafka("create a topic", topics::ensure(&self.client, new))
-                .await?;
+            run.kafka("create a topic", topics::ensure(&self.client, new)).await?;
         }
         if self.known_topics.len() >= MAX_KNOWN_TOPICS {
             self.known_topics.clear();

@@ -76,11 +76,7 @@ impl SourceThread {
         if !committed.is_empty() {
             // The job is queued now; `close` waits for it.
             drop(self.thread.call("committed", |plugins| {
-                Box::pin(
-                    plugins
-                        .connector
-                        .call(|reply| SourceMessage::Committed(committed, reply)),
-                )
+                Box::pin(plugins.connector.call(|reply| SourceMessage::Committed(committed, reply)))
             }));
         }
         self.thread.close(SourceMessage::Close).await
@@ -88,11 +84,7 @@ impl SourceThread {
 }
 
 fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<Encoded, Failure> {
-    let size: usize = batch
-        .items
-        .iter()
-        .map(|item| item.record.size_bytes())
-        .sum();
+    let size: usize = batch.items.iter().map(|item| item.record.size_bytes()).sum();
     if size > SourceBatch::MAX_BYTES {
         let limit = SourceBatch::MAX_BYTES;
         return Err(Failure::fatal(format!(
@@ -114,30 +106,19 @@ fn encode(batch: SourceBatch, pipeline: &mut Pipeline, rules: &Rules) -> Result<
         positions: batch.positions,
         lag: batch.lag,
     };
-    let error = |stage, message| RecordError {
-        stage,
-        class: Arc::clone(&rules.class),
-        message,
-    };
+    let error = |stage, message| RecordError { stage, class: Arc::clone(&rules.class), message };
     pipeline.start_batch();
     for SourceItem { record, rejection } in batch.items {
         if let Some(reason) = rejection {
-            encoded
-                .bad
-                .push(BadRecord::polled(&record, error("TASK_POLL", reason)));
+            encoded.bad.push(BadRecord::polled(&record, error("TASK_POLL", reason)));
             continue;
         }
-        let (original, topic) = (
-            rules.keeps_originals.then(|| record.clone()),
-            Arc::clone(&record.topic),
-        );
+        let (original, topic) =
+            (rules.keeps_originals.then(|| record.clone()), Arc::clone(&record.topic));
         let checked = pipeline.encode(record).and_then(|record| {
-            let problem = record
-                .as_ref()
-                .and_then(|record| rules.problem(record, encoded.records.last()));
-            problem.map_or(Ok(record), |problem| {
-                Err(error("KAFKA_PRODUCE", problem).into())
-            })
+            let problem =
+                record.as_ref().and_then(|record| rules.problem(record, encoded.records.last()));
+            problem.map_or(Ok(record), |problem| Err(error("KAFKA_PRODUCE", problem).into()))
         });
         match checked {
             Ok(record) => encoded.records.extend(record),

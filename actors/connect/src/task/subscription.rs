@@ -39,10 +39,7 @@ impl Subscription {
         self.next_check = run.now() + RECHECK_INTERVAL;
         let existing = existing(run, config, client).await?;
         let topics = match config.pattern {
-            Some(_) => existing
-                .iter()
-                .map(|topic| topic.name.to_string())
-                .collect(),
+            Some(_) => existing.iter().map(|topic| topic.name.to_string()).collect(),
             None => config.keys.topics.clone(),
         };
         if std::mem::replace(&mut self.topics, topics) != self.topics {
@@ -50,9 +47,7 @@ impl Subscription {
         }
         let partitions = |topic: &Arc<Topic>| {
             let (name, count) = (Arc::clone(&topic.name), topic.partitions.len());
-            (0..)
-                .take(count)
-                .map(move |index| TopicPartition::new(Arc::clone(&name), index))
+            (0..).take(count).map(move |index| TopicPartition::new(Arc::clone(&name), index))
         };
         let wanted: BTreeSet<_> = existing.iter().flat_map(partitions).collect();
         if run.task.id.index == 0 && !wanted.is_empty() && self.verified.as_ref() != Some(&wanted) {
@@ -61,10 +56,7 @@ impl Subscription {
                 self.is_suspect = false;
                 return Ok(false);
             }
-            let assigned = described
-                .members
-                .into_iter()
-                .flat_map(|member| member.assignment);
+            let assigned = described.members.into_iter().flat_map(|member| member.assignment);
             if !assigned.collect::<BTreeSet<_>>().is_superset(&wanted) {
                 self.is_suspect = !self.is_suspect;
                 return Ok(!self.is_suspect);
@@ -87,10 +79,7 @@ async fn existing(
     let Some(pattern) = &config.pattern else {
         let names: Vec<&str> = config.keys.topics.iter().map(String::as_str).collect();
         let described = client.admin().describe_topics(&names).await?;
-        return Ok(described
-            .into_iter()
-            .filter_map(|(_, topic)| topic.ok())
-            .collect());
+        return Ok(described.into_iter().filter_map(|(_, topic)| topic.ok()).collect());
     };
     let mut topics = client.admin().cluster().await?.topics();
     topics.retain(|topic| {

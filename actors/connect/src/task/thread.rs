@@ -69,12 +69,8 @@ impl<M: Send + 'static> PluginThread<M> {
             ended.send_replace(Some(catch_panic(serving).await.unwrap_or_else(panicked)));
         };
         let thread = Isolated::spawn("odeon-connector", task.worker.blocking, work);
-        let no_thread = |error| {
-            Failure::new(
-                Cause::Connector,
-                format!("failed to start a thread: {error}"),
-            )
-        };
+        let no_thread =
+            |error| Failure::new(Cause::Connector, format!("failed to start a thread: {error}"));
         let thread = Self {
             jobs,
             exit,
@@ -107,11 +103,8 @@ impl<M: Send + 'static> PluginThread<M> {
                 drop(reply.send(result));
             })
         })));
-        let (clock, limit, ended) = (
-            Arc::clone(&self.task.worker.clock),
-            self.call_timeout,
-            self.ended(),
-        );
+        let (clock, limit, ended) =
+            (Arc::clone(&self.task.worker.clock), self.call_timeout, self.ended());
         let (deadline, context) = (clock.monotonic() + limit, self.context.clone());
         Box::pin(async move {
             let mut outcome = std::pin::pin!(async {
@@ -162,10 +155,7 @@ impl<M: Send + 'static> PluginThread<M> {
         });
         let closed = clock::timeout(&*self.task.worker.clock, CLOSE_TIMEOUT, closing).await;
         closed.unwrap_or_else(|_| {
-            Err(Failure::new(
-                Cause::Connector,
-                "the connector did not close in time",
-            ))
+            Err(Failure::new(Cause::Connector, "the connector did not close in time"))
         })
     }
 }
@@ -197,10 +187,7 @@ async fn serve<M: Send + 'static>(
         Err(errors) => return Failure::invalid_config(&errors),
     };
     let mut plugins = match start(context, supervisor).await {
-        Ok(connector) => Plugins {
-            connector,
-            pipeline,
-        },
+        Ok(connector) => Plugins { connector, pipeline },
         Err(failure) => return failure,
     };
     loop {
@@ -218,12 +205,7 @@ async fn serve<M: Send + 'static>(
 
 /// Waits for the threads of earlier runs, and abandons those that are blocked or spinning.
 async fn retire_threads(task: &Task) -> Result<(), Failure> {
-    let exits: Vec<_> = task
-        .progress()
-        .threads
-        .iter()
-        .map(Isolated::finished)
-        .collect();
+    let exits: Vec<_> = task.progress().threads.iter().map(Isolated::finished).collect();
     let _ = clock::timeout(&*task.worker.clock, THREAD_EXIT_TIMEOUT, join_all(exits)).await;
     let threads = &mut task.progress().threads;
     threads.retain(|thread| !thread.is_finished());

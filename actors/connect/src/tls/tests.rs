@@ -12,16 +12,9 @@ fn setup() -> (tempfile::TempDir, Access, TlsContext) {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::generate("ca", VALIDITY).unwrap();
     let other = Authority::generate("other", VALIDITY).unwrap();
-    let server = authority
-        .issue("db", &["db.example"], Usage::Server, VALIDITY)
-        .unwrap();
-    let client = authority
-        .issue("app", &[], Usage::Client, VALIDITY)
-        .unwrap();
-    let der = pem::sections(client.key.as_bytes(), |_| true)
-        .unwrap()
-        .remove(0)
-        .1;
+    let server = authority.issue("db", &["db.example"], Usage::Server, VALIDITY).unwrap();
+    let client = authority.issue("app", &[], Usage::Client, VALIDITY).unwrap();
+    let der = pem::sections(client.key.as_bytes(), |_| true).unwrap().remove(0).1;
     for (name, bytes) in [
         ("ca.pem", authority.certificate().as_bytes()),
         ("other.pem", other.certificate().as_bytes()),
@@ -33,32 +26,19 @@ fn setup() -> (tempfile::TempDir, Access, TlsContext) {
     let properties = Properties::from([
         ("ssl.keystore.key".into(), server.key),
         ("ssl.keystore.certificate.chain".into(), server.certificate),
-        (
-            "ssl.truststore.certificates".into(),
-            authority.certificate().into(),
-        ),
+        ("ssl.truststore.certificates".into(), authority.certificate().into()),
     ]);
     let settings = TlsSettings::of_client(&properties).unwrap();
     let access = Access::new(vec![dir.path().into()], Vec::new(), Default::default());
-    (
-        dir,
-        access,
-        TlsContext::load(&settings, &StoreFiles::default()).unwrap(),
-    )
+    (dir, access, TlsContext::load(&settings, &StoreFiles::default()).unwrap())
 }
 
 fn connects(options: &TlsOptions, server: &TlsContext, host: &'static str) -> bool {
-    let client = ClientConnection::new(
-        options.shared_client_config().unwrap(),
-        host.try_into().unwrap(),
-    );
-    let server = ServerConnection::new(Arc::new(
-        server.server_config(ClientAuth::Required).unwrap(),
-    ));
-    let (mut from, mut to) = (
-        Connection::from(client.unwrap()),
-        Connection::from(server.unwrap()),
-    );
+    let client =
+        ClientConnection::new(options.shared_client_config().unwrap(), host.try_into().unwrap());
+    let server =
+        ServerConnection::new(Arc::new(server.server_config(ClientAuth::Required).unwrap()));
+    let (mut from, mut to) = (Connection::from(client.unwrap()), Connection::from(server.unwrap()));
     while from.is_handshaking() || to.is_handshaking() {
         let mut bytes = Vec::new();
         while from.wants_write() {

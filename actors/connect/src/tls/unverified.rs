@@ -28,9 +28,7 @@ pub(super) fn client_config(identity: Option<&KeyStore>) -> Result<ClientConfig,
     let (chain, key) = (identity.chain_pem(), identity.key_pem());
     let chain: Result<_, _> = CertificateDer::pem_slice_iter(chain.as_bytes()).collect();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(unusable)?;
-    builder
-        .with_client_auth_cert(chain.map_err(unusable)?, key)
-        .map_err(unusable)
+    builder.with_client_auth_cert(chain.map_err(unusable)?, key).map_err(unusable)
 }
 
 /// The handshake's signature is not checked either: it would only prove possession of an unverified certificate, and

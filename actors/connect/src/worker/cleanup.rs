@@ -18,19 +18,10 @@ pub(super) async fn run(shared: &Shared, cleanup: &Cleanup) -> Result<(), Client
     shared.sync().await?;
     let entries: Vec<_> = {
         let state = shared.state.borrow();
-        let is_unchanged = |task, epoch| {
-            state
-                .assignments
-                .get(task)
-                .is_some_and(|one| one.offset == epoch)
-        };
-        let tasks = cleanup
-            .tasks
-            .iter()
-            .filter(|(task, epoch, _)| is_unchanged(task, *epoch));
-        tasks
-            .map(|(task, _, _)| Entry::Assignment(task.clone(), None))
-            .collect()
+        let is_unchanged =
+            |task, epoch| state.assignments.get(task).is_some_and(|one| one.offset == epoch);
+        let tasks = cleanup.tasks.iter().filter(|(task, epoch, _)| is_unchanged(task, *epoch));
+        tasks.map(|(task, _, _)| Entry::Assignment(task.clone(), None)).collect()
     };
     shared.write(&entries).await
 }
@@ -45,12 +36,7 @@ async fn fence(
 ) -> Result<(), ClientError> {
     let client = shared.admin().await?;
     let fenced = match sink_group {
-        Some(group) => {
-            client
-                .admin()
-                .remove_static_members(group, &[&task.to_string()])
-                .await
-        }
+        Some(group) => client.admin().remove_static_members(group, &[&task.to_string()]).await,
         None => {
             let config = TransactionalConfig::new(shared.transactional_id(task));
             client.transactional_producer(config).await.map(drop)

@@ -150,16 +150,8 @@ impl Actor for Membership {
 }
 
 async fn stop_tasks(supervisor: &SupervisorHandle) {
-    let (children, _) = supervisor
-        .which_children(usize::MAX)
-        .await
-        .unwrap_or_default();
-    join_all(
-        children
-            .iter()
-            .map(|child| supervisor.remove_child(&child.name)),
-    )
-    .await;
+    let (children, _) = supervisor.which_children(usize::MAX).await.unwrap_or_default();
+    join_all(children.iter().map(|child| supervisor.remove_child(&child.name))).await;
 }
 
 impl Drop for Member {
@@ -172,10 +164,8 @@ impl Member {
     /// Applies records. Returns whether any of them is not a heartbeat.
     fn apply(&mut self, read: Read) -> bool {
         let now = self.shared.clock.monotonic();
-        let has_news = read
-            .entries
-            .iter()
-            .any(|(_, entry)| !matches!(entry, Entry::Heartbeat(_, true)));
+        let has_news =
+            read.entries.iter().any(|(_, entry)| !matches!(entry, Entry::Heartbeat(_, true)));
         self.shared.state.send_modify(|state| {
             for (offset, entry) in read.entries {
                 // Heartbeats from before this worker's start, or restart, say nothing about the present.
@@ -210,10 +200,7 @@ impl Member {
             status: task.status(),
             is_stopping: stopping.is_some(),
         };
-        self.tasks
-            .iter()
-            .map(|(id, task)| (id.clone(), local(task)))
-            .collect()
+        self.tasks.iter().map(|(id, task)| (id.clone(), local(task))).collect()
     }
 
     fn step(&mut self) {
@@ -235,28 +222,20 @@ impl Member {
         let mut entries = reconcile::statuses(&state, &shared.id, &self.local(), with_counters);
         entries.extend(self.new_topics(&state));
         if !state.workers.contains_key(&shared.id) {
-            entries.push(Entry::Worker(
-                shared.id.clone(),
-                Some(Arc::new(shared.record())),
-            ));
+            entries.push(Entry::Worker(shared.id.clone(), Some(Arc::new(shared.record()))));
         }
         let dead = shared.dead.borrow();
         if planner::planner(&state, &dead) == Some(&shared.id) {
             let busy = self.cleanups.keys().cloned().collect();
             let plan = self.planner.plan(&state, &dead, &busy, now);
             entries.extend(plan.entries);
-            plan.cleanups
-                .into_iter()
-                .for_each(|cleanup| self.clean_up(cleanup));
+            plan.cleanups.into_iter().for_each(|cleanup| self.clean_up(cleanup));
         }
         if !entries.is_empty() {
             self.write(entries);
         }
         let counters_due = (!self.tasks.is_empty()).then_some(self.counters_due);
-        let wake_at = counters_due
-            .into_iter()
-            .chain(self.planner.next_deadline(now))
-            .min();
+        let wake_at = counters_due.into_iter().chain(self.planner.next_deadline(now)).min();
         self.timer =
             wake_at.map(|at| self.spawn(shared.clock.sleep(at.saturating_sub(now)), Message::Wake));
     }
@@ -293,10 +272,8 @@ impl Member {
     }
 
     fn start(&mut self, state: &State, id: TaskId, epoch: i64) {
-        let (record, myself) = (
-            Arc::clone(&state.connectors[&id.connector].value),
-            self.myself.clone(),
-        );
+        let (record, myself) =
+            (Arc::clone(&state.connectors[&id.connector].value), self.myself.clone());
         let notify = move || drop(myself.cast(Message::Wake));
         let task = Task::new(id.clone(), epoch, record, Arc::clone(&self.shared), notify);
         tracing::info!(task = %id, epoch, "starting connector task");
@@ -313,9 +290,7 @@ impl Member {
             let _ = supervisor.remove_child(&name).await;
         };
         let stopping = self.spawn(removed, Message::Stopped(id.clone()));
-        self.tasks
-            .entry(id)
-            .and_modify(|task| task.1 = Some(stopping));
+        self.tasks.entry(id).and_modify(|task| task.1 = Some(stopping));
     }
 
     fn write(&mut self, entries: Vec<Entry>) {

@@ -15,9 +15,7 @@ const CONFIG_COPIES: u64 = 4;
 fn estimate(connector: &ConnectorRecord, workers: u64) -> u64 {
     let counts_stacks = odeon_kernel::system::reserved_memory_limit().is_some();
     let entries = connector.config.iter();
-    let text: usize = entries
-        .map(|(key, value)| 64 + key.len() + value.len())
-        .sum();
+    let text: usize = entries.map(|(key, value)| 64 + key.len() + value.len()).sum();
     let config = CONFIG_COPIES * text as u64;
     let task = TASK_BYTES + u64::from(counts_stacks) * STACK_BYTES + config;
     let workers = connector.location.as_ref().map_or(workers, |_| 1);
@@ -33,9 +31,7 @@ impl Shared {
         let connectors = state.connectors.iter();
         let others =
             connectors.filter(|(name, _)| changed.is_none_or(|(changed, _)| changed != *name));
-        let all = others
-            .map(|(_, one)| &*one.value)
-            .chain(changed.map(|(_, one)| one));
+        let all = others.map(|(_, one)| &*one.value).chain(changed.map(|(_, one)| one));
         all.map(|one| estimate(one, workers)).sum()
     }
 
@@ -47,11 +43,7 @@ impl Shared {
         new: &ConnectorRecord,
         old: Option<&ConnectorRecord>,
     ) -> Result<(), String> {
-        let is_usual = new
-            .config
-            .iter()
-            .map(|(key, value)| key.len() + value.len())
-            .sum::<usize>()
+        let is_usual = new.config.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
             <= 16 << 10;
         let adds_little = old.is_some_and(|old| {
             new.tasks <= old.tasks && (is_usual || estimate(new, 1) <= estimate(old, 1))

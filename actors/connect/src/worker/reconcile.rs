@@ -41,11 +41,7 @@ pub(super) fn statuses(
     with_counters: bool,
 ) -> Vec<Entry> {
     let mut entries = Vec::new();
-    for (task, assignment) in state
-        .assignments
-        .iter()
-        .filter(|(_, one)| one.worker == own_id)
-    {
+    for (task, assignment) in state.assignments.iter().filter(|(_, one)| one.worker == own_id) {
         let (epoch, stored) = (assignment.offset, state.status(task));
         let actual = match local.get(task) {
             Some(one) if one.status.epoch == epoch && !one.is_stopping => one.status.clone(),
@@ -62,16 +58,8 @@ pub(super) fn statuses(
             },
         };
         let is_same = |stored: &TaskStatus| {
-            let counters = if with_counters {
-                &actual.counters
-            } else {
-                &stored.counters
-            };
-            *stored
-                == TaskStatus {
-                    counters: counters.clone(),
-                    ..actual.clone()
-                }
+            let counters = if with_counters { &actual.counters } else { &stored.counters };
+            *stored == TaskStatus { counters: counters.clone(), ..actual.clone() }
         };
         // A task without a status is shown as starting anyway.
         if !stored.map_or(actual.state == TaskState::Starting, is_same) {

@@ -31,9 +31,7 @@ pub(super) async fn run(shared: &Shared, membership: &ActorRef<Message>) -> Stri
     }
     let (log, reader) = join(shared).await;
     let log = Arc::new(log);
-    shared
-        .connection
-        .send_replace(Connection::Open(Arc::clone(&log)));
+    shared.connection.send_replace(Connection::Open(Arc::clone(&log)));
     let exits = shared.host.exited_workers().for_each(|id| {
         drop(membership.cast(Message::Exited(id)));
         async {}
@@ -123,10 +121,8 @@ async fn read(
 
 /// Sends one heartbeat at a time, while there are other workers and tasks to fail over.
 async fn send_heartbeats(shared: &Shared, log: &ControlLog) {
-    let (mut state, heartbeat) = (
-        shared.state.subscribe(),
-        [Entry::Heartbeat(shared.id.clone(), true)],
-    );
+    let (mut state, heartbeat) =
+        (shared.state.subscribe(), [Entry::Heartbeat(shared.id.clone(), true)]);
     loop {
         drop(
             state

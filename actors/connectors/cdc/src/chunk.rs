@@ -26,21 +26,13 @@ pub struct Chunk {
 impl Chunk {
     /// An empty chunk of a table, as the query sees it.
     pub fn new(table: Arc<Table>) -> Self {
-        Self {
-            table,
-            rows: Vec::new(),
-            by_key: HashMap::new(),
-            bytes: 0,
-        }
+        Self { table, rows: Vec::new(), by_key: HashMap::new(), bytes: 0 }
     }
 
     /// Adds a row that the server sent in `bytes` bytes.
     pub fn push(&mut self, row: Vec<Value>, bytes: usize) {
         self.bytes += bytes + ROW_OVERHEAD_BYTES + size_of_val(&row[..]);
-        self.by_key
-            .entry(self.table.identity(&row))
-            .or_default()
-            .push(self.rows.len());
+        self.by_key.entry(self.table.identity(&row)).or_default().push(self.rows.len());
         self.rows.push(Some(row));
     }
 

@@ -139,16 +139,13 @@ impl Emitter {
             value.is_some_and(|value| value.trim().eq_ignore_ascii_case(expected))
         };
         // A converter's keys have an effect only beside its class, and each class ignores the other's key.
-        let keeps_nulls = task
-            .properties()
-            .get("value.converter")
-            .is_some_and(|class| {
-                let class = class.trim().to_lowercase();
-                match class.trim_end_matches("converter").ends_with("json") {
-                    true => converter_has("replace.null.with.default", "false"),
-                    false => converter_has("ignore.default.for.nullables", "true"),
-                }
-            });
+        let keeps_nulls = task.properties().get("value.converter").is_some_and(|class| {
+            let class = class.trim().to_lowercase();
+            match class.trim_end_matches("converter").ends_with("json") {
+                true => converter_has("replace.null.with.default", "false"),
+                false => converter_has("ignore.default.for.nullables", "true"),
+            }
+        });
         Self {
             source: Arc::new(Schema::structure(fields).named(name).version(1)),
             prefix: settings.topic_prefix.as_str().into(),
@@ -275,15 +272,13 @@ impl Emitter {
             })
         };
         let (op, key, before, after) = match change {
-            Change::Read(row) => table
-                .split(row)
-                .map(|(key, row)| ("r", key, None, Some(row)))?,
-            Change::Create(row) => table
-                .split(row)
-                .map(|(key, row)| ("c", key, None, Some(row)))?,
-            Change::Delete(row) => table
-                .split(row)
-                .map(|(key, row)| ("d", key, Some(row), None))?,
+            Change::Read(row) => table.split(row).map(|(key, row)| ("r", key, None, Some(row)))?,
+            Change::Create(row) => {
+                table.split(row).map(|(key, row)| ("c", key, None, Some(row)))?
+            }
+            Change::Delete(row) => {
+                table.split(row).map(|(key, row)| ("d", key, Some(row), None))?
+            }
             Change::Truncate => ("t", Data::NULL, None, None),
             Change::Update { before, after } => {
                 let (key, after) = table.split(after)?;

@@ -51,10 +51,8 @@ impl NameFilter {
         include: Option<&str>,
         exclude: Option<&str>,
     ) -> Result<Self, ConfigError> {
-        let (include_key, exclude_key) = (
-            format!("{kind}.include.list"),
-            format!("{kind}.exclude.list"),
-        );
+        let (include_key, exclude_key) =
+            (format!("{kind}.include.list"), format!("{kind}.exclude.list"));
         let include = Patterns::parse(&include_key, include.unwrap_or_default())?;
         let exclude = Patterns::parse(&exclude_key, exclude.unwrap_or_default())?;
         let includes = !include.0.is_empty();

@@ -181,26 +181,17 @@ impl Incremental {
 
     /// The table of the held chunk. A signal or a repair may discard that chunk at any time.
     pub fn held(&self) -> Option<&TableId> {
-        self.held
-            .as_ref()
-            .and(self.queue.jobs.front())
-            .map(|job| &job.table)
+        self.held.as_ref().and(self.queue.jobs.front()).map(|job| &job.table)
     }
 
     /// Removes the held rows that a streamed change affects. A source that knows that the chunk's query did not see
     /// the change writes them before it. Otherwise it drops them, and the change stands for them.
     pub fn supersede(&mut self, table: &Table, change: &Change) -> Option<Rows> {
-        let (chunk, _) = self
-            .held
-            .as_mut()
-            .filter(|(chunk, _)| chunk.table.name() == table.name())?;
+        let (chunk, _) =
+            self.held.as_mut().filter(|(chunk, _)| chunk.table.name() == table.name())?;
         let rows = Some(chunk.remove(table, change)).filter(|rows| !rows.is_empty())?;
         let id = self.queue.jobs.front()?.table.clone();
-        Some(Rows {
-            id,
-            table: Arc::clone(&chunk.table),
-            rows,
-        })
+        Some(Rows { id, table: Arc::clone(&chunk.table), rows })
     }
 
     /// Drops the held chunk, so that it is read again.
@@ -219,28 +210,14 @@ impl Incremental {
         if let Some(after) = next {
             self.queue.jobs.push_front(Job { after, ..job });
             if is_log_due {
-                tracing::info!(
-                    connector,
-                    ?table,
-                    rows,
-                    "the incremental snapshot is in progress"
-                );
+                tracing::info!(connector, ?table, rows, "the incremental snapshot is in progress");
             }
         } else {
             self.task.count_event("incremental_snapshots_completed", 1);
-            tracing::info!(
-                connector,
-                ?table,
-                rows,
-                "the incremental snapshot is complete"
-            );
+            tracing::info!(connector, ?table, rows, "the incremental snapshot is complete");
         }
         self.changed();
-        Some(Rows {
-            id,
-            table: chunk.table,
-            rows: chunk.rows.into_iter().flatten().collect(),
-        })
+        Some(Rows { id, table: chunk.table, rows: chunk.rows.into_iter().flatten().collect() })
     }
 
     /// Gives up the requested chunk's table, because it no longer exists or its condition is invalid.
@@ -248,10 +225,9 @@ impl Incremental {
         self.held = None;
         match self.queue.jobs.pop_front() {
             // The connector's own condition names a column that has changed.
-            Some(job) if job.repairs_rows => self.queue.jobs.push_back(Job {
-                table: job.table,
-                ..Job::default()
-            }),
+            Some(job) if job.repairs_rows => {
+                self.queue.jobs.push_back(Job { table: job.table, ..Job::default() })
+            }
             Some(job) => {
                 self.task.count_event("incremental_snapshots_failed", 1);
                 tracing::warn!(
@@ -300,8 +276,7 @@ impl Incremental {
 
     fn changed(&mut self) {
         self.has_changed = true;
-        self.problems
-            .retain_postponed(|table| self.is_queued(table));
+        self.problems.retain_postponed(|table| self.is_queued(table));
         let Queue { paused, jobs } = &mut self.queue;
         *paused &= !jobs.is_empty();
         let state = if *paused { " (paused)" } else { "" };

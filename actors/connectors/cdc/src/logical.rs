@@ -76,22 +76,14 @@ pub fn geometry() -> Schema {
     let fields = [
         ("wkb", Schema::bytes()),
         ("srid", Schema::int32().optional()),
-        (
-            "extensions",
-            Schema::map(Schema::string(), Schema::string()).optional(),
-        ),
+        ("extensions", Schema::map(Schema::string(), Schema::string()).optional()),
     ];
-    named(Schema::structure(fields), "data.geometry.Geometry")
-        .version(2)
-        .doc("Geometry")
+    named(Schema::structure(fields), "data.geometry.Geometry").version(2).doc("Geometry")
 }
 
 /// A shape on the globe: `{wkb, srid}`.
 pub fn geography() -> Schema {
-    let fields = [
-        ("wkb", Schema::bytes()),
-        ("srid", Schema::int32().optional()),
-    ];
+    let fields = [("wkb", Schema::bytes()), ("srid", Schema::int32().optional())];
     named(Schema::structure(fields), "data.geometry.Geography").doc("Geography")
 }
 

@@ -72,11 +72,9 @@ impl Loss {
                 "a date or time that its type cannot hold is written as null, or as the epoch in a required column",
                 "",
             ),
-            Self::ArrayFlattened => (
-                "arrays_flattened",
-                "an array with several dimensions is written with one",
-                "",
-            ),
+            Self::ArrayFlattened => {
+                ("arrays_flattened", "an array with several dimensions is written with one", "")
+            }
             Self::UnchangedDropped => (
                 "unchanged_values_dropped",
                 "a large value that an update did not change is written as null, because its type has no placeholder",
@@ -147,11 +145,7 @@ impl Losses {
     pub fn count(&self, loss: Loss, table: &str, column: &str) {
         let (counter, effect, remedy) = loss.describe();
         if self.task.count_event(counter, 1) == 1 {
-            let joint = if remedy.is_empty() {
-                ""
-            } else {
-                "; to avoid it, "
-            };
+            let joint = if remedy.is_empty() { "" } else { "; to avoid it, " };
             tracing::warn!(
                 connector = self.task.connector(),
                 table = ?table,

@@ -81,13 +81,8 @@ impl DecimalFormat {
             },
             Self::Variable(schema) => {
                 let number = decimal(text)?;
-                let values = vec![
-                    number.scale().into(),
-                    number.unscaled_bytes().clone().into(),
-                ];
-                Struct::new(Arc::clone(schema), values)
-                    .ok()
-                    .map(Value::Struct)
+                let values = vec![number.scale().into(), number.unscaled_bytes().clone().into()];
+                Struct::new(Arc::clone(schema), values).ok().map(Value::Struct)
             }
             Self::Double => text.parse().ok().map(Value::Float64),
             Self::String => Some(text.into()),
@@ -105,10 +100,7 @@ fn decimal(text: &str) -> Option<Decimal> {
     }
     let magnitude = digits().fold(0, |sum: i64, digit| sum * 10 + i64::from(digit - b'0'));
     let sign = if unsigned.len() < text.len() { -1 } else { 1 };
-    Some(Decimal::new(
-        (sign * magnitude).into(),
-        fraction.len() as i32,
-    ))
+    Some(Decimal::new((sign * magnitude).into(), fraction.len() as i32))
 }
 
 /// `binary.handling.mode`.

@@ -11,9 +11,7 @@ pub(crate) fn is_topic_character(character: char) -> bool {
 /// Replaces what a topic's name cannot contain. With `escapes`, such a character or an underscore becomes its code.
 pub(crate) fn topic(name: &str, escapes: bool) -> String {
     let mut topic = if escapes {
-        escape(name, |_, character| {
-            character != '_' && is_topic_character(character)
-        })
+        escape(name, |_, character| character != '_' && is_topic_character(character))
     } else {
         replace(name, is_topic_character)
     };
@@ -24,11 +22,7 @@ pub(crate) fn topic(name: &str, escapes: bool) -> String {
 /// Writes an underscore for each UTF-16 code unit of a character that is not allowed, as Java code does.
 fn replace(name: &str, is_allowed: impl Fn(char) -> bool) -> String {
     let replaced = name.chars().flat_map(|character| {
-        let kept = if is_allowed(character) {
-            character
-        } else {
-            '_'
-        };
+        let kept = if is_allowed(character) { character } else { '_' };
         std::iter::repeat_n(kept, character.len_utf16())
     });
     replaced.collect()

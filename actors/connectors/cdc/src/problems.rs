@@ -54,11 +54,8 @@ impl Problems {
             vacated: stored::json_text(offset, "vacated")?.unwrap_or_default(),
             ..State::default()
         };
-        let problems = Self {
-            task: task.clone(),
-            partition: partition.into(),
-            state: Arc::new(state.into()),
-        };
+        let problems =
+            Self { task: task.clone(), partition: partition.into(), state: Arc::new(state.into()) };
         problems.show();
         Ok(problems)
     }
@@ -103,10 +100,7 @@ impl Problems {
             && state.incomplete.len() >= MAX_INCOMPLETE
             && !state.incomplete.contains_key(&table)
         {
-            (table, cause) = (
-                None,
-                format!("more than {MAX_INCOMPLETE} tables have a problem"),
-            );
+            (table, cause) = (None, format!("more than {MAX_INCOMPLETE} tables have a problem"));
         }
         if state.incomplete.contains_key(&table) {
             return false;
@@ -179,9 +173,7 @@ impl Problems {
     fn remove(&self, is_removed: impl Fn(Option<&TableId>) -> bool) {
         let mut state = self.state();
         let before = state.incomplete.len();
-        state
-            .incomplete
-            .retain(|table, _| !is_removed(table.as_ref()));
+        state.incomplete.retain(|table, _| !is_removed(table.as_ref()));
         state.has_changes |= state.incomplete.len() != before;
         drop(state);
         self.show();
@@ -189,10 +181,7 @@ impl Problems {
 
     /// Replaces the tables that the server does not stream. Each text names its table and the remedy.
     pub fn set_left_out(&self, tables: Vec<(TableId, String)>) {
-        for table in tables
-            .iter()
-            .filter(|table| !self.state().left_out.contains(table))
-        {
+        for table in tables.iter().filter(|table| !self.state().left_out.contains(table)) {
             self.log(&table.1);
         }
         self.state().left_out = tables;
@@ -251,11 +240,7 @@ impl Problems {
     fn texts(&self) -> Vec<String> {
         let state = self.state();
         let left_out = state.left_out.iter().map(|(_, text)| text);
-        let current = state
-            .wait
-            .iter()
-            .chain(state.postponed.values())
-            .chain(left_out);
+        let current = state.wait.iter().chain(state.postponed.values()).chain(left_out);
         let lasting = state.incomplete.iter();
         let lasting = lasting.map(|(table, cause)| self.describe(&state, table.as_ref(), cause));
         current.cloned().chain(lasting).collect()

@@ -40,11 +40,7 @@ impl Flavor {
 
     /// The class of a `topic.naming.strategy`.
     fn naming_strategy(self, kind: &str) -> String {
-        let family = if self == Self::Postgres {
-            "Schema"
-        } else {
-            "Default"
-        };
+        let family = if self == Self::Postgres { "Schema" } else { "Default" };
         format!("io.debezium.schema.{family}{kind}TopicNamingStrategy")
     }
 }
@@ -167,11 +163,7 @@ impl CommonConfig {
             Some(class) if class.eq_ignore_ascii_case(&unicode) => Ok(true),
             Some(class) if !class.eq_ignore_ascii_case(&plain) => {
                 let reason = format!("expected {plain} or {unicode}");
-                Err(ConfigError::invalid(
-                    "topic.naming.strategy",
-                    class,
-                    &reason,
-                ))
+                Err(ConfigError::invalid("topic.naming.strategy", class, &reason))
             }
             _ => Ok(false),
         }
@@ -185,11 +177,7 @@ impl CommonConfig {
                     let table = either(&self.signal_data_collection, &None);
                     if let Some(table) = table.filter(|table| !table.contains('.')) {
                         let reason = "expected SCHEMA.TABLE or DATABASE.TABLE";
-                        return Err(ConfigError::invalid(
-                            "signal.data.collection",
-                            table,
-                            reason,
-                        ));
+                        return Err(ConfigError::invalid("signal.data.collection", table, reason));
                     }
                     channels.table = table.map(|table| table.trim().replace('"', ""));
                 }
@@ -209,16 +197,8 @@ impl CommonConfig {
             }
         }
         for (key, value, enabled) in [
-            (
-                "signal.data.collection",
-                &self.signal_data_collection,
-                &channels.table,
-            ),
-            (
-                "signal.kafka.topic",
-                &self.signal_kafka_topic,
-                &channels.topic,
-            ),
+            ("signal.data.collection", &self.signal_data_collection, &channels.table),
+            ("signal.kafka.topic", &self.signal_kafka_topic, &channels.topic),
         ] {
             channels
                 .disabled_keys
@@ -259,8 +239,7 @@ impl Settings {
 
     /// Whether a snapshot reads a table that is captured.
     pub fn snapshots(&self, namespace: &str, table: &str) -> bool {
-        self.snapshot_tables
-            .accepts(&format!("{namespace}.{table}"))
+        self.snapshot_tables.accepts(&format!("{namespace}.{table}"))
     }
 
     /// Whether `message.key.columns` names a column.
@@ -271,9 +250,7 @@ impl Settings {
 
     /// The topic whose name is `topic.prefix` and these parts.
     pub fn topic(&self, parts: &[&str]) -> String {
-        let name = [&[&*self.topic_prefix], parts]
-            .concat()
-            .join(&self.delimiter);
+        let name = [&[&*self.topic_prefix], parts].concat().join(&self.delimiter);
         names::topic(&name, self.escapes_topics)
     }
 

@@ -52,9 +52,7 @@ pub(crate) struct Condition {
 impl Signal {
     pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
         if json.len() > MAX_SIGNAL_BYTES {
-            return Err(format!(
-                "a signal may have at most {MAX_SIGNAL_BYTES} bytes"
-            ));
+            return Err(format!("a signal may have at most {MAX_SIGNAL_BYTES} bytes"));
         }
         serde_json::from_slice(json).map_err(|error| format!("the signal is invalid: {error}"))
     }
@@ -63,11 +61,8 @@ impl Signal {
 /// The JSON of a row of the signal table, whose columns are the id, the type and the data. The watermarks that
 /// Debezium writes there are not signals.
 pub(crate) fn of_row(row: &[Value]) -> Option<Vec<u8>> {
-    let text = |column: usize| {
-        row.get(column)
-            .filter(|value| !value.is_null())
-            .map(Value::to_string)
-    };
+    let text =
+        |column: usize| row.get(column).filter(|value| !value.is_null()).map(Value::to_string);
     let kind = text(1).unwrap_or_default();
     // Data that is not JSON stays a string, which `Signal::parse` rejects.
     let data = text(2).filter(|data| !data.trim().is_empty());
@@ -80,10 +75,7 @@ pub(crate) fn of_row(row: &[Value]) -> Option<Vec<u8>> {
 /// regular expression.
 pub(crate) fn named<'a>(entry: &str, tables: &'a [TableId]) -> Result<Vec<&'a TableId>, String> {
     let select = |matches: &dyn Fn(&str) -> bool| -> Vec<&'a TableId> {
-        tables
-            .iter()
-            .filter(|table| matches(&table.to_string()))
-            .collect()
+        tables.iter().filter(|table| matches(&table.to_string())).collect()
     };
     let unquoted = entry.trim().replace('"', "");
     let literal = select(&|name| name == entry || name == unquoted);
@@ -100,11 +92,7 @@ pub(crate) fn check_filter(filter: &str, flavor: Flavor) -> Result<(), String> {
     let is_postgres = flavor == Flavor::Postgres;
     let (mut quote, mut depth, mut previous) = (None, 0i32, ' ');
     let is_plain = filter.chars().all(|character| {
-        match (
-            quote,
-            std::mem::replace(&mut previous, character),
-            character,
-        ) {
+        match (quote, std::mem::replace(&mut previous, character), character) {
             // Whether a backslash escapes a quote depends on the server's settings.
             (_, _, '\0') | (_, '\\', '\'' | '"') => return false,
             (Some(open), ..) => quote = (open != character).then_some(open),

@@ -63,10 +63,7 @@ pub struct SnapshotMarker<Row> {
 impl<Row> SnapshotMarker<Row> {
     /// Starts a snapshot. No row of a resumed one is marked as the first.
     pub fn new(is_resumed: bool) -> Self {
-        Self {
-            held: None,
-            is_resumed,
-        }
+        Self { held: None, is_resumed }
     }
 
     /// Takes the next row, and returns the one before it. `starts_table` is false for the rest of a resumed table.

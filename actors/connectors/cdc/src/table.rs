@@ -20,10 +20,7 @@ pub struct TableId {
 impl TableId {
     /// Names a table.
     pub fn new(namespace: &str, table: &str) -> Self {
-        Self {
-            namespace: namespace.to_owned(),
-            table: table.to_owned(),
-        }
+        Self { namespace: namespace.to_owned(), table: table.to_owned() }
     }
 }
 
@@ -75,9 +72,7 @@ impl Mask {
             }
             _ => return false,
         };
-        schema
-            .parameters
-            .push((parameter.0.into(), parameter.1.into()));
+        schema.parameters.push((parameter.0.into(), parameter.1.into()));
         true
     }
 
@@ -129,10 +124,8 @@ impl Table {
         let named = |suffix: &str| settings.schema_names.schema(&format!("{topic}.{suffix}"));
         let field =
             |column: &Column, schema| Field::new(settings.field_names.field(&column.name), schema);
-        let qualified: Vec<_> = columns
-            .iter()
-            .map(|column| format!("{name}.{}", column.name))
-            .collect();
+        let qualified: Vec<_> =
+            columns.iter().map(|column| format!("{name}.{}", column.name)).collect();
 
         let mut key_columns = Vec::new();
         for pattern in &settings.key_columns {
@@ -225,13 +218,8 @@ impl Table {
     pub(crate) fn identity(&self, row: &[Value]) -> Vec<String> {
         let key = &self.primary_key;
         let has_key = !key.is_empty() && key.iter().all(|column| self.uses(*column));
-        let columns = (0..row.len()).filter(|column| {
-            if has_key {
-                key.contains(column)
-            } else {
-                self.uses(*column)
-            }
-        });
+        let columns = (0..row.len())
+            .filter(|column| if has_key { key.contains(column) } else { self.uses(*column) });
         columns.map(|column| row[column].to_string()).collect()
     }
 

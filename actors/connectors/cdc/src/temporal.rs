@@ -183,11 +183,8 @@ fn write_date(text: &mut String, epoch_day: i64) {
 }
 
 fn write_time(text: &mut String, seconds: u32, micros: u32, min_digits: u32) {
-    for (part, separator) in [
-        (seconds / 3_600, ':'),
-        (seconds / 60 % 60, ':'),
-        (seconds % 60, '.'),
-    ] {
+    for (part, separator) in [(seconds / 3_600, ':'), (seconds / 60 % 60, ':'), (seconds % 60, '.')]
+    {
         write_pair(text, part);
         text.push(separator);
     }

@@ -25,25 +25,15 @@ pub(crate) struct Transactions {
 
 impl Transactions {
     pub(crate) fn new(topic: &str) -> Self {
-        let count = [
-            ("data_collection", Schema::string()),
-            ("event_count", Schema::int64()),
-        ];
-        let collection = Arc::new(
-            Schema::structure(count)
-                .optional()
-                .named("event.collection")
-                .version(1),
-        );
+        let count = [("data_collection", Schema::string()), ("event_count", Schema::int64())];
+        let collection =
+            Arc::new(Schema::structure(count).optional().named("event.collection").version(1));
         let key = Schema::structure([("id", Schema::string())]);
         let value = Schema::structure([
             ("status", Schema::string()),
             ("id", Schema::string()),
             ("event_count", Schema::int64().optional()),
-            (
-                "data_collections",
-                Schema::array(Arc::clone(&collection)).optional(),
-            ),
+            ("data_collections", Schema::array(Arc::clone(&collection)).optional()),
             ("ts_ms", Schema::int64()),
         ]);
         Self {
@@ -78,10 +68,8 @@ impl Transactions {
     }
 
     pub(crate) fn end(&mut self, id: &str, events: &mut Events) -> Result<()> {
-        let (total, by_table) = (
-            std::mem::take(&mut self.total),
-            std::mem::take(&mut self.by_table),
-        );
+        let (total, by_table) =
+            (std::mem::take(&mut self.total), std::mem::take(&mut self.by_table));
         if let Some((_, time_ms)) = self.open.take().filter(|_| total > 0) {
             let count = |(table, count): (String, i64)| {
                 structure(&self.collection, vec![table.into(), count.into()]).map(Value::Struct)

@@ -46,9 +46,7 @@ fn with_fields(schema: &Schema, fields: Vec<Field>) -> Result<Schema, DataError>
     let mut names = std::collections::HashSet::new();
     if let Some(twice) = fields.iter().find(|field| !names.insert(&*field.name)) {
         let name = &*twice.name;
-        return Err(DataError::new(format!(
-            "the result would have two fields named {name:?}"
-        )));
+        return Err(DataError::new(format!("the result would have two fields named {name:?}")));
     }
     let mut result = Schema::new(Type::Struct(fields));
     result.name.clone_from(&schema.name);

@@ -23,17 +23,10 @@ impl BodyEncoder {
         };
         let is_batched = config.batching_enabled != Some(false);
         let text = |given: &Option<String>, default: &str| {
-            given
-                .as_deref()
-                .filter(|_| is_batched)
-                .unwrap_or(default)
-                .to_owned()
+            given.as_deref().filter(|_| is_batched).unwrap_or(default).to_owned()
         };
         let mut encoder = Self {
-            max_records: config
-                .batch_max_size
-                .filter(|_| is_batched)
-                .unwrap_or(default_size),
+            max_records: config.batch_max_size.filter(|_| is_batched).unwrap_or(default_size),
             is_json,
             json: json_converter(&config.json_decimal_format)?,
             prefix: text(&config.batch_prefix, prefix),
@@ -66,9 +59,7 @@ impl BodyEncoder {
 
     pub(crate) fn join(&self, values: &[&[u8]]) -> Bytes {
         let joined = values.join(self.separator.as_bytes());
-        [self.prefix.as_bytes(), &joined, self.suffix.as_bytes()]
-            .concat()
-            .into()
+        [self.prefix.as_bytes(), &joined, self.suffix.as_bytes()].concat().into()
     }
 }
 
@@ -78,18 +69,10 @@ fn json_converter(decimals: &str) -> Result<Box<dyn Converter>, ConfigError> {
         ("replace.null.with.default", "false"),
         ("decimal.format", decimals),
     ];
-    let settings = settings
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .into();
-    let factory = converters()
-        .into_iter()
-        .find(|factory| factory.is_named("JsonConverter"));
+    let settings = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+    let factory = converters().into_iter().find(|factory| factory.is_named("JsonConverter"));
     let converter = factory.and_then(|factory| factory.create(&settings).ok());
     converter.ok_or_else(|| {
-        ConfigError::invalid(
-            "json.decimal.format",
-            decimals,
-            "expected BASE64 or NUMERIC",
-        )
+        ConfigError::invalid("json.decimal.format", decimals, "expected BASE64 or NUMERIC")
     })
 }

@@ -100,11 +100,7 @@ impl Client {
         let (clock, mut retries) = (task.clock(), 0_u32);
         let deadline = clock.monotonic() + RETRY_TIMEOUT;
         loop {
-            let Attempt {
-                meaning,
-                reason,
-                requested,
-            } = self.attempt(task, target, &body).await;
+            let Attempt { meaning, reason, requested } = self.attempt(task, target, &body).await;
             let is_retried = match meaning {
                 Meaning::Accepted => return Ok(Outcome::Accepted),
                 Meaning::Ambiguous => {
@@ -116,10 +112,8 @@ impl Client {
                 }
                 Meaning::Rejected { is_retried } | Meaning::Failed { is_retried } => is_retried,
             };
-            let delay = self
-                .backoff
-                .delay(retries.saturating_add(1))
-                .max(requested.unwrap_or_default());
+            let delay =
+                self.backoff.delay(retries.saturating_add(1)).max(requested.unwrap_or_default());
             let is_last = !is_retried
                 || retries == self.max_retries
                 || clock.monotonic().saturating_add(delay) > deadline;
@@ -127,11 +121,7 @@ impl Client {
                 return Ok(Outcome::Rejected(reason));
             }
             // The restarted task would not know the requested delay.
-            let delay = if is_last {
-                requested.unwrap_or_default()
-            } else {
-                delay
-            };
+            let delay = if is_last { requested.unwrap_or_default() } else { delay };
             task.set_progress(format!("waiting {delay:.1?} to retry: {reason}"));
             task.extend_call(delay + CALL_MARGIN);
             clock.sleep(delay).await;
@@ -148,9 +138,7 @@ impl Client {
 
     async fn attempt(&mut self, task: &TaskContext, target: &Target, body: &Bytes) -> Attempt {
         let mut result = self.exchange(task, target, body).await;
-        if result
-            .as_ref()
-            .is_ok_and(|it| it.status == StatusCode::UNAUTHORIZED)
+        if result.as_ref().is_ok_and(|it| it.status == StatusCode::UNAUTHORIZED)
             && self.login.forget_token()
         {
             result = self.exchange(task, target, body).await;
@@ -176,11 +164,7 @@ impl Client {
             Meaning::Accepted => String::new(),
             _ => describe(&self.server, &response),
         };
-        Attempt {
-            meaning,
-            reason,
-            requested,
-        }
+        Attempt { meaning, reason, requested }
     }
 
     async fn exchange(
@@ -196,14 +180,10 @@ impl Client {
             .request(target.method.clone(), target.url.clone())
             .headers(target.headers.clone());
         if target.method != Method::DELETE {
-            request = request
-                .header(reqwest::header::CONTENT_LENGTH, body.len())
-                .body(body.clone());
+            request =
+                request.header(reqwest::header::CONTENT_LENGTH, body.len()).body(body.clone());
         }
-        let request = self
-            .login
-            .apply(request, &self.http, task.clock().monotonic())
-            .await?;
+        let request = self.login.apply(request, &self.http, task.clock().monotonic()).await?;
         transport::exchange(request, &self.server, MAX_RESPONSE_BYTES).await
     }
 }
@@ -213,11 +193,9 @@ fn tls(
     urls: &[String],
     access: &Access,
 ) -> Result<Option<TlsOptions>, ConfigError> {
-    let [trust_store, key_store] = [
-        &config.https_ssl_truststore_location,
-        &config.https_ssl_keystore_location,
-    ]
-    .map(|path| Some(path.as_str()).filter(|path| !path.is_empty()));
+    let [trust_store, key_store] =
+        [&config.https_ssl_truststore_location, &config.https_ssl_keystore_location]
+            .map(|path| Some(path.as_str()).filter(|path| !path.is_empty()));
     if config.http_ssl_trust_all_certs {
         if trust_store.or(key_store).is_some() {
             let reason = "cannot be combined with a trust store or a key store";
@@ -249,11 +227,5 @@ fn proxy(config: &HttpConfig, access: &Access) -> Result<Proxy, ConfigError> {
 }
 
 fn unusable(error: reqwest::Error) -> ConfigError {
-    ConfigError::new(
-        "",
-        format!(
-            "failed to create the HTTP client: {}",
-            ConnectError::from(error)
-        ),
-    )
+    ConfigError::new("", format!("failed to create the HTTP client: {}", ConnectError::from(error)))
 }

@@ -37,24 +37,9 @@ impl Login {
     pub(crate) fn new(config: &HttpConfig, access: &Access) -> Result<Self, ConfigError> {
         let header = config.http_headers_authorization.expose();
         for (kind, name, key, value) in [
-            (
-                AuthType::Basic,
-                "BASIC",
-                "connection.user",
-                &*config.connection_user,
-            ),
-            (
-                AuthType::Static,
-                "STATIC",
-                "http.headers.authorization",
-                header,
-            ),
-            (
-                AuthType::Oauth2,
-                "OAUTH2",
-                "oauth2.client.id",
-                &config.oauth2_client_id,
-            ),
+            (AuthType::Basic, "BASIC", "connection.user", &*config.connection_user),
+            (AuthType::Static, "STATIC", "http.headers.authorization", header),
+            (AuthType::Oauth2, "OAUTH2", "oauth2.client.id", &config.oauth2_client_id),
         ] {
             if (config.auth_type == kind) == value.is_empty() {
                 return Err(ConfigError::new(
@@ -63,18 +48,13 @@ impl Login {
                 ));
             }
         }
-        let invalid = |_| {
-            ConfigError::new(
-                "http.headers.authorization",
-                "expected no control characters",
-            )
-        };
+        let invalid =
+            |_| ConfigError::new("http.headers.authorization", "expected no control characters");
         Ok(match config.auth_type {
             AuthType::None => Self::None,
-            AuthType::Basic => Self::Basic(
-                config.connection_user.clone(),
-                config.connection_password.clone(),
-            ),
+            AuthType::Basic => {
+                Self::Basic(config.connection_user.clone(), config.connection_password.clone())
+            }
             AuthType::Static => Self::Static(header.parse().map_err(invalid)?),
             AuthType::Oauth2 => Self::OAuth(OAuth::new(config, access)?.into()),
         })
@@ -112,17 +92,11 @@ impl OAuth {
             form += &format!("&scope={}", segment(&config.oauth2_client_scope));
         }
         if !uses_header {
-            form += &format!(
-                "&client_id={}&client_secret={}",
-                segment(id),
-                segment(secret.expose())
-            );
+            form +=
+                &format!("&client_id={}&client_secret={}", segment(id), segment(secret.expose()));
         }
         let plain = [id.as_str(), secret.expose()];
-        let mut basic = vec![
-            plain.map(|text| segment(text).to_string()),
-            plain.map(str::to_owned),
-        ];
+        let mut basic = vec![plain.map(|text| segment(text).to_string()), plain.map(str::to_owned)];
         basic.dedup();
         basic.retain(|_| uses_header);
         Ok(Self {

@@ -57,10 +57,7 @@ impl Sink for HttpSink {
             let sink = Self::new(config, task)?;
             // Not in `validate`, so that a stored connector keeps running until it meets a tombstone.
             if sink.on_null == OnNull::Delete && !sink.targets.has_key {
-                return Err(ConfigError::new(
-                    "behavior.on.null.values",
-                    DELETE_NEEDS_KEY,
-                ));
+                return Err(ConfigError::new("behavior.on.null.values", DELETE_NEEDS_KEY));
             }
             sink.client.check().await
         };
@@ -86,20 +83,13 @@ impl Sink for HttpSink {
         }
         self.report_failure()?;
         let sent = std::mem::take(&mut self.sent);
-        Ok(if self.failure.is_some() {
-            sent
-        } else {
-            offsets
-        })
+        Ok(if self.failure.is_some() { sent } else { offsets })
     }
 
     async fn revoked(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.sent
-            .retain(|partition, _| !partitions.contains(partition));
+        self.sent.retain(|partition, _| !partitions.contains(partition));
         if let Some(batch) = &mut self.batch {
-            batch
-                .records
-                .retain(|(record, _)| !partitions.contains(&record.original().partition));
+            batch.records.retain(|(record, _)| !partitions.contains(&record.original().partition));
         }
         self.report_failure()
     }
@@ -126,18 +116,14 @@ impl HttpSink {
     }
 
     fn report_failure(&self) -> Result<()> {
-        self.failure
-            .clone()
-            .filter(|_| self.sent.is_empty())
-            .map_or(Ok(()), Err)
+        self.failure.clone().filter(|_| self.sent.is_empty()).map_or(Ok(()), Err)
     }
 
     async fn add(&mut self, record: &SinkRecord) -> Result<()> {
         let encoded = match record.value.value.is_null().then_some(self.on_null) {
-            None | Some(OnNull::Delete) => self
-                .targets
-                .of(record)
-                .and_then(|target| Ok((target, self.body.encode(record)?))),
+            None | Some(OnNull::Delete) => {
+                self.targets.of(record).and_then(|target| Ok((target, self.body.encode(record)?)))
+            }
             Some(OnNull::Fail) => {
                 Err("it has no value; set behavior.on.null.values to ignore or delete".to_owned())
             }
@@ -159,11 +145,7 @@ impl HttpSink {
             Ok(encoded) => encoded,
             Err(reason) => return self.reject(record, &reason),
         };
-        let batch = self.batch.get_or_insert(Batch {
-            target,
-            records: Vec::new(),
-            bytes: 0,
-        });
+        let batch = self.batch.get_or_insert(Batch { target, records: Vec::new(), bytes: 0 });
         batch.bytes += value.len() + self.body.separator.len() + record.size_bytes();
         batch.bytes += record.original().value.as_ref().map_or(0, Bytes::len);
         batch.records.push((record.clone(), value));
@@ -183,15 +165,10 @@ impl HttpSink {
         };
         let mut parts = vec![&batch.records[..]];
         while let Some(part) = parts.pop() {
-            let body = self
-                .body
-                .join(&part.iter().map(|(_, value)| &value[..]).collect::<Vec<_>>());
+            let body =
+                self.body.join(&part.iter().map(|(_, value)| &value[..]).collect::<Vec<_>>());
             let outcome =
-                Box::pin(
-                    self.client
-                        .send(&self.task, &batch.target, body, part.len() > 1),
-                )
-                .await?;
+                Box::pin(self.client.send(&self.task, &batch.target, body, part.len() > 1)).await?;
             match (outcome, part) {
                 (Outcome::Accepted, _) => {}
                 (Outcome::Rejected(reason), [(record, _)]) => self.reject(record, &reason)?,
@@ -220,11 +197,7 @@ impl HttpSink {
                  such records"
             )));
         }
-        self.skip(
-            record,
-            "records rejected",
-            (self.on_error == OnError::Log).then_some(reason),
-        );
+        self.skip(record, "records rejected", (self.on_error == OnError::Log).then_some(reason));
         Ok(())
     }
 

@@ -19,22 +19,12 @@ impl StatusCodes {
         let code = |text: &str| text.trim().parse::<StatusCode>().ok().map(u16::from);
         let range = |item: &str| {
             let (first, last) = item.trim().split_once('-').unwrap_or((item, item));
-            Some(
-                code(first)?..=if last.is_empty() {
-                    u16::MAX
-                } else {
-                    code(last)?
-                },
-            )
-            .filter(|range| !range.is_empty())
+            Some(code(first)?..=if last.is_empty() { u16::MAX } else { code(last)? })
+                .filter(|range| !range.is_empty())
         };
         let ranges: Option<_> = text.split_terminator(',').map(range).collect();
         ranges.map(Self).ok_or_else(|| {
-            ConfigError::invalid(
-                key,
-                text,
-                "expected codes and ranges such as 408,420-429,500-",
-            )
+            ConfigError::invalid(key, text, "expected codes and ranges such as 408,420-429,500-")
         })
     }
 
@@ -80,13 +70,11 @@ impl Statuses {
         match status.as_u16() {
             _ if status.is_success() || self.accepted.contains(status) => Meaning::Accepted,
             429 | 503 if has_retry_after => Meaning::Failed { is_retried: true },
-            code if self.rejected.contains(status) => Meaning::Rejected {
-                is_retried: is_retried || code == 413 && has_retry_after,
-            },
+            code if self.rejected.contains(status) => {
+                Meaning::Rejected { is_retried: is_retried || code == 413 && has_retry_after }
+            }
             302 | 303 if !is_retried => Meaning::Ambiguous,
-            _ => Meaning::Failed {
-                is_retried: is_retried || has_retry_after,
-            },
+            _ => Meaning::Failed { is_retried: is_retried || has_retry_after },
         }
     }
 }

@@ -60,10 +60,7 @@ pub(crate) struct TargetTemplate {
 
 impl TargetTemplate {
     pub(crate) fn new(config: &HttpConfig, access: &Access) -> Result<Self, ConfigError> {
-        let (url, batch_key) = (
-            config.http_api_url.clone(),
-            config.batch_key_pattern.clone(),
-        );
+        let (url, batch_key) = (config.http_api_url.clone(), config.batch_key_pattern.clone());
         for (key, template) in [(URL, &url), ("batch.key.pattern", &batch_key)] {
             render(template, |_| Ok(String::new()))
                 .map_err(|reason| ConfigError::new(key, reason))?;
@@ -76,10 +73,7 @@ impl TargetTemplate {
             ",",
         )?);
         if !headers.iter().any(|(name, _)| name == CONTENT_TYPE) {
-            let kind = match (
-                &*config.http_headers_content_type,
-                config.request_body_format,
-            ) {
+            let kind = match (&*config.http_headers_content_type, config.request_body_format) {
                 ("", BodyFormat::Json) => "application/json",
                 ("", BodyFormat::String) => "text/plain; charset=UTF-8",
                 (kind, _) => kind,
@@ -111,14 +105,8 @@ impl TargetTemplate {
     /// Lets a header in the path's last segment or in the query stand for the key, as it did before 0.1.2.
     pub(crate) fn accept_header_as_key(&mut self) {
         let end = |header: &str| {
-            let value = |name: &str| {
-                Ok(if name.starts_with("header:") {
-                    header
-                } else {
-                    "0"
-                }
-                .to_owned())
-            };
+            let value =
+                |name: &str| Ok(if name.starts_with("header:") { header } else { "0" }.to_owned());
             let url = Url::parse(&render(&self.url, value).ok()?).ok()?;
             let last = url.path().trim_end_matches('/').rsplit('/').next()?;
             Some([last, url.query().unwrap_or_default()].concat())
@@ -133,14 +121,12 @@ impl TargetTemplate {
         }
         let url = render(&self.url, |name| match &*lookup(record, name)? {
             // These would address the collection or its parent, even when encoded.
-            "" | "." | ".." => Err(format!(
-                "${{{name}}} is empty, . or .., which a URL cannot have"
-            )),
+            "" | "." | ".." => {
+                Err(format!("${{{name}}} is empty, . or .., which a URL cannot have"))
+            }
             text => Ok(segment(text).to_string()),
         })?;
-        let url = Url::parse(&url)
-            .ok()
-            .filter(|url| url.origin() == self.base.origin());
+        let url = Url::parse(&url).ok().filter(|url| url.origin() == self.base.origin());
         let mut headers = HeaderMap::new();
         for (header, template) in &self.headers {
             let value = HeaderValue::try_from(render(template, |name| lookup(record, name))?);
@@ -150,11 +136,7 @@ impl TargetTemplate {
             );
         }
         Ok(Target {
-            method: if record.value.value.is_null() {
-                Method::DELETE
-            } else {
-                self.method.clone()
-            },
+            method: if record.value.value.is_null() { Method::DELETE } else { self.method.clone() },
             url: url.ok_or("its URL is not at the configured host")?,
             headers,
             batch_key: render(&self.batch_key, |name| lookup(record, name))?,
@@ -167,31 +149,22 @@ fn parse_headers(
     text: &str,
     separator: &str,
 ) -> Result<Vec<(HeaderName, String)>, ConfigError> {
-    let entries = text
-        .split(separator)
-        .filter(|entry| !entry.trim().is_empty());
+    let entries = text.split(separator).filter(|entry| !entry.trim().is_empty());
     if entries.clone().count() > MAX_HEADERS {
-        return Err(ConfigError::new(
-            key,
-            format!("expected at most {MAX_HEADERS} entries"),
-        ));
+        return Err(ConfigError::new(key, format!("expected at most {MAX_HEADERS} entries")));
     }
     entries.map(|entry| parse_header(key, entry)).collect()
 }
 
 fn parse_header(key: &str, entry: &str) -> Result<(HeaderName, String), ConfigError> {
-    let parts = entry
-        .split_once(':')
-        .filter(|(_, value)| HeaderValue::try_from(value.trim()).is_ok());
+    let parts =
+        entry.split_once(':').filter(|(_, value)| HeaderValue::try_from(value.trim()).is_ok());
     let parts = parts
         .and_then(|(name, value)| Some((name.trim().parse::<HeaderName>().ok()?, value.trim())));
     let (name, value) = parts
         .ok_or_else(|| ConfigError::new(key, "expected NAME:VALUE without control characters"))?;
     if RESERVED_HEADERS.contains(&name.as_str()) {
-        return Err(ConfigError::new(
-            key,
-            format!("the header {name} cannot be set"),
-        ));
+        return Err(ConfigError::new(key, format!("the header {name} cannot be set")));
     }
     render(value, |_| Ok(String::new())).map_err(|reason| ConfigError::new(key, reason))?;
     Ok((name, value.to_owned()))
@@ -206,17 +179,13 @@ fn render(
     while text.len() <= MAX_TEXT_BYTES
         && let Some((before, rest)) = template.split_once("${")
     {
-        let (name, after) = rest
-            .split_once('}')
-            .ok_or("a placeholder has no closing brace")?;
+        let (name, after) = rest.split_once('}').ok_or("a placeholder has no closing brace")?;
         text.extend([before, &value(name)?]);
         template = after;
     }
     match text.len() + template.len() {
         ..=MAX_TEXT_BYTES => Ok(text + template),
-        _ => Err(format!(
-            "a URL or header may have at most {MAX_TEXT_BYTES} bytes"
-        )),
+        _ => Err(format!("a URL or header may have at most {MAX_TEXT_BYTES} bytes")),
     }
 }
 

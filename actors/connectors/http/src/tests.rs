@@ -17,23 +17,13 @@ use crate::target::TargetTemplate;
 
 /// `settings` are `KEY=VALUE`, separated by spaces. `HERE` stands for `address`, which the worker allows.
 fn task(settings: &str, address: &str) -> TaskContext {
-    let url = if settings.contains("http.url") {
-        ""
-    } else {
-        "http.api.url=http://HERE/"
-    };
+    let url = if settings.contains("http.url") { "" } else { "http.api.url=http://HERE/" };
     let settings = format!("{url} retry.backoff.ms=0 {settings}").replace("HERE", address);
     let settings = settings.replace("PORT", address.rsplit(':').next().unwrap());
     let pairs = settings.split(' ').filter_map(|pair| pair.split_once('='));
-    let properties: Properties = pairs
-        .map(|(key, value)| (key.into(), value.into()))
-        .collect();
-    let access = Access::default()
-        .with_http_hosts(&[address.to_owned()])
-        .unwrap();
-    TaskContext::new("c", 0, 1)
-        .with_properties(properties)
-        .with_access(access.into())
+    let properties: Properties = pairs.map(|(key, value)| (key.into(), value.into())).collect();
+    let access = Access::default().with_http_hosts(&[address.to_owned()]).unwrap();
+    TaskContext::new("c", 0, 1).with_properties(properties).with_access(access.into())
 }
 
 #[derive(Debug, Default)]
@@ -48,20 +38,14 @@ struct Run {
 /// Sends `values` with the key `a/b`. A response is `STATUS[\r\nHEADER][|BODY]`; those after the script are 200.
 async fn run(settings: &str, values: serde_json::Value, script: &[&str]) -> Run {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (task, mut run) = (
-        task(settings, &listener.local_addr().unwrap().to_string()),
-        Run::default(),
-    );
+    let (task, mut run) =
+        (task(settings, &listener.local_addr().unwrap().to_string()), Run::default());
     let serving = async {
         for response in script.iter().chain(std::iter::repeat(&"200")) {
-            let (mut stream, mut head) = (
-                BufReader::new(listener.accept().await.unwrap().0),
-                String::new(),
-            );
+            let (mut stream, mut head) =
+                (BufReader::new(listener.accept().await.unwrap().0), String::new());
             while stream.read_line(&mut head).await.unwrap() > 2 {}
-            let length = head
-                .lines()
-                .find_map(|line| line.strip_prefix("content-length: "));
+            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
             let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
             stream.read_exact(&mut body).await.unwrap();
             run.heads.push(head);
@@ -74,17 +58,9 @@ async fn run(settings: &str, values: serde_json::Value, script: &[&str]) -> Run 
     let sending = async {
         let mut sink = HttpSink::open(config::parse(task.properties()).unwrap(), &task).await?;
         let record = |(offset, value)| {
-            SinkRecord::new(
-                Record::to("t")
-                    .key("a/b")
-                    .value(Data::from(value))
-                    .offset(offset),
-            )
+            SinkRecord::new(Record::to("t").key("a/b").value(Data::from(value)).offset(offset))
         };
-        let records: Vec<_> = (0..)
-            .zip(values.as_array().unwrap().clone())
-            .map(record)
-            .collect();
+        let records: Vec<_> = (0..).zip(values.as_array().unwrap().clone()).map(record).collect();
         sink.put(&records).await?;
         let delivered = Offsets::from([(TopicPartition::new("t", 0), records.len() as i64)]);
         run.committed = sink.flush(delivered.clone()).await?.into_values().sum();
@@ -96,8 +72,7 @@ async fn run(settings: &str, values: serde_json::Value, script: &[&str]) -> Run 
         result = Box::pin(sending) => result,
     };
     run.is_fatal = result.as_ref().is_err_and(|error| error.is_fatal());
-    run.error
-        .extend(result.err().map(|error| error.to_string()));
+    run.error.extend(result.err().map(|error| error.to_string()));
     run
 }
 
@@ -105,30 +80,15 @@ async fn run(settings: &str, values: serde_json::Value, script: &[&str]) -> Run 
 async fn each_format_has_its_bodies() {
     let cases: &[(&str, &[&str])] = &[
         ("", &["a", "[1]", "2"]),
-        (
-            "request.body.format=json batch.max.size=2",
-            &["[\"a\",[1]]", "[2]"],
-        ),
-        (
-            "request.body.format=JSON batch.json.as.array=false",
-            &["\"a\"", "[1]", "2"],
-        ),
-        (
-            "batch.max.size=9 batch.prefix=< batch.separator=\n batch.suffix=>",
-            &["<a\n[1]\n2>"],
-        ),
+        ("request.body.format=json batch.max.size=2", &["[\"a\",[1]]", "[2]"]),
+        ("request.body.format=JSON batch.json.as.array=false", &["\"a\"", "[1]", "2"]),
+        ("batch.max.size=9 batch.prefix=< batch.separator=\n batch.suffix=>", &["<a\n[1]\n2>"]),
         ("http.url=http://HERE batch.max.size=9", &["a", "[1]", "2"]),
-        (
-            "http.url=http://HERE batching.enabled=true",
-            &["a\n[1]\n2\n"],
-        ),
+        ("http.url=http://HERE batching.enabled=true", &["a\n[1]\n2\n"]),
     ];
     for (settings, bodies) in cases {
         let run = run(settings, json!(["a", [1], 2]), &[]).await;
-        assert!(
-            run.bodies == *bodies && run.committed == 3,
-            "{settings}: {run:?}"
-        );
+        assert!(run.bodies == *bodies && run.committed == 3, "{settings}: {run:?}");
     }
 }
 
@@ -137,44 +97,24 @@ async fn a_tombstone_deletes_its_key_in_order() {
     let settings = "http.api.url=http://HERE/${topic}/${key} request.method=put batch.max.size=9 \
         behavior.on.null.values=delete";
     let run = run(settings, json!([1, 2, null, 3]), &["200", "404"]).await;
-    let lines = run
-        .heads
-        .iter()
-        .map(|head| head.split(" HTTP").next().unwrap());
-    assert_eq!(
-        Vec::from_iter(lines),
-        ["PUT /t/a%2Fb", "DELETE /t/a%2Fb", "PUT /t/a%2Fb"]
-    );
-    assert!(
-        run.bodies == ["1,2", "", "3"] && run.committed == 4,
-        "{run:?}"
-    );
+    let lines = run.heads.iter().map(|head| head.split(" HTTP").next().unwrap());
+    assert_eq!(Vec::from_iter(lines), ["PUT /t/a%2Fb", "DELETE /t/a%2Fb", "PUT /t/a%2Fb"]);
+    assert!(run.bodies == ["1,2", "", "3"] && run.committed == 4, "{run:?}");
 }
 
 #[tokio::test]
 async fn a_rejected_record_is_isolated_and_stops_the_sink_unless_it_is_tolerated() {
     let script = ["400", "400", "200", "422|no\x1b"];
     let stopped = run("batch.max.size=4", json!([0, 1, 2, 3]), &script).await;
-    assert_eq!(
-        (stopped.bodies.join(" "), stopped.committed),
-        ("0,1,2,3 0,1 0 1".into(), 1)
-    );
+    assert_eq!((stopped.bodies.join(" "), stopped.committed), ("0,1,2,3 0,1 0 1".into(), 1));
     assert!(
         stopped.error.contains("offset 1 of t-0") && stopped.error.contains(": no."),
         "{stopped:?}"
     );
-    let skipped = run(
-        "batch.max.size=4 behavior.on.error=log",
-        json!([0, 1, 2, 3]),
-        &script,
-    )
-    .await;
+    let skipped = run("batch.max.size=4 behavior.on.error=log", json!([0, 1, 2, 3]), &script).await;
     assert_eq!((&*skipped.bodies[4], skipped.committed), ("2,3", 4));
     let settings = "reject.on.status.codes=500 max.retries=1 errors.tolerance=all";
-    assert_eq!(
-        run(settings, json!([0, 1]), &["500", "500"]).await.bodies,
-        ["0", "0", "1"]
-    );
+    assert_eq!(run(settings, json!([0, 1]), &["500", "500"]).await.bodies, ["0", "0", "1"]);
 }
 
 #[tokio::test]
@@ -198,13 +138,7 @@ async fn a_failure_of_the_server_drops_no_record_and_commits_the_accepted_ones()
 
 #[tokio::test]
 async fn a_tombstone_is_rejected_unless_the_server_receives_its_key_in_the_url() {
-    for path in [
-        "orders",
-        "${topic}",
-        "orders#${key}",
-        "${key}/..",
-        "orders headers=id:${key}",
-    ] {
+    for path in ["orders", "${topic}", "orders#${key}", "${key}/..", "orders headers=id:${key}"] {
         let settings = format!("behavior.on.null.values=delete http.api.url=http://HERE/{path}");
         let run = run(&settings, json!([1, null]), &[]).await;
         assert!(
@@ -215,11 +149,7 @@ async fn a_tombstone_is_rejected_unless_the_server_receives_its_key_in_the_url()
         let errors = HttpSink::check(config::parse(task.properties()).unwrap(), &task).await;
         assert!(errors[0].message.contains("needs ${key}"), "{errors:?}");
     }
-    assert!(
-        template("http.api.url=http://HERE/orders?id=${key}")
-            .unwrap()
-            .has_key
-    );
+    assert!(template("http.api.url=http://HERE/orders?id=${key}").unwrap().has_key);
 }
 
 #[tokio::test]
@@ -258,13 +188,9 @@ async fn a_request_that_the_server_may_have_stored_is_not_repeated() {
 #[tokio::test]
 async fn retry_after_keeps_a_rejected_record_only_if_the_server_is_overloaded() {
     let settings = "errors.tolerance=all max.retries=1 reject.on.status.codes=400-";
-    for (status, bodies) in [
-        (422, "0 1"),
-        (409, "0 0 1"),
-        (413, "0 0 1"),
-        (429, "0 0"),
-        (503, "0 0"),
-    ] {
+    for (status, bodies) in
+        [(422, "0 1"), (409, "0 0 1"), (413, "0 0 1"), (429, "0 0"), (503, "0 0")]
+    {
         let response = format!("{status}\r\nretry-after: 0");
         let run = run(settings, json!([0, 1]), &[&response, &response]).await;
         assert_eq!(run.bodies.join(" "), bodies, "{status}");
@@ -281,10 +207,7 @@ async fn the_oauth_login_is_form_encoded_unless_the_server_accepts_only_the_plai
     let [encoded, plain, bearer] = ["Basic YTpiJTJC", "Basic YTpiKw==", "Bearer t"];
     let cases: [(&[&str], &[&str]); 2] = [
         (&[token, "200", token], &[encoded, bearer, encoded, bearer]),
-        (
-            &["401", token, "200", token],
-            &[encoded, plain, bearer, plain, bearer],
-        ),
+        (&["401", token, "200", token], &[encoded, plain, bearer, plain, bearer]),
     ];
     for (script, expected) in cases {
         let run = run(settings, json!([0, 1]), script).await;
@@ -309,13 +232,8 @@ async fn retry_after_delays_a_retry_and_also_a_restart() {
         ("-1", None),
         ("Thu, 01 Jan 1970 00:00:01 GMT", Some(0)),
     ] {
-        let headers = [(reqwest::header::RETRY_AFTER, text.parse().unwrap())]
-            .into_iter()
-            .collect();
-        assert_eq!(
-            retry_after(&headers, 10_000),
-            seconds.map(Duration::from_secs)
-        );
+        let headers = [(reqwest::header::RETRY_AFTER, text.parse().unwrap())].into_iter().collect();
+        assert_eq!(retry_after(&headers, 10_000), seconds.map(Duration::from_secs));
     }
 }
 
@@ -326,10 +244,7 @@ async fn requests_have_their_login_and_a_rejected_token_is_replaced() {
             "auth.type=basic connection.user=a connection.password=b",
             "\nauthorization: Basic YTpi\r",
         ),
-        (
-            "http.authorization.type=static http.headers.authorization=k",
-            "\nauthorization: k\r",
-        ),
+        ("http.authorization.type=static http.headers.authorization=k", "\nauthorization: k\r"),
         (
             "http.proxy.host=127.0.0.1 http.proxy.port=PORT http.proxy.user=a",
             "proxy-authorization: Basic YTo=",
@@ -344,19 +259,11 @@ async fn requests_have_their_login_and_a_rejected_token_is_replaced() {
     }
     let settings = "auth.type=OAUTH2 oauth2.token.url=http://HERE/token oauth2.client.id=a oauth2.client.secret=b& \
         oauth2.client.auth.mode=url max.retries=0";
-    let script = [
-        r#"200|{"access_token":"old"}"#,
-        "200",
-        "401",
-        r#"200|{"access_token":"new"}"#,
-    ];
+    let script = [r#"200|{"access_token":"old"}"#, "200", "401", r#"200|{"access_token":"new"}"#];
     let run = run(settings, json!([0, 1]), &script).await;
     let form = "grant_type=client_credentials&client_id=a&client_secret=b%26";
     assert_eq!(run.bodies, [form, "0", "1", form, "1"]);
-    assert!(
-        run.heads[4].contains("Bearer new") && run.committed == 2,
-        "{run:?}"
-    );
+    assert!(run.heads[4].contains("Bearer new") && run.committed == 2, "{run:?}");
 }
 
 #[tokio::test]
@@ -366,28 +273,19 @@ async fn a_host_that_is_not_allowed_or_a_key_that_is_not_honoured_stops_the_star
         ("http.api.url=http://localhost:PORT/hunter2", hosts),
         ("http.api.url=http://HERE@localhost:PORT/", hosts),
         ("http.proxy.host=localhost http.proxy.port=PORT", hosts),
-        (
-            "auth.type=oauth2 oauth2.client.id=a oauth2.token.url=http://localhost:PORT",
-            hosts,
-        ),
+        ("auth.type=oauth2 oauth2.client.id=a oauth2.token.url=http://localhost:PORT", hosts),
         ("http.api.url=http://${key}/", "only after the host"),
         ("http.api.url=http://HERE${key}", "only after the host"),
         ("headers=Host:hunter2", "cannot be set"),
         ("connection.user=a", "auth.type=BASIC"),
         ("https.ssl.truststore.location=a", "must start with https:"),
         ("https.ssl.enabled.protocols=TLSv1.3", "does not implement"),
-        (
-            "https.ssl.truststore.location=a http.ssl.trust.all.certs=true",
-            "cannot be combined",
-        ),
+        ("https.ssl.truststore.location=a http.ssl.trust.all.certs=true", "cannot be combined"),
         ("regex.patterns=^", "does not implement"),
         ("retry.on.status.codes=5xx", "codes and ranges"),
     ] {
         let error = run(settings, json!([]), &[]).await.error;
-        assert!(
-            error.contains(expected) && !error.contains("hunter2"),
-            "{settings}: {error}"
-        );
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{settings}: {error}");
     }
 }
 

@@ -17,10 +17,7 @@ pub fn segment(text: &str) -> PercentEncode<'_> {
 
 /// A server's text as one line of limited length.
 pub fn printable(text: &str) -> String {
-    text.chars()
-        .map(|it| if it.is_control() { ' ' } else { it })
-        .take(MAX_QUOTED_CHARS)
-        .collect()
+    text.chars().map(|it| if it.is_control() { ' ' } else { it }).take(MAX_QUOTED_CHARS).collect()
 }
 
 /// The values of Kafka's `ssl.*` keys below a connector's prefix.
@@ -48,18 +45,12 @@ impl TlsKeys<'_> {
         urls: &[String],
         access: &Access,
     ) -> Result<Option<TlsOptions>, ConfigError> {
-        let [trust_key, store_key, algorithm] = [
-            "truststore.location",
-            "keystore.location",
-            "endpoint.identification.algorithm",
-        ]
-        .map(|name| format!("{}{name}", self.prefix));
+        let [trust_key, store_key, algorithm] =
+            ["truststore.location", "keystore.location", "endpoint.identification.algorithm"]
+                .map(|name| format!("{}{name}", self.prefix));
         let plain = urls.iter().filter(|url| url.starts_with("http:")).count();
-        if let Some(key) = self
-            .trust_store
-            .0
-            .and(Some(&trust_key))
-            .or(self.key_store.0.and(Some(&store_key)))
+        if let Some(key) =
+            self.trust_store.0.and(Some(&trust_key)).or(self.key_store.0.and(Some(&store_key)))
             && plain > 0
         {
             return Err(ConfigError::new(
@@ -93,11 +84,7 @@ impl TlsKeys<'_> {
 
 /// Whether one of Kafka's other `ssl.*` keys has a value that restricts nothing, such as its default.
 pub fn is_neutral_tls_setting(key: &str, value: &str) -> bool {
-    let is_any = |values: &[&str]| {
-        values
-            .iter()
-            .any(|it| it.eq_ignore_ascii_case(value.trim()))
-    };
+    let is_any = |values: &[&str]| values.iter().any(|it| it.eq_ignore_ascii_case(value.trim()));
     match key.split_once(".ssl.").map(|(_, name)| name) {
         Some("protocol") => is_any(&["TLS", "TLSv1.2", "TLSv1.3"]),
         Some("enabled.protocols") => value.contains("TLSv1.2"),
@@ -112,9 +99,7 @@ pub fn is_neutral_tls_setting(key: &str, value: &str) -> bool {
 /// # Errors
 /// The server must be verified, and there is no trust store.
 pub fn client(tls: Option<TlsOptions>) -> Result<ClientBuilder, ConfigError> {
-    let builder = reqwest::Client::builder()
-        .no_proxy()
-        .redirect(redirect::Policy::none());
+    let builder = reqwest::Client::builder().no_proxy().redirect(redirect::Policy::none());
     Ok(match tls {
         Some(tls) => builder.tls_backend_preconfigured(tls.client_config()?),
         // The default would load the system's trust store, and fail if there is none.

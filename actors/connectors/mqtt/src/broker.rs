@@ -91,31 +91,19 @@ impl Server {
         }
         let address = address.trim_end_matches('/');
         let (host, port) = match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
-            Some((host, port)) => (
-                host,
-                port.parse().ok().filter(|port| *port > 0).ok_or(FORM)?,
-            ),
+            Some((host, port)) => (host, port.parse().ok().filter(|port| *port > 0).ok_or(FORM)?),
             None => (address, default_port),
         };
-        let host = match host
-            .strip_prefix('[')
-            .and_then(|rest| rest.strip_suffix(']'))
-        {
+        let host = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             Some(ip) if ip.parse::<std::net::Ipv6Addr>().is_ok() => ip,
             _ if !host.is_empty()
-                && host
-                    .chars()
-                    .all(|it| it.is_ascii_alphanumeric() || ".-_".contains(it)) =>
+                && host.chars().all(|it| it.is_ascii_alphanumeric() || ".-_".contains(it)) =>
             {
                 host
             }
             _ => return Err(FORM),
         };
-        Ok(Self {
-            host: host.to_owned(),
-            port,
-            uses_tls,
-        })
+        Ok(Self { host: host.to_owned(), port, uses_tls })
     }
 }
 
@@ -158,9 +146,8 @@ impl BrokerConfig {
             ("mqtt.password", password),
             ("mqtt.client.id", client_id),
         ];
-        if let Some((key, _)) = strings
-            .iter()
-            .find(|(_, text)| text.len() > MAX_STRING_BYTES || text.contains('\0'))
+        if let Some((key, _)) =
+            strings.iter().find(|(_, text)| text.len() > MAX_STRING_BYTES || text.contains('\0'))
         {
             return Err(ConfigError::new(
                 *key,
@@ -173,18 +160,12 @@ impl BrokerConfig {
     pub(crate) fn servers(&self) -> Result<Vec<Server>, ConfigError> {
         // The value is not quoted, because it may contain a password.
         let invalid = |reason: &str| {
-            ConfigError::new(
-                SERVER_URI,
-                format!("Invalid value for {SERVER_URI}: {reason}"),
-            )
+            ConfigError::new(SERVER_URI, format!("Invalid value for {SERVER_URI}: {reason}"))
         };
         if !(1..=MAX_SERVERS).contains(&self.mqtt_server_uri.len()) {
             return Err(invalid(&format!("expected 1 to {MAX_SERVERS} addresses")));
         }
-        self.mqtt_server_uri
-            .iter()
-            .map(|uri| Server::parse(uri).map_err(invalid))
-            .collect()
+        self.mqtt_server_uri.iter().map(|uri| Server::parse(uri).map_err(invalid)).collect()
     }
 
     pub(crate) fn tls(&self, access: &Access) -> Result<TlsOptions, ConfigError> {
@@ -199,10 +180,8 @@ impl BrokerConfig {
             )?;
         }
         if !self.mqtt_ssl_key_store_path.is_empty() {
-            let (password, key_password) = (
-                given(&self.mqtt_ssl_key_store_password),
-                given(&self.mqtt_ssl_key_password),
-            );
+            let (password, key_password) =
+                (given(&self.mqtt_ssl_key_store_password), given(&self.mqtt_ssl_key_password));
             options = options.key_store(
                 access,
                 KEY_STORE,
@@ -228,7 +207,5 @@ impl BrokerConfig {
 }
 
 fn given(password: &Option<Password>) -> Option<&Password> {
-    password
-        .as_ref()
-        .filter(|password| !password.expose().is_empty())
+    password.as_ref().filter(|password| !password.expose().is_empty())
 }

@@ -25,10 +25,7 @@ pub(crate) async fn run(
     source: Option<&MqttConfig>,
     task: &TaskContext,
 ) -> Result<Limits, ConfigError> {
-    let (start, addresses) = (
-        task.clock().monotonic(),
-        broker.mqtt_server_uri.len().max(1) as u32,
-    );
+    let (start, addresses) = (task.clock().monotonic(), broker.mqtt_server_uri.len().max(1) as u32);
     let probe = Login {
         client_id: format!("{}-check", own.client_id),
         timeout: LOGIN_TIMEOUT / addresses,
@@ -43,9 +40,9 @@ pub(crate) async fn run(
     // A clean login would discard the source's session, and so may one with another version than the session's.
     let resuming = Login {
         is_clean: false,
-        version: own.version.or(source
-            .filter(|_| task.has_legacy_defaults())
-            .and(Some(Version::V3))),
+        version: own
+            .version
+            .or(source.filter(|_| task.has_legacy_defaults()).and(Some(Version::V3))),
         ..own.clone()
     };
     let mut connection = Connection::open(broker, &resuming, task).await?;

@@ -103,9 +103,7 @@ impl MqttConfig {
         }
         let topic = &self.kafka_topic;
         if !(1..=249).contains(&topic.len())
-            || !topic
-                .chars()
-                .all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+            || !topic.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
         {
             let reason = "expected one topic name of at most 249 letters, digits, dots, underscores and hyphens";
             return Err(ConfigError::invalid("kafka.topic", topic, reason));

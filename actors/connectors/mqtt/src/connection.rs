@@ -88,16 +88,10 @@ impl Connection {
         let mut errors = Vec::new();
         for server in config.servers()? {
             task.extend_call(login.timeout + CALL_MARGIN);
-            let attempt = timeout(
-                login.timeout,
-                Box::pin(Self::log_in(config, login, &server, task)),
-            )
-            .await;
+            let attempt =
+                timeout(login.timeout, Box::pin(Self::log_in(config, login, &server, task))).await;
             let late = || {
-                unreachable(
-                    &server,
-                    format!("no response within {} s", login.timeout.as_secs()),
-                )
+                unreachable(&server, format!("no response within {} s", login.timeout.as_secs()))
             };
             match attempt.unwrap_or_else(|_| Err(late())) {
                 Ok(connection) => return Ok(connection),
@@ -133,10 +127,7 @@ impl Connection {
             }
         };
         let (key, reason) = match code {
-            1 | 0x84 => (
-                "mqtt.protocol.version",
-                "it does not accept this version of MQTT",
-            ),
+            1 | 0x84 => ("mqtt.protocol.version", "it does not accept this version of MQTT"),
             2 | 0x85 => ("mqtt.client.id", "it does not accept the client id"),
             3 | 0x88 | 0x89 => (SERVER_URI, "it is unavailable"),
             4 | 5 | 0x86 | 0x87 => (
@@ -205,11 +196,7 @@ impl Connection {
         loop {
             match self.decoder.next() {
                 Ok(None) => self.read().await?,
-                Ok(Some(Frame::ConnAck {
-                    has_resumed,
-                    code,
-                    limits,
-                })) => {
+                Ok(Some(Frame::ConnAck { has_resumed, code, limits })) => {
                     self.has_resumed = has_resumed;
                     self.limits = limits;
                     if let Some(seconds @ 1..) = limits.keep_alive_seconds {
@@ -344,23 +331,14 @@ impl Connection {
 fn unreachable(server: &Server, reason: impl std::fmt::Display) -> ConfigError {
     let reason = reason.to_string();
     let (key, fix) = if reason.contains("peer certificate") {
-        (
-            TRUST_STORE,
-            "check the host in mqtt.server.uri, and mqtt.ssl.trust.store.path",
-        )
+        (TRUST_STORE, "check the host in mqtt.server.uri, and mqtt.ssl.trust.store.path")
     } else if reason.contains("alert") {
         (
             "mqtt.ssl.key.store.path",
             "if it requires a client certificate, check mqtt.ssl.key.store.path",
         )
     } else {
-        (
-            SERVER_URI,
-            "check that it is running, and the scheme and port in mqtt.server.uri",
-        )
+        (SERVER_URI, "check that it is running, and the scheme and port in mqtt.server.uri")
     };
-    ConfigError::new(
-        key,
-        format!("cannot connect to the MQTT broker at {server}: {reason}; {fix}"),
-    )
+    ConfigError::new(key, format!("cannot connect to the MQTT broker at {server}: {reason}; {fix}"))
 }

@@ -64,11 +64,7 @@ impl Flow {
     }
 
     pub(crate) fn polled(&mut self, is_full: bool) {
-        self.consecutive_full_batches = if is_full {
-            self.consecutive_full_batches + 1
-        } else {
-            0
-        };
+        self.consecutive_full_batches = if is_full { self.consecutive_full_batches + 1 } else { 0 };
         if self.consecutive_full_batches >= FULL_BATCHES_AT_LIMIT {
             self.pressure = 2 * PRESSURE_AT_LIMIT;
         }
@@ -105,10 +101,7 @@ mod tests {
     fn only_a_window_that_stays_full_is_the_limit() {
         let is_at_limit = |counts: &[usize]| {
             let mut flow = Flow::default();
-            counts
-                .repeat(30)
-                .into_iter()
-                .for_each(|count| flow.committed(count));
+            counts.repeat(30).into_iter().for_each(|count| flow.committed(count));
             flow.take_limit()
         };
         assert!(is_at_limit(&[20]) && is_at_limit(&[20, 1, 19, 1, 19]));
@@ -118,10 +111,7 @@ mod tests {
     #[test]
     fn a_gap_counts_only_if_the_broker_numbers_messages_in_sequence() {
         let skipped = |ids: &[u16]| {
-            let (mut flow, ids) = (
-                Flow::default(),
-                (65_500..=65_535).chain(ids.iter().copied()),
-            );
+            let (mut flow, ids) = (Flow::default(), (65_500..=65_535).chain(ids.iter().copied()));
             let skipped: u64 = ids.map(|id| flow.received(id, Duration::ZERO)).sum();
             (skipped, flow.should_reconnect(false, RECONNECT_DELAY))
         };

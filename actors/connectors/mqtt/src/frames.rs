@@ -68,13 +68,7 @@ pub(crate) struct Decoder {
 
 impl Decoder {
     pub(crate) fn new(version: Version, max_payload_bytes: usize) -> Self {
-        Self {
-            input: BytesMut::new(),
-            version,
-            max_payload_bytes,
-            skipping: 0,
-            awaited: None,
-        }
+        Self { input: BytesMut::new(), version, max_payload_bytes, skipping: 0, awaited: None }
     }
 
     /// Returns `None` if the next packet is not complete.
@@ -106,9 +100,7 @@ impl Decoder {
         let id_bytes = if first & 0b110 == 0 { 0 } else { 2 };
         let topic_and_id = 2 + usize::from(u16::from_be_bytes([high, low])) + id_bytes;
         let head_bytes = header_bytes + topic_and_id;
-        let rest = body_bytes
-            .checked_sub(topic_and_id)
-            .ok_or(Error::MalformedPacket)?;
+        let rest = body_bytes.checked_sub(topic_and_id).ok_or(Error::MalformedPacket)?;
         let property_bytes = match self.version {
             Version::V3 => (self.input.len() >= head_bytes).then_some(0),
             Version::V5 => {
@@ -118,9 +110,7 @@ impl Decoder {
         let Some(property_bytes) = property_bytes else {
             return Ok(None);
         };
-        let payload_bytes = rest
-            .checked_sub(property_bytes)
-            .ok_or(Error::MalformedPacket)?;
+        let payload_bytes = rest.checked_sub(property_bytes).ok_or(Error::MalformedPacket)?;
         let header = rumqttc::FixedHeader::new(first, header_bytes - 1, topic_and_id);
         let message = Publish::read(header, self.input.split_to(head_bytes).freeze())?;
         if payload_bytes > self.max_payload_bytes {

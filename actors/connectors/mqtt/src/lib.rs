@@ -18,10 +18,7 @@ use odeon_connect::Plugin;
 
 /// The plugins of this crate, to add to a worker.
 pub fn plugins() -> Vec<Plugin> {
-    vec![
-        Plugin::source::<source::MqttSource>(),
-        Plugin::sink::<sink::MqttSink>(),
-    ]
+    vec![Plugin::source::<source::MqttSource>(), Plugin::sink::<sink::MqttSink>()]
 }
 
 /// Decodes bytes from an MQTT broker, for the fuzzer.

@@ -54,12 +54,12 @@ impl Unacknowledged {
     pub(crate) fn received(&mut self, number: u64, message: &Publish) {
         match message.qos {
             QoS::AtMostOnce => {}
-            QoS::AtLeastOnce => self
-                .0
-                .push_back((number, Packet::PubAck(PubAck::new(message.pkid)))),
-            QoS::ExactlyOnce => self
-                .0
-                .push_back((number, Packet::PubRec(PubRec::new(message.pkid)))),
+            QoS::AtLeastOnce => {
+                self.0.push_back((number, Packet::PubAck(PubAck::new(message.pkid))))
+            }
+            QoS::ExactlyOnce => {
+                self.0.push_back((number, Packet::PubRec(PubRec::new(message.pkid))))
+            }
         }
     }
 
@@ -68,9 +68,7 @@ impl Unacknowledged {
         &mut self,
         positions: &[Position],
     ) -> impl Iterator<Item = Packet> + use<'_> {
-        let numbers = positions
-            .iter()
-            .filter_map(|position| position.offset["messages"].as_u64());
+        let numbers = positions.iter().filter_map(|position| position.offset["messages"].as_u64());
         let committed = numbers.max().unwrap_or(0);
         let count = self.0.partition_point(|(number, _)| *number <= committed);
         self.0.drain(..count).map(|(_, packet)| packet)
@@ -109,34 +107,14 @@ mod tests {
             (QoS::AtLeastOnce, 3),
         ];
         for (number, (qos, pkid)) in (11..).zip(messages) {
-            pending.received(
-                number,
-                &Publish {
-                    pkid,
-                    ..Publish::new("a", qos, "")
-                },
-            );
+            pending.received(number, &Publish { pkid, ..Publish::new("a", qos, "") });
         }
         let mut commit = |messages| {
-            let offset = json!(Stored {
-                messages,
-                ..Stored::default()
-            });
-            pending
-                .committed(&[Position {
-                    partition: partition("a"),
-                    offset,
-                }])
-                .collect::<Vec<_>>()
+            let offset = json!(Stored { messages, ..Stored::default() });
+            pending.committed(&[Position { partition: partition("a"), offset }]).collect::<Vec<_>>()
         };
         assert_eq!(commit(10), []);
-        assert_eq!(
-            commit(13),
-            [
-                Packet::PubAck(PubAck::new(9)),
-                Packet::PubRec(PubRec::new(2))
-            ]
-        );
+        assert_eq!(commit(13), [Packet::PubAck(PubAck::new(9)), Packet::PubRec(PubRec::new(2))]);
         assert_eq!(commit(13), []);
         assert_eq!(commit(14), [Packet::PubAck(PubAck::new(3))]);
     }

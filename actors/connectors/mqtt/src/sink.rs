@@ -101,16 +101,11 @@ impl Sink for MqttSink {
     async fn flush(&mut self, offsets: Offsets) -> Result<Offsets> {
         self.report_failure()?;
         let finished = std::mem::take(&mut self.finished);
-        Ok(if self.failure.is_some() {
-            finished
-        } else {
-            offsets
-        })
+        Ok(if self.failure.is_some() { finished } else { offsets })
     }
 
     async fn revoked(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.finished
-            .retain(|partition, _| !partitions.contains(partition));
+        self.finished.retain(|partition, _| !partitions.contains(partition));
         self.report_failure()
     }
 
@@ -133,11 +128,7 @@ impl MqttSink {
         self.config.check_limits(&connection.limits)?;
         // A broker that is restarting must not be taken for one without MQTT 5.
         self.login.version = Some(connection.version);
-        Ok(Link {
-            connection,
-            window: 1,
-            last_sent: self.task.clock().monotonic(),
-        })
+        Ok(Link { connection, window: 1, last_sent: self.task.clock().monotonic() })
     }
 
     /// Returns when every record is finished, or none has been for `max.retry.time.ms`.
@@ -155,9 +146,7 @@ impl MqttSink {
             {
                 let reason =
                     format!("the MQTT broker closes the connection at a message of {bytes} bytes");
-                result = self
-                    .reject(&records[0], &reason)
-                    .map(|()| self.finish(&mut records));
+                result = self.reject(&records[0], &reason).map(|()| self.finish(&mut records));
             }
             if records.len() < before {
                 (deadline, retries) = (clock.monotonic() + retry_time, 0);
@@ -201,14 +190,12 @@ impl MqttSink {
     async fn fly(&mut self, records: &mut &[SinkRecord], alone: &mut Option<usize>) -> Result<()> {
         let now = self.task.clock().monotonic();
         // An idle sink gets no calls in which to ping, so the broker ends its connection.
-        let mut link = match self
-            .link
-            .take()
-            .filter(|link| now < link.last_sent + link.connection.keep_alive)
-        {
-            Some(link) => link,
-            None => self.connect().await?,
-        };
+        let mut link =
+            match self.link.take().filter(|link| now < link.last_sent + link.connection.keep_alive)
+            {
+                Some(link) => link,
+                None => self.connect().await?,
+            };
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for record in records.iter() {
             match flight::message(record, &self.config, &link.connection.limits) {
@@ -251,11 +238,8 @@ impl MqttSink {
             }
             self.finish(records);
         }
-        let most = flight::window(
-            link.connection.version,
-            self.config.qos(),
-            &link.connection.limits,
-        );
+        let most =
+            flight::window(link.connection.version, self.config.qos(), &link.connection.limits);
         link.window = most.min(link.window + count);
         self.link = Some(link);
         Ok(())
@@ -264,8 +248,7 @@ impl MqttSink {
     fn finish(&mut self, records: &mut &[SinkRecord]) {
         if let Some(record) = records.split_off_first() {
             let original = record.original();
-            self.finished
-                .insert(original.partition.clone(), original.offset + 1);
+            self.finished.insert(original.partition.clone(), original.offset + 1);
         }
     }
 
@@ -301,9 +284,8 @@ impl Link {
             let frame = connection.receive(wait).await?;
             let frame = frame
                 .ok_or_else(|| connection.lost(format!("no acknowledgement within {wait:?}")))?;
-            if let Some(response) = flight
-                .receive(&frame)
-                .map_err(|reason| connection.lost(reason))?
+            if let Some(response) =
+                flight.receive(&frame).map_err(|reason| connection.lost(reason))?
             {
                 connection.send([response]).await?;
             }
@@ -324,8 +306,5 @@ impl Link {
 
 fn origin(record: &SinkRecord) -> String {
     let original = record.original();
-    format!(
-        "the record at offset {} of {}",
-        original.offset, original.partition
-    )
+    format!("the record at offset {} of {}", original.offset, original.partition)
 }

@@ -116,10 +116,7 @@ impl Source for MqttSource {
             // The next connection finds the new session, so only the position remembers the loss.
             self.failure = Some(lost_session(&self.login.client_id));
             let mut batch = SourceBatch::new();
-            batch.set_position(
-                session::partition(&self.login.client_id),
-                json!(self.stored),
-            );
+            batch.set_position(session::partition(&self.login.client_id), json!(self.stored));
             return Ok(batch);
         }
         self.connection.keep_alive().await?;
@@ -139,19 +136,11 @@ impl Source for MqttSource {
         }
         self.task.clock().sleep(LINGER).await;
         // The broker may be waiting for acknowledgements, which cannot be sent during a poll.
-        let batch = self
-            .read(if is_acknowledged {
-                POLL_WAIT
-            } else {
-                Duration::ZERO
-            })
-            .await?;
+        let batch = self.read(if is_acknowledged { POLL_WAIT } else { Duration::ZERO }).await?;
         let is_idle = is_acknowledged && batch.is_empty();
         self.is_reconnecting = self.connection.version == Version::V5
             && !self.login.is_clean
-            && self
-                .flow
-                .should_reconnect(is_idle, self.task.clock().monotonic());
+            && self.flow.should_reconnect(is_idle, self.task.clock().monotonic());
         Ok(batch)
     }
 
@@ -226,20 +215,14 @@ impl MqttSource {
             self.connection.send(completions).await?;
         }
         if has_changed || !batch.is_empty() {
-            batch.set_position(
-                session::partition(&self.login.client_id),
-                json!(self.stored),
-            );
+            batch.set_position(session::partition(&self.login.client_id), json!(self.stored));
         }
         Ok(batch)
     }
 
     /// Counts a sign of overload, and logs it at intervals.
     fn warn(&mut self, counter: &'static str, amount: u64, event: &str) {
-        let (total, now) = (
-            self.task.count_event(counter, amount),
-            self.task.clock().monotonic(),
-        );
+        let (total, now) = (self.task.count_event(counter, amount), self.task.clock().monotonic());
         let next = self.next_warnings.entry(counter).or_default();
         if now >= *next {
             *next = now + WARNING_INTERVAL;
@@ -270,19 +253,11 @@ impl MqttSource {
     /// The response arrives in a poll, possibly after the session's messages.
     async fn subscribe(&mut self) -> Result<()> {
         let is_stale = |filter: &&String| !self.config.mqtt_topics.contains(filter);
-        let topics: Vec<_> = self
-            .stored
-            .subscriptions
-            .iter()
-            .filter(is_stale)
-            .cloned()
-            .collect();
+        let topics: Vec<_> = self.stored.subscriptions.iter().filter(is_stale).cloned().collect();
         let unsubscribe =
             (!topics.is_empty()).then_some(Packet::Unsubscribe(Unsubscribe { pkid: 2, topics }));
         // Subscribing first leaves no gap for a topic that an old and a new filter both match.
-        self.connection
-            .send([subscription(&self.config)].into_iter().chain(unsubscribe))
-            .await
+        self.connection.send([subscription(&self.config)].into_iter().chain(unsubscribe)).await
     }
 
     fn subscribed(&mut self, response: &SubAck) -> Result<()> {
@@ -290,11 +265,8 @@ impl MqttSource {
         self.is_subscribed = true;
         let is_persistent = !self.config.mqtt_clean_session_enabled;
         self.stored.durable = is_persistent && self.config.qos() != QoS::AtMostOnce;
-        self.stored.subscriptions = if is_persistent {
-            self.config.mqtt_topics.clone()
-        } else {
-            Vec::new()
-        };
+        self.stored.subscriptions =
+            if is_persistent { self.config.mqtt_topics.clone() } else { Vec::new() };
         Ok(())
     }
 
@@ -340,14 +312,9 @@ fn lost_session(client_id: &str) -> ConnectError {
 }
 
 fn subscription(config: &MqttConfig) -> Packet {
-    let filters = config
-        .mqtt_topics
-        .iter()
-        .map(|filter| SubscribeFilter::new(filter.clone(), config.qos()));
-    Packet::Subscribe(Subscribe {
-        pkid: 1,
-        filters: filters.collect(),
-    })
+    let filters =
+        config.mqtt_topics.iter().map(|filter| SubscribeFilter::new(filter.clone(), config.qos()));
+    Packet::Subscribe(Subscribe { pkid: 1, filters: filters.collect() })
 }
 
 /// Subscribes in a new session and waits for the response. Messages before it are not acknowledged.

@@ -74,11 +74,7 @@ pub(crate) fn read(first: u8, body: &[u8]) -> Option<Frame> {
                 0 => limits(split_properties(body)?.0)?,
                 _ => Limits::default(),
             };
-            return Some(Frame::ConnAck {
-                has_resumed: flags & 1 == 1,
-                code,
-                limits,
-            });
+            return Some(Frame::ConnAck { has_resumed: flags & 1 == 1, code, limits });
         }
         (0x62, _) => Packet::PubRel(PubRel::new(id()?)),
         (0x90, _) => {
@@ -103,12 +99,7 @@ fn split_properties(body: &[u8]) -> Option<(&[u8], &[u8])> {
 fn limits(mut properties: &[u8]) -> Option<Limits> {
     let mut limits = Limits::default();
     while let [id, rest @ ..] = properties {
-        let number = |at: usize| {
-            rest.get(at..)?
-                .first_chunk()
-                .copied()
-                .map(u16::from_be_bytes)
-        };
+        let number = |at: usize| rest.get(at..)?.first_chunk().copied().map(u16::from_be_bytes);
         let string_end = |at: usize| Some(at + 2 + usize::from(number(at)?));
         match *id {
             SERVER_KEEP_ALIVE => limits.keep_alive_seconds = number(0),

@@ -55,10 +55,7 @@ impl Capture {
             emitter.report_transactions(topic);
         }
         let (settings, prefix) = (&options.common, &options.common.topic_prefix);
-        let stored_state = task
-            .position(&State::partition(prefix))
-            .map(State::read)
-            .transpose()?;
+        let stored_state = task.position(&State::partition(prefix)).map(State::read).transpose()?;
         let incremental = Incremental::new(settings, task, task.position(&settings.partition()))?;
         let problems = incremental.problems();
         problems.retain(|table| options.captures(&TableName::new(&table.namespace, &table.table)));
@@ -82,15 +79,8 @@ impl Capture {
     /// Ends without an error only after the snapshot of `initial_only`.
     pub(crate) async fn run(mut self, mut client: Client) -> Result<()> {
         let mode = self.options.common.snapshot_mode;
-        let stored = self
-            .task
-            .position(&self.options.common.partition())
-            .cloned();
-        let unfinished = stored
-            .as_ref()
-            .map(SnapshotPosition::parse)
-            .transpose()?
-            .flatten();
+        let stored = self.task.position(&self.options.common.partition()).cloned();
+        let unfinished = stored.as_ref().map(SnapshotPosition::parse).transpose()?.flatten();
         self.state.keeps_booleans |=
             self.stored_state.is_none() && stored.as_ref().is_some_and(has_definitions);
         let mut checkpoint = match stored
@@ -144,16 +134,11 @@ impl Capture {
     pub(crate) async fn connect(&self) -> Result<Client> {
         let mut client = Client::connect(&self.options.connection, &self.task).await?;
         let identity = client
-            .query_row(&format!(
-                "SELECT @@GLOBAL.{}",
-                self.server.identity_variable()
-            ))
+            .query_row(&format!("SELECT @@GLOBAL.{}", self.server.identity_variable()))
             .await?;
         match identity.get(0) == self.server.identity() {
             true => Ok(client),
-            false => Err(ConnectError::retriable(
-                "database.hostname now leads to another server",
-            )),
+            false => Err(ConnectError::retriable("database.hostname now leads to another server")),
         }
     }
 
@@ -161,8 +146,7 @@ impl Capture {
     /// operator has set.
     async fn update_definitions(&mut self, client: &mut Client, are_valid: bool) -> Result<()> {
         let lists = state::lists(self.task.properties());
-        self.definitions
-            .retain(|database| are_valid && self.options.tracks(database));
+        self.definitions.retain(|database| are_valid && self.options.tracks(database));
         if self.stored_state.is_none() {
             self.state.lists = vec![lists.clone()];
             self.definitions.mark_unknown_labels();
@@ -189,36 +173,23 @@ impl Capture {
 
     /// Fails if another captured table has this table's topic.
     pub(crate) fn check_topic(&self, name: &TableName) -> Result<()> {
-        let others = self
-            .definitions
-            .names()
-            .map(|other| [&*other.database, &*other.table]);
+        let others = self.definitions.names().map(|other| [&*other.database, &*other.table]);
         let captures =
             |[database, table]: [&str; 2]| self.options.captures(&TableName::new(database, table));
-        self.options
-            .common
-            .check_topic([&name.database, &name.table], others, captures)
+        self.options.common.check_topic([&name.database, &name.table], others, captures)
     }
 
     /// Forgets what a new snapshot makes obsolete.
     pub(crate) fn reset_state(&mut self) {
         self.state.lists = vec![state::lists(self.task.properties())];
-        (
-            self.state.snapshot_end,
-            self.state.xa_written_before,
-            self.list_change,
-        ) = (None, None, None);
+        (self.state.snapshot_end, self.state.xa_written_before, self.list_change) =
+            (None, None, None);
     }
 
     /// Whether a captured table is part of a change of the lists that the stream has not reached.
     pub(crate) fn is_being_added(&self, name: &TableName) -> bool {
-        self.list_change
-            .as_ref()
-            .is_some_and(|change| change.adds(name))
-            && !self
-                .options
-                .common
-                .is_signal_table(&name.database, &name.table)
+        self.list_change.as_ref().is_some_and(|change| change.adds(name))
+            && !self.options.common.is_signal_table(&name.database, &name.table)
     }
 
     /// Queues snapshots of the tables that a change of the lists adds, if the stream has just reached it.
@@ -226,10 +197,7 @@ impl Capture {
         &mut self,
         is_reached: impl Fn(&BinlogPosition) -> bool,
     ) -> Result<bool> {
-        let is_due = self
-            .list_change
-            .as_ref()
-            .is_some_and(|change| is_reached(&change.at));
+        let is_due = self.list_change.as_ref().is_some_and(|change| is_reached(&change.at));
         if is_due {
             let added = self
                 .definitions
@@ -237,14 +205,11 @@ impl Capture {
                 .filter(|name| self.options.captures(name) && self.is_being_added(name));
             let added: Vec<_> = added.map(TableName::id).collect();
             let reason = "the table was added to the captured tables";
-            let queued = added
-                .iter()
-                .try_for_each(|table| self.incremental.repair(table.clone(), reason));
+            let queued =
+                added.iter().try_for_each(|table| self.incremental.repair(table.clone(), reason));
             // A full queue must not be stored, or shorter lists would not fit either.
             queued.inspect_err(|_| {
-                added
-                    .iter()
-                    .for_each(|table| self.incremental.rename(table, None))
+                added.iter().for_each(|table| self.incremental.rename(table, None))
             })?;
             (self.state.lists, self.list_change) =
                 (vec![state::lists(self.task.properties())], None);
@@ -341,13 +306,11 @@ impl Capture {
     pub(crate) async fn flush(&mut self, mut offset: Json) -> Result<()> {
         self.emitter.heartbeat(&mut self.events)?;
         let settings = &self.options.common;
-        self.definitions
-            .store(&settings.topic_prefix, &mut self.events.batch);
+        self.definitions.store(&settings.topic_prefix, &mut self.events.batch);
         if self.stored_state.as_ref() != Some(&self.state) {
-            self.events.batch.set_position(
-                State::partition(&settings.topic_prefix),
-                self.state.to_json(),
-            );
+            self.events
+                .batch
+                .set_position(State::partition(&settings.topic_prefix), self.state.to_json());
             self.stored_state = Some(self.state.clone());
         }
         self.incremental.write(&mut offset);
@@ -359,9 +322,6 @@ impl Capture {
     /// Hands over the records so far without an offset, so that a restart repeats them.
     pub(crate) async fn send(&mut self) -> Result<()> {
         let batch = std::mem::take(&mut self.events).batch;
-        self.batches
-            .send(batch)
-            .await
-            .map_err(|_| ConnectError::retriable("the task is stopping"))
+        self.batches.send(batch).await.map_err(|_| ConnectError::retriable("the task is stopping"))
     }
 }

@@ -30,22 +30,12 @@ impl CapturedTable {
     ) -> Result<Self> {
         capture.check_topic(name)?;
         capture.load_charsets(table.charsets()).await?;
-        let Capture {
-            options,
-            emitter,
-            server,
-            ..
-        } = &*capture;
-        let converters = table
-            .columns
-            .iter()
-            .map(|column| Converter::new(column, options, &server.charsets));
+        let Capture { options, emitter, server, .. } = &*capture;
+        let converters =
+            table.columns.iter().map(|column| Converter::new(column, options, &server.charsets));
         let converters: Vec<_> = converters.collect();
-        let described = table
-            .columns
-            .iter()
-            .zip(&converters)
-            .map(|(column, converter)| cdc::Column {
+        let described =
+            table.columns.iter().zip(&converters).map(|(column, converter)| cdc::Column {
                 name: column.name.clone(),
                 schema: (converter.as_ref())
                     .map_or_else(|_| Schema::bytes().optional(), |(_, schema)| schema.clone()),
@@ -59,20 +49,14 @@ impl CapturedTable {
         )?;
         let mut columns = Vec::new();
         for (index, (column, converter)) in table.columns.iter().zip(converters).enumerate() {
-            let converter = events
-                .uses(index)
-                .then_some(converter)
-                .transpose()
-                .map_err(|what| {
+            let converter =
+                events.uses(index).then_some(converter).transpose().map_err(|what| {
                     ConnectError::fatal(format!(
                         "the column {name}.{} has {what}, which is not supported",
                         column.name
                     ))
                 })?;
-            columns.push((
-                column.name.clone(),
-                converter.map(|(converter, _)| converter),
-            ));
+            columns.push((column.name.clone(), converter.map(|(converter, _)| converter)));
         }
         Ok(Self {
             events: Arc::new(events),
@@ -90,12 +74,7 @@ impl CapturedTable {
         emitter: &Emitter,
         mark: SnapshotMark,
     ) -> Result<Struct> {
-        origin.source(
-            emitter,
-            mark,
-            self.database.clone(),
-            Some(self.table.clone()),
-        )
+        origin.source(emitter, mark, self.database.clone(), Some(self.table.clone()))
     }
 
     /// Converts a row that has a cell for each column. Further cells are ignored.
@@ -162,14 +141,7 @@ impl Origin {
             self.thread.into(),
             self.query.clone().into(),
         ];
-        emitter.source(
-            cdc::Origin {
-                time_us: self.time_us,
-                snapshot,
-                database,
-                sequence: None,
-            },
-            own,
-        )
+        emitter
+            .source(cdc::Origin { time_us: self.time_us, snapshot, database, sequence: None }, own)
     }
 }

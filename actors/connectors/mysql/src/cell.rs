@@ -43,12 +43,7 @@ pub(crate) struct Civil {
 impl Civil {
     /// Microseconds since the epoch, or `None` for a date that the calendar does not have.
     pub(crate) fn since_epoch(self) -> Option<i64> {
-        let Self {
-            year,
-            month,
-            day,
-            micros,
-        } = self;
+        let Self { year, month, day, micros } = self;
         let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
         let days_in_month = match month {
             2 => 28 + i64::from(is_leap),
@@ -81,9 +76,7 @@ impl<'a> Cell<'a> {
             Kind::Float | Kind::Double => Self::Float(str::from_utf8(text).ok()?.parse().ok()?),
             Kind::Decimal => {
                 // `ZEROFILL` pads the number.
-                let zeros = text
-                    .windows(2)
-                    .take_while(|pair| pair[0] == b'0' && pair[1] != b'.');
+                let zeros = text.windows(2).take_while(|pair| pair[0] == b'0' && pair[1] != b'.');
                 Self::Decimal(str::from_utf8(&text[zeros.count()..]).ok()?.into())
             }
             Kind::Date | Kind::DateTime => Self::Civil(civil(text)?),
@@ -103,22 +96,15 @@ fn signed(text: &[u8]) -> (i64, &[u8]) {
 
 fn number(digits: &[u8]) -> Option<u64> {
     let append = |sum: u64, digit: &u8| {
-        sum.checked_mul(10)?
-            .checked_add(char::from(*digit).to_digit(10)?.into())
+        sum.checked_mul(10)?.checked_add(char::from(*digit).to_digit(10)?.into())
     };
-    digits
-        .iter()
-        .try_fold(0, append)
-        .filter(|_| !digits.is_empty())
+    digits.iter().try_fold(0, append).filter(|_| !digits.is_empty())
 }
 
 /// Up to three short numbers between separators. Those that are missing are 0.
 fn fields(text: &[u8], separator: u8) -> Option<[i64; 3]> {
     let mut fields = [0; 3];
-    for (field, digits) in fields
-        .iter_mut()
-        .zip(text.splitn(3, |byte| *byte == separator))
-    {
+    for (field, digits) in fields.iter_mut().zip(text.splitn(3, |byte| *byte == separator)) {
         *field = number(digits).filter(|_| digits.len() <= 4)?.cast_signed();
     }
     Some(fields)
@@ -143,10 +129,5 @@ fn civil(text: &[u8]) -> Option<Civil> {
     let (date, time_text) = split(text, b' ');
     let [year, month, day] = fields(date, b'-')?;
     let micros = time_text.map_or(Some(0), time)?;
-    Some(Civil {
-        year,
-        month,
-        day,
-        micros,
-    })
+    Some(Civil { year, month, day, micros })
 }

@@ -40,11 +40,7 @@ impl Charset {
         match self {
             Self::Utf8 => String::from_utf8_lossy(bytes),
             Self::Utf32 => {
-                let codes = bytes
-                    .as_chunks()
-                    .0
-                    .iter()
-                    .map(|code| u32::from_be_bytes(*code));
+                let codes = bytes.as_chunks().0.iter().map(|code| u32::from_be_bytes(*code));
                 codes
                     .map(|code| char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))
                     .collect()
@@ -157,15 +153,10 @@ impl Charsets {
             for row in client.query(&conversions(name, &form)).await? {
                 let code = u32::from_str_radix(row.get(0), 16)
                     .map_err(|_| malformed("a character has no code"))?;
-                characters.extend(
-                    row.get(1)
-                        .parse::<char>()
-                        .map(|character| (code, character)),
-                );
+                characters.extend(row.get(1).parse::<char>().map(|character| (code, character)));
             }
         }
-        self.mappings
-            .insert(name.to_owned(), Arc::new(Mapping::new(name, characters)));
+        self.mappings.insert(name.to_owned(), Arc::new(Mapping::new(name, characters)));
         Ok(())
     }
 }
@@ -174,10 +165,7 @@ impl Charsets {
 fn conversions(charset: &str, form: &[RangeInclusive<u8>]) -> String {
     let (mut bytes, mut tables) = (Vec::new(), Vec::new());
     for (index, range) in form.iter().enumerate() {
-        let values: Vec<_> = range
-            .clone()
-            .map(|byte| format!("SELECT {byte} n"))
-            .collect();
+        let values: Vec<_> = range.clone().map(|byte| format!("SELECT {byte} n")).collect();
         tables.push(format!("({}) b{index}", values.join(" UNION ALL ")));
         bytes.push(format!("b{index}.n"));
     }
@@ -196,10 +184,8 @@ mod tests {
 
     #[test]
     fn a_mapping_decodes_characters_of_every_length_and_marks_the_others() {
-        let mapping = Mapping::new(
-            "gb18030",
-            [(0x61, 'a'), (0xd6d0, '中'), (0x8130_8130, '\u{80}')].into(),
-        );
+        let mapping =
+            Mapping::new("gb18030", [(0x61, 'a'), (0xd6d0, '中'), (0x8130_8130, '\u{80}')].into());
         let bytes = b"a\xd6\xd0\x81\x30\x81\x30\x94\x39\xfc\x36\x85\x30\x81\x30\xd6";
         assert_eq!(mapping.decode(bytes), "a中\u{80}😀??");
     }

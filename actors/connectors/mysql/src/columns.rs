@@ -74,18 +74,14 @@ impl Converter {
         charsets: &Charsets,
     ) -> Result<(Self, Schema), String> {
         let (format, mut schema) = format(column, options, charsets)?;
-        let mut converter = Self {
-            format,
-            adjusts_years: options.adjusts_years,
-            zero: Value::Null,
-        };
+        let mut converter =
+            Self { format, adjusts_years: options.adjusts_years, zero: Value::Null };
         if !column.nullable {
             converter.zero = converter.epoch();
         }
         schema.optional = column.nullable;
-        if let Some(default) = converter
-            .default(column, charsets)
-            .filter(|value| schema.validate(value).is_ok())
+        if let Some(default) =
+            converter.default(column, charsets).filter(|value| schema.validate(value).is_ok())
         {
             if !column.nullable {
                 converter.zero = default.clone();
@@ -113,11 +109,7 @@ impl Converter {
             Literal::Text(text) => text.as_bytes(),
             Literal::Bytes(bytes) if kind.has_charset() => {
                 return Some(
-                    charsets
-                        .named(column.charset.as_ref()?)?
-                        .decode(bytes)
-                        .into_owned()
-                        .into(),
+                    charsets.named(column.charset.as_ref()?)?.decode(bytes).into_owned().into(),
                 );
             }
             Literal::Bytes(bytes) => bytes,
@@ -129,15 +121,7 @@ impl Converter {
             }
             (_, cell) => cell?,
         };
-        self.convert(
-            &cell,
-            Input {
-                buffer: &buffer,
-                is_binlog: false,
-            },
-            &mut None,
-        )
-        .ok()
+        self.convert(&cell, Input { buffer: &buffer, is_binlog: false }, &mut None).ok()
     }
 
     /// Converts a value, and sets `loss` if the result differs from it.
@@ -175,12 +159,10 @@ impl Converter {
                 self.or_dropped(format.time(*micros), loss)
             }
             (Format::Timestamp(_), Cell::Micros(0)) => self.zero.clone(),
-            (Format::Timestamp(digits), Cell::Micros(micros)) => iso_timestamp(
-                micros.div_euclid(MICROS),
-                micros.rem_euclid(MICROS) as u32,
-                *digits,
-            )
-            .into(),
+            (Format::Timestamp(digits), Cell::Micros(micros)) => {
+                iso_timestamp(micros.div_euclid(MICROS), micros.rem_euclid(MICROS) as u32, *digits)
+                    .into()
+            }
             (Format::Json, Cell::BinaryJson(bytes)) => json::to_text(bytes)?.into(),
             (Format::Json, Cell::Json(text)) => text.as_str().into(),
             _ => return Err(mismatch()),
@@ -215,11 +197,7 @@ fn mismatch() -> ConnectError {
 fn label(labels: &[Option<Text>], index: usize) -> Result<&Text> {
     const UNKNOWN: &str = "the server prints this value's label with a question mark, which may stand for another \
         character; grant CREATE TEMPORARY TABLES so that the connector can read it, or exclude the column";
-    labels
-        .get(index)
-        .ok_or_else(mismatch)?
-        .as_ref()
-        .ok_or_else(|| ConnectError::retriable(UNKNOWN))
+    labels.get(index).ok_or_else(mismatch)?.as_ref().ok_or_else(|| ConnectError::retriable(UNKNOWN))
 }
 
 impl Format {
@@ -241,16 +219,11 @@ impl Format {
             Self::Bits(bytes) => number.to_le_bytes()[..*bytes].into(),
             // A value that was not allowed is stored as 0, and reads as the empty string.
             Self::Enum(_) if number == 0 => Text::new().into(),
-            Self::Enum(labels) => label(labels, (number as usize).wrapping_sub(1))?
-                .clone()
-                .into(),
+            Self::Enum(labels) => label(labels, (number as usize).wrapping_sub(1))?.clone().into(),
             Self::Set(labels) => {
                 let mut text = String::new();
                 for index in (0..64).filter(|index| number >> index & 1 == 1) {
-                    text.extend([
-                        if text.is_empty() { "" } else { "," },
-                        label(labels, index)?,
-                    ]);
+                    text.extend([if text.is_empty() { "" } else { "," }, label(labels, index)?]);
                 }
                 text.into()
             }
@@ -262,29 +235,21 @@ impl Format {
     fn bytes(&self, bytes: &[u8], input: Input<'_>) -> Result<Value> {
         Ok(match self {
             Self::Text(charset) => {
-                match charset
-                    .is_utf8(bytes)
-                    .then(|| Text::try_from(input.buffer.slice_ref(bytes)))
+                match charset.is_utf8(bytes).then(|| Text::try_from(input.buffer.slice_ref(bytes)))
                 {
                     Some(Ok(text)) => text.into(),
                     _ => charset.decode(bytes).into_owned().into(),
                 }
             }
-            Self::Binary(mode, length) if bytes.len() < *length => mode.value(
-                [bytes, &[0; 255][..(*length - bytes.len()).min(255)]]
-                    .concat()
-                    .into(),
-            ),
+            Self::Binary(mode, length) if bytes.len() < *length => {
+                mode.value([bytes, &[0; 255][..(*length - bytes.len()).min(255)]].concat().into())
+            }
             Self::Binary(mode, _) => mode.value(input.buffer.slice_ref(bytes)),
-            Self::Json => String::from_utf8_lossy(&json::compact(bytes))
-                .into_owned()
-                .into(),
+            Self::Json => String::from_utf8_lossy(&json::compact(bytes)).into_owned().into(),
             // A required column that was added without a default is empty.
             Self::Point(schema) | Self::Geometry(schema) => {
                 let (srid, wkb) = bytes.split_first_chunk().unwrap_or((&[0; 4], &[]));
-                let srid = Some(i32::from_le_bytes(*srid))
-                    .filter(|srid| *srid != 0)
-                    .into();
+                let srid = Some(i32::from_le_bytes(*srid)).filter(|srid| *srid != 0).into();
                 let coordinate = |at: usize| {
                     let bytes = wkb.get(at..).and_then(<[u8]>::first_chunk);
                     Value::Float64(bytes.map_or(0.0, |bytes| f64::from_le_bytes(*bytes)))
@@ -294,16 +259,11 @@ impl Format {
                     Self::Point(_) => vec![coordinate(5), coordinate(13), shape, srid],
                     _ => vec![shape, srid, Value::Null],
                 };
-                Struct::new(Arc::clone(schema), values)
-                    .map_err(ConnectError::fatal)?
-                    .into()
+                Struct::new(Arc::clone(schema), values).map_err(ConnectError::fatal)?.into()
             }
             Self::Vector => {
-                let numbers = bytes
-                    .as_chunks()
-                    .0
-                    .iter()
-                    .map(|bytes| f32::from_le_bytes(*bytes).into());
+                let numbers =
+                    bytes.as_chunks().0.iter().map(|bytes| f32::from_le_bytes(*bytes).into());
                 Value::Array(numbers.collect())
             }
             Self::Printed(kind) if input.is_binlog => print(*kind, bytes).into(),
@@ -328,11 +288,9 @@ fn print(kind: Kind, bytes: &[u8]) -> String {
             match text.contains("::") {
                 true => text,
                 false => match format!(":{text}:").split_once(":0:") {
-                    Some((head, tail)) => format!(
-                        "{}::{}",
-                        head.trim_start_matches(':'),
-                        tail.trim_end_matches(':')
-                    ),
+                    Some((head, tail)) => {
+                        format!("{}::{}", head.trim_start_matches(':'), tail.trim_end_matches(':'))
+                    }
                     None => text,
                 },
             }
@@ -347,9 +305,7 @@ fn format(
     charsets: &Charsets,
 ) -> Result<(Format, Schema), String> {
     let (settings, length) = (&options.common, column.length.unwrap_or(0));
-    let kind = column
-        .kind()
-        .ok_or_else(|| format!("the type {}", column.type_name))?;
+    let kind = column.kind().ok_or_else(|| format!("the type {}", column.type_name))?;
     let allowed = || {
         let labels = column.labels.iter().map(|label| label.replace(',', "\\,"));
         labels.collect::<Vec<_>>().join(",")
@@ -360,12 +316,7 @@ fn format(
         };
         (0..column.labels.len()).map(known).collect()
     };
-    let binary = |length| {
-        (
-            Format::Binary(settings.binaries, length),
-            settings.binaries.schema(),
-        )
-    };
+    let binary = |length| (Format::Binary(settings.binaries, length), settings.binaries.schema());
     Ok(match kind {
         Kind::Boolean => (Format::Boolean, Schema::boolean()),
         // An unsigned integer needs a bit more than the signed type of its size has.
@@ -377,11 +328,7 @@ fn format(
             (_, mode @ UnsignedMode::Long) => (Format::Unsigned(mode), Schema::int64()),
             (_, mode) => (
                 Format::Unsigned(mode),
-                DecimalFormat::Fixed {
-                    precision: Some(20),
-                    scale: 0,
-                }
-                .schema(),
+                DecimalFormat::Fixed { precision: Some(20), scale: 0 }.schema(),
             ),
         },
         Kind::Float if column.scale.is_none() => (Format::Float32, Schema::float32()),
@@ -393,18 +340,11 @@ fn format(
             (Format::Decimal(format.clone()), format.schema())
         }
         Kind::Bit if length <= 1 => (Format::Boolean, Schema::boolean()),
-        Kind::Bit => (
-            Format::Bits(length.div_ceil(8).min(8) as usize),
-            logical::bits(length),
-        ),
-        Kind::Date => (
-            Format::Date(settings.times.date()),
-            settings.times.date().date_schema(),
-        ),
-        Kind::Time => (
-            Format::Time(settings.times.time(length)),
-            settings.times.time(length).time_schema(),
-        ),
+        Kind::Bit => (Format::Bits(length.div_ceil(8).min(8) as usize), logical::bits(length)),
+        Kind::Date => (Format::Date(settings.times.date()), settings.times.date().date_schema()),
+        Kind::Time => {
+            (Format::Time(settings.times.time(length)), settings.times.time(length).time_schema())
+        }
         Kind::DateTime => {
             let format = settings.times.timestamp(length);
             (Format::DateTime(format), format.timestamp_schema())
@@ -413,9 +353,8 @@ fn format(
         Kind::Year => (Format::Int32, logical::year()),
         Kind::Char | Kind::VarChar | Kind::Text => {
             let name = column.charset.as_deref().unwrap_or("unknown");
-            let charset = charsets
-                .named(name)
-                .ok_or_else(|| format!("the character set {name}"))?;
+            let charset =
+                charsets.named(name).ok_or_else(|| format!("the character set {name}"))?;
             (Format::Text(charset), Schema::string())
         }
         Kind::Binary => binary(length as usize),
@@ -424,14 +363,10 @@ fn format(
         Kind::Set => (Format::Set(labels()), logical::enum_set(&allowed())),
         Kind::Json => (Format::Json, logical::json()),
         Kind::Point => (Format::Point(logical::point().into()), logical::point()),
-        Kind::Geometry => (
-            Format::Geometry(logical::geometry().into()),
-            logical::geometry(),
-        ),
-        Kind::Vector => (
-            Format::Vector,
-            logical::named(Schema::array(Schema::float32()), "data.FloatVector"),
-        ),
+        Kind::Geometry => (Format::Geometry(logical::geometry().into()), logical::geometry()),
+        Kind::Vector => {
+            (Format::Vector, logical::named(Schema::array(Schema::float32()), "data.FloatVector"))
+        }
         Kind::Uuid => (Format::Printed(kind), logical::uuid()),
         Kind::Inet4 | Kind::Inet6 => (Format::Printed(kind), Schema::string()),
     })

@@ -70,10 +70,7 @@ pub(crate) struct Config {
     #[serde(default = "enabled")]
     include_schema_changes: bool,
     /// Whether that topic has only the captured tables, instead of all tables of the captured databases.
-    #[serde(
-        default,
-        rename = "schema.history.internal.store.only.captured.tables.ddl"
-    )]
+    #[serde(default, rename = "schema.history.internal.store.only.captured.tables.ddl")]
     only_captured_tables_ddl: bool,
     /// Accepted and ignored: table definitions are stored with the position, not in a history topic.
     #[serde(rename = "schema.history.internal*")]
@@ -215,11 +212,8 @@ impl Config {
             includes_query: self.include_query,
             unsigned_mode: self.bigint_unsigned_handling_mode,
             adjusts_years: self.enable_time_adjuster,
-            lock_seconds: locks.then(|| {
-                self.snapshot_lock_timeout_ms
-                    .div_ceil(1_000)
-                    .clamp(1, 86_400)
-            }),
+            lock_seconds: locks
+                .then(|| self.snapshot_lock_timeout_ms.div_ceil(1_000).clamp(1, 86_400)),
             on_bad_event: (self.event_processing_failure_handling_mode)
                 .max(self.event_deserialization_failure_handling_mode),
             on_unknown_columns: self.inconsistent_schema_handling_mode,

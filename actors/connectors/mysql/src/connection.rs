@@ -98,11 +98,7 @@ impl Settings {
         connecting: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let limit = self.connect_timeout;
-        let timed_out = || {
-            Err(ConnectError::retriable(format!(
-                "no response within {limit:?}"
-            )))
-        };
+        let timed_out = || Err(ConnectError::retriable(format!("no response within {limit:?}")));
         let result = task.within(limit, Box::pin(connecting)).await;
         let context = format_args!("failed to connect to MySQL at {}:{}", self.host, self.port);
         (result.unwrap_or_else(timed_out)).map_err(|error| in_context(context, &error))

@@ -34,39 +34,22 @@ struct Entry {
 
 impl Entry {
     fn created(table: Option<Table>) -> Self {
-        Self {
-            is_new: table.is_none(),
-            table,
-            read_at: None,
-        }
+        Self { is_new: table.is_none(), table, read_at: None }
     }
 
     fn read(offset: &Json) -> Result<Self> {
         let mut table: Option<Table> = stored::json_text(offset, "definition")?;
         let is_new: Option<bool> = stored::field(offset, "new")?;
-        if table
-            .as_ref()
-            .map_or(is_new.is_none(), |table| table.columns.is_empty())
-        {
+        if table.as_ref().map_or(is_new.is_none(), |table| table.columns.is_empty()) {
             return Err(stored::unreadable("definition", "it has no columns"));
         }
         table.iter_mut().for_each(Table::complete);
-        let read_at = offset
-            .get("file")
-            .map(|_| BinlogPosition::read(offset))
-            .transpose()?;
-        Ok(Self {
-            table,
-            is_new: is_new == Some(true),
-            read_at,
-        })
+        let read_at = offset.get("file").map(|_| BinlogPosition::read(offset)).transpose()?;
+        Ok(Self { table, is_new: is_new == Some(true), read_at })
     }
 
     fn to_json(&self) -> Json {
-        let mut offset = self
-            .read_at
-            .as_ref()
-            .map_or_else(|| json!({}), BinlogPosition::to_json);
+        let mut offset = self.read_at.as_ref().map_or_else(|| json!({}), BinlogPosition::to_json);
         offset["format"] = FORMAT.into();
         match &self.table {
             Some(table) => offset["definition"] = json!(table).to_string().into(),
@@ -144,14 +127,10 @@ impl Definitions {
 
     fn load_one(&mut self, database: &str, table: Option<&str>, offset: &Json) -> Result<()> {
         if offset["format"] != FORMAT {
-            return Err(stored::unreadable(
-                "format",
-                format_args!("expected {FORMAT}"),
-            ));
+            return Err(stored::unreadable("format", format_args!("expected {FORMAT}")));
         }
         if let Some(table) = table {
-            self.tables
-                .insert(TableName::new(database, table), Entry::read(offset)?);
+            self.tables.insert(TableName::new(database, table), Entry::read(offset)?);
         } else {
             let charset = stored::field(offset, "charset")?
                 .ok_or_else(|| stored::unreadable("charset", "it is missing"))?;
@@ -165,8 +144,7 @@ impl Definitions {
         for (name, entry) in &mut self.tables {
             if let Some(table) = &mut entry.table {
                 table.mark_unknown_labels();
-                self.changed_tables
-                    .extend(table.has_unknown_labels().then(|| name.clone()));
+                self.changed_tables.extend(table.has_unknown_labels().then(|| name.clone()));
             }
         }
     }
@@ -224,14 +202,7 @@ impl Definitions {
         table: Option<Table>,
         read_at: Option<BinlogPosition>,
     ) {
-        self.set(
-            name,
-            Some(Entry {
-                table,
-                is_new: false,
-                read_at,
-            }),
-        );
+        self.set(name, Some(Entry { table, is_new: false, read_at }));
     }
 
     fn set(&mut self, name: &TableName, entry: Option<Entry>) {
@@ -246,8 +217,7 @@ impl Definitions {
         if self.databases.get(name) != charset.as_ref() {
             self.changed_databases.insert(name.to_owned());
             self.databases.remove(name);
-            self.databases
-                .extend(charset.map(|charset| (name.to_owned(), charset)));
+            self.databases.extend(charset.map(|charset| (name.to_owned(), charset)));
         }
     }
 
@@ -256,8 +226,7 @@ impl Definitions {
         let tables = self.tables.extract_if(.., |name, _| !keeps(&name.database));
         self.changed_tables.extend(tables.map(|(name, _)| name));
         let databases = self.databases.extract_if(.., |name, _| !keeps(name));
-        self.changed_databases
-            .extend(databases.map(|(name, _)| name));
+        self.changed_databases.extend(databases.map(|(name, _)| name));
     }
 
     /// Applies a statement. A definition that cannot be derived becomes unknown.
@@ -269,11 +238,7 @@ impl Definitions {
                 self.apply_to_database(name, statement, at);
                 vec![Effect::Database(name.clone())]
             }
-            Statement::CreateTable {
-                name,
-                definition,
-                if_not_exists,
-            } => {
+            Statement::CreateTable { name, definition, if_not_exists } => {
                 if !(*if_not_exists && self.tables.contains_key(name)) {
                     let table = match definition {
                         Definition::Columns(table) => Some(self.as_created(table.clone(), name)),
@@ -311,9 +276,8 @@ impl Definitions {
         at: &Circumstances<'_>,
     ) -> Vec<Effect> {
         let (mut entry, charset) = (self.current(name, at), self.databases.get(&name.database));
-        entry.table = entry
-            .table
-            .and_then(|table| alteration.apply(&table, charset.map(String::as_str)));
+        entry.table =
+            entry.table.and_then(|table| alteration.apply(&table, charset.map(String::as_str)));
         let new_name = alteration.new_name.as_ref().unwrap_or(name);
         let mut effects = vec![Effect::Altered(new_name.clone())];
         match &alteration.movement {
@@ -335,10 +299,11 @@ impl Definitions {
     fn apply_to_database(&mut self, name: &str, statement: &Statement, at: &Circumstances<'_>) {
         let charset = match statement {
             _ if !(at.tracks)(name) => return,
-            Statement::CreateDatabase {
-                if_not_exists: true,
-                ..
-            } if self.databases.contains_key(name) => return,
+            Statement::CreateDatabase { if_not_exists: true, .. }
+                if self.databases.contains_key(name) =>
+            {
+                return;
+            }
             Statement::AlterDatabase { charset: None, .. } => return,
             Statement::CreateDatabase { charset, .. }
             | Statement::AlterDatabase { charset, .. } => {
@@ -373,14 +338,8 @@ impl Definitions {
     /// What is known about a table at the statement.
     fn current(&self, name: &TableName, at: &Circumstances<'_>) -> Entry {
         match self.tables.get(name).filter(|_| !self.is_ahead(name, at)) {
-            Some(entry) => Entry {
-                read_at: None,
-                ..entry.clone()
-            },
-            None => Entry {
-                is_new: !(at.tracks)(&name.database),
-                ..Entry::default()
-            },
+            Some(entry) => Entry { read_at: None, ..entry.clone() },
+            None => Entry { is_new: !(at.tracks)(&name.database), ..Entry::default() },
         }
     }
 

@@ -22,16 +22,10 @@ use crate::table::Kind;
 
 /// Applies statements, which are separated by semicolons, to an empty catalog.
 pub fn statements(input: &[u8]) {
-    let session = Session {
-        database: "d",
-        is_mariadb: input.len().is_multiple_of(2),
-        ..Session::default()
-    };
-    let circumstances = Circumstances {
-        tracks: &|_| true,
-        precedes: &|_| false,
-        server_charset: Some("latin1"),
-    };
+    let session =
+        Session { database: "d", is_mariadb: input.len().is_multiple_of(2), ..Session::default() };
+    let circumstances =
+        Circumstances { tracks: &|_| true, precedes: &|_| false, server_charset: Some("latin1") };
     let mut definitions = Definitions::default();
     for sql in String::from_utf8_lossy(input).split(';') {
         definitions.apply(&ddl::parse(sql, &session), &circumstances);
@@ -72,11 +66,7 @@ pub fn responses(input: &[u8]) {
         for kind in [Kind::Integer(8), Kind::Decimal, Kind::Time, Kind::Timestamp] {
             Cell::parse(kind, text);
         }
-        drop(
-            String::from_utf8_lossy(text)
-                .parse()
-                .map(|set: GtidSet| set.encode()),
-        );
+        drop(String::from_utf8_lossy(text).parse().map(|set: GtidSet| set.encode()));
     }
 }
 
@@ -109,16 +99,12 @@ pub fn binlog(mut input: &[u8]) -> (usize, String) {
                 let storage = map.map(|map| map.storage).unwrap_or_default();
                 layout = storage
                     .into_iter()
-                    .map(|storage| Layout {
-                        storage,
-                        is_unsigned: false,
-                    })
+                    .map(|storage| Layout { storage, is_unsigned: false })
                     .collect();
             }
             Ok(Event::Rows(_)) if !layout.is_empty() => {
-                images += raw
-                    .rows()
-                    .map_or(0, |rows| count_images(&rows.images, rows.change, &layout));
+                images +=
+                    raw.rows().map_or(0, |rows| count_images(&rows.images, rows.change, &layout));
             }
             _ => {}
         }

@@ -14,11 +14,7 @@ pub(crate) struct Origin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Gtid {
     MySql(Origin, u64),
-    MariaDb {
-        domain: u32,
-        server: u32,
-        sequence: u64,
-    },
+    MariaDb { domain: u32, server: u32, sequence: u64 },
 }
 
 /// The transactions up to a point in the binlog.
@@ -53,11 +49,7 @@ impl fmt::Display for Gtid {
             Self::MySql(Origin { uuid, tag }, number) => {
                 write!(f, "{}:{tag}:{number}", Uuid(*uuid))
             }
-            Self::MariaDb {
-                domain,
-                server,
-                sequence,
-            } => write!(f, "{domain}-{server}-{sequence}"),
+            Self::MariaDb { domain, server, sequence } => write!(f, "{domain}-{server}-{sequence}"),
         }
     }
 }
@@ -70,11 +62,7 @@ impl GtidSet {
     pub(crate) fn add(&mut self, gtid: &Gtid) {
         match gtid {
             Gtid::MySql(origin, number) => self.add_range(origin, *number, *number),
-            Gtid::MariaDb {
-                domain,
-                server,
-                sequence,
-            } => {
+            Gtid::MariaDb { domain, server, sequence } => {
                 self.domains.insert(*domain, (*server, *sequence));
             }
         }
@@ -96,21 +84,16 @@ impl GtidSet {
     pub(crate) fn contains(&self, gtid: &Gtid) -> bool {
         match gtid {
             Gtid::MySql(origin, number) => self.contains_range(origin, (*number, *number)),
-            Gtid::MariaDb {
-                domain, sequence, ..
-            } => self
-                .domains
-                .get(domain)
-                .is_some_and(|last| last.1 >= *sequence),
+            Gtid::MariaDb { domain, sequence, .. } => {
+                self.domains.get(domain).is_some_and(|last| last.1 >= *sequence)
+            }
         }
     }
 
     fn contains_range(&self, origin: &Origin, (first, last): (u64, u64)) -> bool {
         let ranges = self.ranges.get(origin).map_or(&[][..], Vec::as_slice);
         let at = ranges.partition_point(|range| range.1 < first);
-        ranges
-            .get(at)
-            .is_some_and(|range| range.0 <= first && last <= range.1)
+        ranges.get(at).is_some_and(|range| range.0 <= first && last <= range.1)
     }
 
     /// Whether every transaction of `other` is in this set.
@@ -121,9 +104,7 @@ impl GtidSet {
         let mut ranges = other.ranges.iter();
         other.domains.iter().all(has_domain)
             && ranges.all(|(origin, ranges)| {
-                ranges
-                    .iter()
-                    .all(|range| self.contains_range(origin, *range))
+                ranges.iter().all(|range| self.contains_range(origin, *range))
             })
     }
 
@@ -131,11 +112,7 @@ impl GtidSet {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let is_tagged = self.ranges.keys().any(|origin| !origin.tag.is_empty());
         let count = self.ranges.len() as u64;
-        let header = if is_tagged {
-            1 << 56 | count << 8 | 1
-        } else {
-            count
-        };
+        let header = if is_tagged { 1 << 56 | count << 8 | 1 } else { count };
         let mut bytes = header.to_le_bytes().to_vec();
         for (origin, ranges) in &self.ranges {
             bytes.extend(origin.uuid.to_be_bytes());
@@ -190,13 +167,8 @@ impl FromStr for GtidSet {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut set = Self::default();
-        for item in text
-            .split(',')
-            .map(str::trim)
-            .filter(|item| !item.is_empty())
-        {
-            set.add_text(item)
-                .ok_or_else(|| format!("{item:?} is not a set of GTIDs"))?;
+        for item in text.split(',').map(str::trim).filter(|item| !item.is_empty()) {
+            set.add_text(item).ok_or_else(|| format!("{item:?} is not a set of GTIDs"))?;
         }
         Ok(set)
     }
@@ -207,12 +179,7 @@ impl fmt::Display for GtidSet {
         let (mut separator, mut previous) = ("", None);
         for (origin, ranges) in &self.ranges {
             if previous.replace(origin.uuid) != Some(origin.uuid) {
-                write!(
-                    f,
-                    "{}{}",
-                    std::mem::replace(&mut separator, ","),
-                    Uuid(origin.uuid)
-                )?;
+                write!(f, "{}{}", std::mem::replace(&mut separator, ","), Uuid(origin.uuid))?;
             }
             if !origin.tag.is_empty() {
                 write!(f, ":{}", origin.tag)?;
@@ -222,11 +189,7 @@ impl fmt::Display for GtidSet {
             }
         }
         for (domain, (server, sequence)) in &self.domains {
-            write!(
-                f,
-                "{}{domain}-{server}-{sequence}",
-                std::mem::replace(&mut separator, ",")
-            )?;
+            write!(f, "{}{domain}-{server}-{sequence}", std::mem::replace(&mut separator, ","))?;
         }
         Ok(())
     }

@@ -16,21 +16,14 @@ fn printed(label: &str) -> String {
 impl Table {
     /// Marks the labels that may be wrong, in a definition that the server has printed.
     pub(crate) fn mark_unknown_labels(&mut self) {
-        for column in self
-            .columns
-            .iter_mut()
-            .filter(|column| column.bytes(1) == 4)
-        {
-            column.unknown_labels = (0..column.labels.len())
-                .filter(|at| column.labels[*at].contains('?'))
-                .collect();
+        for column in self.columns.iter_mut().filter(|column| column.bytes(1) == 4) {
+            column.unknown_labels =
+                (0..column.labels.len()).filter(|at| column.labels[*at].contains('?')).collect();
         }
     }
 
     pub(crate) fn has_unknown_labels(&self) -> bool {
-        self.columns
-            .iter()
-            .any(|column| !column.unknown_labels.is_empty())
+        self.columns.iter().any(|column| !column.unknown_labels.is_empty())
     }
 
     /// Takes what the catalog cannot show from another definition of the same table: labels, defaults and `BOOLEAN`.
@@ -73,9 +66,8 @@ impl Column {
         }
         let members = (0..self.labels.len().min(64))
             .filter(|at| number >> at & 1 == 1 && !self.labels[*at].is_empty());
-        for (at, label) in members
-            .zip(text.split(',').filter(|label| !label.is_empty()))
-            .collect::<Vec<_>>()
+        for (at, label) in
+            members.zip(text.split(',').filter(|label| !label.is_empty())).collect::<Vec<_>>()
         {
             self.learn_label(at, label);
         }
@@ -126,17 +118,10 @@ async fn values(
     let select =
         format!("SELECT DISTINCT CAST({value} AS UNSIGNED), CONVERT({value} USING utf8mb4)");
     let number = |at: &usize| {
-        if is_set {
-            1 << (at % 64)
-        } else {
-            *at as u64 + 1
-        }
+        if is_set { 1 << (at % 64) } else { *at as u64 + 1 }
     };
-    let selects: Vec<_> = column
-        .unknown_labels
-        .iter()
-        .map(|at| format!("SELECT {} n", number(at)))
-        .collect();
+    let selects: Vec<_> =
+        column.unknown_labels.iter().map(|at| format!("SELECT {} n", number(at))).collect();
     let (numbers, table) = (selects.join(" UNION ALL "), name.quoted());
     if server.is_mariadb {
         // The first part of a recursive query sets the type, so the numbers become labels.
@@ -151,29 +136,21 @@ async fn values(
     if server.version() >= (8, 0) && server.variable("binlog_format") == "ROW" {
         let copy = TableName::new(&name.database, "odeon labels").quoted();
         match client
-            .query(&format!(
-                "CREATE TEMPORARY TABLE {copy} SELECT {value} FROM {table} LIMIT 0"
-            ))
+            .query(&format!("CREATE TEMPORARY TABLE {copy} SELECT {value} FROM {table} LIMIT 0"))
             .await
         {
             Err(failure) if failure.code.is_some() => {}
             created => {
                 created?;
-                client
-                    .query(&format!("INSERT INTO {copy} ({value}) {numbers}"))
-                    .await?;
+                client.query(&format!("INSERT INTO {copy} ({value}) {numbers}")).await?;
                 let values = client.query(&format!("{select} FROM {copy}")).await?;
-                client
-                    .query(&format!("DROP TEMPORARY TABLE {copy}"))
-                    .await?;
+                client.query(&format!("DROP TEMPORARY TABLE {copy}")).await?;
                 return Ok(values);
             }
         }
     }
     let timeout = client.set_timeout(LONG_TIMEOUT);
-    let values = client
-        .query(&format!("{select} FROM {table} LIMIT 65536"))
-        .await;
+    let values = client.query(&format!("{select} FROM {table} LIMIT 65536")).await;
     client.set_timeout(timeout);
     values
 }

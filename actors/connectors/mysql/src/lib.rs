@@ -37,8 +37,5 @@ use source::BinlogSource;
 
 /// The plugins of this crate, to add to a worker.
 pub fn plugins() -> Vec<Plugin> {
-    vec![
-        Plugin::source::<BinlogSource<false>>(),
-        Plugin::source::<BinlogSource<true>>(),
-    ]
+    vec![Plugin::source::<BinlogSource<false>>(), Plugin::source::<BinlogSource<true>>()]
 }

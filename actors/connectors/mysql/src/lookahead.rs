@@ -44,8 +44,7 @@ impl Lookahead {
         name: &TableName,
         at: &BinlogPosition,
     ) -> Result<Option<(Successor, Table)>, Failure> {
-        self.statements
-            .retain(|(_, end, _)| end.is_after(&at.file, at.offset));
+        self.statements.retain(|(_, end, _)| end.is_after(&at.file, at.offset));
         if !self.has_scanned(at) {
             self.scanned = at.clone();
         }
@@ -76,12 +75,8 @@ impl Lookahead {
     }
 
     async fn scan(&mut self, capture: &mut Capture) -> Result<()> {
-        let mut scan = Scan::open(
-            capture.connect().await?,
-            &self.scanned,
-            capture.server.is_mariadb,
-        )
-        .await?;
+        let mut scan =
+            Scan::open(capture.connect().await?, &self.scanned, capture.server.is_mariadb).await?;
         let mut bytes: usize = self.statements.iter().map(|(.., bytes)| bytes).sum();
         let mut is_tentative = false;
         while let Some((event, _)) = scan.next().await? {
@@ -91,8 +86,7 @@ impl Lookahead {
                     (_, Statement::Other | Statement::Write(_) | Statement::Truncate(_)) => {}
                     (sql, statement) => {
                         bytes += sql.len();
-                        self.statements
-                            .push((statement, scan.position.clone(), sql.len()));
+                        self.statements.push((statement, scan.position.clone(), sql.len()));
                         self.scanned = scan.position.clone();
                     }
                 },
@@ -110,33 +104,23 @@ impl Lookahead {
 
     /// The table itself if it still exists, or else a copy of it, such as an online schema change makes.
     fn follow(&self, name: &TableName) -> Option<Successor> {
-        let mut tables = vec![Successor {
-            name: name.clone(),
-            alterations: Vec::new(),
-        }];
+        let mut tables = vec![Successor { name: name.clone(), alterations: Vec::new() }];
         for (statement, ..) in &self.statements {
             match statement {
-                Statement::CreateTable {
-                    name,
-                    definition,
-                    if_not_exists: false,
-                } => {
+                Statement::CreateTable { name, definition, if_not_exists: false } => {
                     tables.retain(|table| table.name != *name);
                     let original = tables
                         .iter()
                         .find(|table| *definition == Definition::Like(table.name.clone()));
-                    tables.extend(original.map(|table| Successor {
-                        name: name.clone(),
-                        ..table.clone()
-                    }));
+                    tables.extend(
+                        original.map(|table| Successor { name: name.clone(), ..table.clone() }),
+                    );
                     tables.truncate(MAX_COPIES);
                 }
                 Statement::AlterTable(name, alteration) => {
                     for table in tables.iter_mut().filter(|table| table.name == *name) {
                         table.alterations.push(alteration.clone());
-                        table
-                            .name
-                            .clone_from(alteration.new_name.as_ref().unwrap_or(name));
+                        table.name.clone_from(alteration.new_name.as_ref().unwrap_or(name));
                     }
                 }
                 Statement::RenameTables(pairs) => {
@@ -165,30 +149,19 @@ mod tests {
     fn a_table_is_followed_through_renames_and_copies_but_not_to_another_table_of_its_name() {
         let swap = "CREATE TABLE g LIKE t; ALTER TABLE g ADD n int; RENAME TABLE t TO old, g TO t";
         for (script, expected) in [
-            (
-                "CREATE TABLE IF NOT EXISTS t (a int); ALTER TABLE u DROP a",
-                Some(("t", 0)),
-            ),
+            ("CREATE TABLE IF NOT EXISTS t (a int); ALTER TABLE u DROP a", Some(("t", 0))),
             (swap, Some(("old", 0))),
             (&format!("{swap}; DROP TABLE old"), Some(("t", 1))),
             ("DROP TABLE t; CREATE TABLE t (a int)", None),
         ] {
-            let entry = |sql| {
-                (
-                    parse(sql, &Session::default()),
-                    BinlogPosition::default(),
-                    0,
-                )
-            };
+            let entry = |sql| (parse(sql, &Session::default()), BinlogPosition::default(), 0);
             let ahead = Lookahead {
                 statements: script.split(';').map(entry).collect(),
                 ..Lookahead::default()
             };
             let found = ahead.follow(&TableName::new("", "t"));
             assert_eq!(
-                found
-                    .as_ref()
-                    .map(|found| (&*found.name.table, found.alterations.len())),
+                found.as_ref().map(|found| (&*found.name.table, found.alterations.len())),
                 expected,
                 "{script}"
             );

@@ -22,11 +22,7 @@ pub(crate) struct BinlogPosition {
 
 impl BinlogPosition {
     pub(crate) fn in_file(file: &str, offset: u64) -> Self {
-        Self {
-            file: file.to_owned(),
-            offset,
-            gtids: None,
-        }
+        Self { file: file.to_owned(), offset, gtids: None }
     }
 
     pub(crate) fn read(offset: &Json) -> Result<Self> {
@@ -35,20 +31,9 @@ impl BinlogPosition {
             .map(str::parse)
             .transpose()
             .map_err(invalid)?;
-        match (
-            stored::field(offset, "file")?,
-            number(offset, "pos")?,
-            gtids,
-        ) {
-            (Some(file), Some(at), gtids) => Ok(Self {
-                file,
-                offset: at.max(4),
-                gtids,
-            }),
-            (_, _, gtids @ Some(_)) => Ok(Self {
-                gtids,
-                ..Self::default()
-            }),
+        match (stored::field(offset, "file")?, number(offset, "pos")?, gtids) {
+            (Some(file), Some(at), gtids) => Ok(Self { file, offset: at.max(4), gtids }),
+            (_, _, gtids @ Some(_)) => Ok(Self { gtids, ..Self::default() }),
             _ => Err(invalid("it needs `file` and `pos`, or `gtids`")),
         }
     }
@@ -154,10 +139,7 @@ fn fingerprint(offset: &Json) -> u32 {
 /// Debezium writes some numbers as text.
 fn number(offset: &Json, key: &str) -> Result<Option<u64>> {
     match offset[key].as_str() {
-        Some(text) => text
-            .parse()
-            .map(Some)
-            .map_err(|error| stored::unreadable(key, error)),
+        Some(text) => text.parse().map(Some).map_err(|error| stored::unreadable(key, error)),
         None => stored::field(offset, key),
     }
 }
@@ -175,10 +157,7 @@ mod tests {
         let gtids = "2789e7a4-013b-11f2-9732-02fc00000001:1-19";
         let offset = json!({"ts_sec": 1, "file": "binlog.000001", "pos": 11747, "gtids": gtids, "row": 1, "event": 2});
         let checkpoint = Checkpoint::read(&offset).unwrap();
-        assert_eq!(
-            checkpoint.position.to_string(),
-            format!("binlog.000001:11747 (GTIDs {gtids})")
-        );
+        assert_eq!(checkpoint.position.to_string(), format!("binlog.000001:11747 (GTIDs {gtids})"));
         assert_eq!(checkpoint.progress, Progress { events: 2, rows: 1 });
         assert!(!has_definitions(&offset));
         let mut own = checkpoint.to_json();
@@ -207,10 +186,7 @@ mod tests {
             json!({"file": "b.1", "pos": 4, "row": "x"}),
             json!({"file": "b.1", "pos": 4, "event": -1}),
         ] {
-            assert!(
-                Checkpoint::read(&offset).unwrap_err().is_fatal(),
-                "{offset}"
-            );
+            assert!(Checkpoint::read(&offset).unwrap_err().is_fatal(), "{offset}");
         }
     }
 }

@@ -40,10 +40,7 @@ impl Failure {
         let message = match reader.rest() {
             [b'#', _, _, _, _, _, message @ ..] | message => message,
         };
-        Self {
-            code: Some(code),
-            error: server_error(code, &lossy(message)),
-        }
+        Self { code: Some(code), error: server_error(code, &lossy(message)) }
     }
 
     /// Whether the statement was rejected for a missing privilege.
@@ -105,9 +102,7 @@ impl Client {
 
     /// A client that has not logged in.
     pub(crate) fn over(stream: impl Stream + 'static, task: TaskContext) -> Self {
-        Self {
-            packets: Packets::new(Box::new(stream), task),
-        }
+        Self { packets: Packets::new(Box::new(stream), task) }
     }
 
     pub(crate) async fn log_in(self, settings: &Settings) -> Result<Self> {
@@ -131,7 +126,7 @@ impl Client {
             bytes += row.len() + size_of::<TextRow>();
             if bytes > MAX_RESULT_BYTES {
                 return Err(
-                    ConnectError::fatal(format!("the result of `{sql}` exceeds 64 MiB")).into(),
+                    ConnectError::fatal(format!("the result of `{sql}` exceeds 64 MiB")).into()
                 );
             }
             let (mut reader, mut values) = (Reader::new(&row), Vec::new());
@@ -145,12 +140,7 @@ impl Client {
 
     /// The first row of a statement's result, or an empty row.
     pub(crate) async fn query_row(&mut self, sql: &str) -> Result<TextRow, Failure> {
-        Ok(self
-            .query(sql)
-            .await?
-            .into_iter()
-            .next()
-            .unwrap_or_default())
+        Ok(self.query(sql).await?.into_iter().next().unwrap_or_default())
     }
 
     /// Sends a statement and returns the number of its columns. Unless that is 0, read all rows with `next_row`.
@@ -243,7 +233,5 @@ pub(crate) fn literal(charset: &str, bytes: &[u8]) -> String {
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .filter_map(|digit| char::from_digit(digit.into(), 16))
-        .collect()
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }

@@ -27,10 +27,8 @@ impl<'a> Reader<'a> {
 
     #[inline]
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8]> {
-        let (taken, rest) = self
-            .0
-            .split_at_checked(count)
-            .ok_or_else(|| malformed("a field is cut short"))?;
+        let (taken, rest) =
+            self.0.split_at_checked(count).ok_or_else(|| malformed("a field is cut short"))?;
         self.0 = rest;
         Ok(taken)
     }
@@ -99,9 +97,7 @@ impl<'a> Reader<'a> {
 /// Whether a bit is set, in a bitmap that begins with the lowest bit of its first byte.
 #[inline]
 pub(crate) fn bit(bitmap: &[u8], index: usize) -> bool {
-    bitmap
-        .get(index / 8)
-        .is_some_and(|byte| byte >> (index % 8) & 1 == 1)
+    bitmap.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1)
 }
 
 /// A name or a message from the server, which is UTF-8.

@@ -73,38 +73,19 @@ async fn collect(
     let server = Server::inspect(&mut client).await?;
     problems.extend(of_settings(&server, options));
     let current = client.query_row("SELECT CURRENT_USER()").await?;
-    let (user, host) = current
-        .get(0)
-        .rsplit_once('@')
-        .unwrap_or((current.get(0), "%"));
+    let (user, host) = current.get(0).rsplit_once('@').unwrap_or((current.get(0), "%"));
     let lacks = |privilege: &str, object: &str| {
-        let grant = format!(
-            "GRANT {privilege} ON {object} TO {}@{}",
-            quote(user),
-            quote(host)
-        );
-        ConfigError::new(
-            USER,
-            format!("the account lacks the privilege {privilege}: run {grant}"),
-        )
+        let grant = format!("GRANT {privilege} ON {object} TO {}@{}", quote(user), quote(host));
+        ConfigError::new(USER, format!("the account lacks the privilege {privilege}: run {grant}"))
     };
 
     // A locked table must not delay the validation.
     client.query("SET SESSION lock_wait_timeout = 1").await?;
     let catalog = Server::catalog(&mut client, options).await?;
     catalog.check_supported()?;
-    let captured: Vec<_> = catalog
-        .tables
-        .keys()
-        .filter(|name| options.captures(name))
-        .collect();
+    let captured: Vec<_> = catalog.tables.keys().filter(|name| options.captures(name)).collect();
     for name in captured.iter().take(MAX_CHECKED_TABLES) {
-        if is_denied(
-            &mut client,
-            &format!("SELECT 1 FROM {} LIMIT 0", name.quoted()),
-        )
-        .await?
-        {
+        if is_denied(&mut client, &format!("SELECT 1 FROM {} LIMIT 0", name.quoted())).await? {
             problems.push(lacks("SELECT", &name.quoted()));
         }
     }
@@ -138,11 +119,7 @@ async fn collect(
     let lists =
         |column: usize, database: &str| status.get(column).split(',').any(|name| name == database);
     let is_logged = |database: &str| {
-        if status.get(2).is_empty() {
-            !lists(3, database)
-        } else {
-            lists(2, database)
-        }
+        if status.get(2).is_empty() { !lists(3, database) } else { lists(2, database) }
     };
     if let Some(name) = captured.iter().find(|name| !is_logged(&name.database)) {
         let message = format!(

@@ -31,9 +31,7 @@ pub(crate) struct SchemaChanges {
 impl SchemaChanges {
     pub(crate) fn new(emitter: &Emitter) -> Self {
         let named = |name: &str, fields: Vec<Field>| {
-            Schema::structure(fields)
-                .named(format!("io.debezium.connector.{name}"))
-                .version(1)
+            Schema::structure(fields).named(format!("io.debezium.connector.{name}")).version(1)
         };
         let text = |name| Field::new(name, Schema::string().optional());
         let texts = |name| Field::new(name, Schema::array(Schema::string()).optional());
@@ -78,10 +76,8 @@ impl SchemaChanges {
             text("ddl"),
             Field::new("tableChanges", Schema::array(Arc::clone(&change))),
         ];
-        let (flavor, key) = (
-            emitter.settings().flavor.name(),
-            Field::new("databaseName", Schema::string()),
-        );
+        let (flavor, key) =
+            (emitter.settings().flavor.name(), Field::new("databaseName", Schema::string()));
         Self {
             topic: emitter.settings().topic(&[]).into(),
             key: named(&format!("{flavor}.SchemaChangeKey"), vec![key]).into(),
@@ -101,10 +97,8 @@ impl SchemaChanges {
         ddl: &str,
         change: Option<TableChange<'_>>,
     ) -> Result<Record> {
-        let changes = change
-            .map(|change| self.change(change))
-            .into_iter()
-            .collect::<Result<_>>()?;
+        let changes =
+            change.map(|change| self.change(change)).into_iter().collect::<Result<_>>()?;
         let value = vec![
             source.into(),
             now_ms.into(),
@@ -122,21 +116,14 @@ impl SchemaChanges {
     fn change(&self, change: TableChange<'_>) -> Result<Value> {
         let id = format!("\"{}\".\"{}\"", change.name.database, change.name.table);
         let table = change.table.map(|table| self.table(table)).transpose()?;
-        structure(
-            &self.change,
-            vec![change.kind.into(), id.into(), table.into()],
-        )
-        .map(Value::Struct)
+        structure(&self.change, vec![change.kind.into(), id.into(), table.into()])
+            .map(Value::Struct)
     }
 
     fn table(&self, table: &Table) -> Result<Struct> {
-        let key = table
-            .key()
-            .into_iter()
-            .map(|at| table.columns[at].name.as_str().into());
-        let columns = (1..)
-            .zip(&table.columns)
-            .map(|(position, column)| self.column(position, column));
+        let key = table.key().into_iter().map(|at| table.columns[at].name.as_str().into());
+        let columns =
+            (1..).zip(&table.columns).map(|(position, column)| self.column(position, column));
         let values = vec![
             table.charset.as_deref().into(),
             Value::Array(key.collect()),
@@ -158,20 +145,13 @@ impl SchemaChanges {
         let default = column.default.as_ref().map(|default| match default {
             Literal::Text(text) => text.clone(),
             Literal::Bytes(bytes) if column.kind() == Some(Kind::Bit) => {
-                format!(
-                    "{:b}",
-                    bytes
-                        .iter()
-                        .fold(0, |bits, byte| bits << 8 | u64::from(*byte))
-                )
+                format!("{:b}", bytes.iter().fold(0, |bits, byte| bits << 8 | u64::from(*byte)))
             }
             Literal::Bytes(bytes) => format!("0x{}", crate::protocol::hex(bytes)),
             Literal::Now => "1970-01-01 00:00:00".to_owned(),
         });
-        let labels = column
-            .labels
-            .iter()
-            .map(|label| format!("'{}'", label.replace('\'', "''")).into());
+        let labels =
+            column.labels.iter().map(|label| format!("'{}'", label.replace('\'', "''")).into());
         let is_automatic = column.auto_increment || column.on_update;
         let values = vec![
             column.name.as_str().into(),
@@ -188,9 +168,7 @@ impl SchemaChanges {
             is_automatic.into(),
             Value::Null,
             default.into(),
-            (!column.labels.is_empty())
-                .then(|| Value::Array(labels.collect()))
-                .into(),
+            (!column.labels.is_empty()).then(|| Value::Array(labels.collect())).into(),
         ];
         structure(&self.column, values).map(Value::Struct)
     }

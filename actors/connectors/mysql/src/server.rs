@@ -75,9 +75,7 @@ impl Server {
             false => "COLLATIONS",
         };
         let rows = client
-            .query(&format!(
-                "SELECT ID, CHARACTER_SET_NAME FROM information_schema.{view}"
-            ))
+            .query(&format!("SELECT ID, CHARACTER_SET_NAME FROM information_schema.{view}"))
             .await?;
         let collation = |row: &TextRow| Some((row.get(0).parse().ok()?, row.get(1).to_owned()));
         server.charsets.collations = rows.iter().filter_map(collation).collect();
@@ -90,10 +88,7 @@ impl Server {
     }
 
     pub(crate) fn version(&self) -> (u32, u32) {
-        let mut parts = self
-            .variable("version")
-            .split('.')
-            .map(|part| part.parse().unwrap_or(0));
+        let mut parts = self.variable("version").split('.').map(|part| part.parse().unwrap_or(0));
         (parts.next().unwrap_or(0), parts.next().unwrap_or(0))
     }
 
@@ -103,11 +98,7 @@ impl Server {
 
     /// The variable that distinguishes this server from its replicas.
     pub(crate) fn identity_variable(&self) -> &'static str {
-        if self.is_mariadb {
-            "server_id"
-        } else {
-            "server_uuid"
-        }
+        if self.is_mariadb { "server_id" } else { "server_uuid" }
     }
 
     pub(crate) fn identity(&self) -> &str {
@@ -128,11 +119,7 @@ impl Server {
     pub(crate) async fn binlog_status(&self, client: &mut Client) -> Result<TextRow, Failure> {
         let is_renamed = !self.is_mariadb && self.version() >= (8, 2);
         client
-            .query_row(if is_renamed {
-                "SHOW BINARY LOG STATUS"
-            } else {
-                "SHOW MASTER STATUS"
-            })
+            .query_row(if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" })
             .await
     }
 
@@ -154,9 +141,7 @@ impl Server {
         const SQL_RUNNING: usize = 11;
         // MariaDB's replica status needs a privilege of its own, but this counter needs none.
         if self.is_mariadb {
-            let row = client
-                .query_row("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
-                .await?;
+            let row = client.query_row("SHOW GLOBAL STATUS LIKE 'Slaves_running'").await?;
             return Ok(row.get(1).parse::<u64>()? > 0);
         }
         let sources = self.replica_status(client).await?;
@@ -181,20 +166,12 @@ impl Server {
 
     /// The position that MariaDB's current transaction sees, or that a new one would see. It has no GTIDs.
     pub(crate) async fn snapshot_position(client: &mut Client) -> Result<BinlogPosition> {
-        let rows = client
-            .query("SHOW SESSION STATUS LIKE 'binlog\\_snapshot\\_%'")
-            .await?;
+        let rows = client.query("SHOW SESSION STATUS LIKE 'binlog\\_snapshot\\_%'").await?;
         let status = |name: &str| {
-            let row = rows
-                .iter()
-                .find(|row| row.get(0).eq_ignore_ascii_case(name));
+            let row = rows.iter().find(|row| row.get(0).eq_ignore_ascii_case(name));
             row.map_or("", |row| row.get(1))
         };
-        position(
-            status("binlog_snapshot_file"),
-            status("binlog_snapshot_position"),
-            None,
-        )
+        position(status("binlog_snapshot_file"), status("binlog_snapshot_position"), None)
     }
 
     /// Adds MariaDB's GTIDs to a position. The server may read the whole file to find them.
@@ -205,15 +182,9 @@ impl Server {
     ) -> Result<BinlogPosition> {
         if self.is_mariadb {
             let file = literal("utf8mb4", at.file.as_bytes());
-            let sql = format!(
-                "SELECT BINLOG_GTID_POS({file}, {}) g HAVING g IS NOT NULL",
-                at.offset
-            );
-            let gtids = client
-                .query(&sql)
-                .await?
-                .first()
-                .map(|row| row.get(0).parse());
+            let sql =
+                format!("SELECT BINLOG_GTID_POS({file}, {}) g HAVING g IS NOT NULL", at.offset);
+            let gtids = client.query(&sql).await?.first().map(|row| row.get(0).parse());
             at.gtids = gtids.transpose().map_err(ConnectError::fatal)?;
         }
         Ok(at)
@@ -235,10 +206,7 @@ impl Server {
         }
         let status = self.binlog_status(client).await?;
         let executed: GtidSet = status.get(4).parse().map_err(ConnectError::fatal)?;
-        if at
-            .gtids
-            .as_ref()
-            .is_some_and(|gtids| !executed.includes(gtids))
+        if at.gtids.as_ref().is_some_and(|gtids| !executed.includes(gtids))
             || last.is_some_and(|last| !executed.contains(last))
         {
             return Ok(false);
@@ -253,15 +221,9 @@ impl Server {
         // Transactions commit in the binlog's order, so those that are pending are the last ones.
         let file = at.file.replace('\\', "\\\\").replace('\'', "''");
         let events = client
-            .query(&format!(
-                "SHOW BINLOG EVENTS IN '{file}' FROM {} LIMIT 5000",
-                at.offset
-            ))
+            .query(&format!("SHOW BINLOG EVENTS IN '{file}' FROM {} LIMIT 5000", at.offset))
             .await?;
-        let later = events
-            .iter()
-            .filter(|event| event.get(2) == "Anonymous_Gtid")
-            .count();
+        let later = events.iter().filter(|event| event.get(2) == "Anonymous_Gtid").count();
         // MySQL 5.6 does not count them.
         Ok(client.query_row(PENDING).await?.get(1).parse().unwrap_or(0) <= later)
     }
@@ -289,27 +251,20 @@ impl Server {
             if !options.tracks(database) {
                 continue;
             }
-            catalog.databases.insert(
-                database.to_owned(),
-                (row.get(1).to_owned(), row.get(2).to_owned()),
-            );
+            catalog
+                .databases
+                .insert(database.to_owned(), (row.get(1).to_owned(), row.get(2).to_owned()));
             let sql = format!(
                 "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_ROWS, TABLE_TYPE, CREATE_TIME FROM information_schema.TABLES \
                  WHERE TABLE_SCHEMA = {} AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')",
                 literal("utf8mb4", database.as_bytes())
             );
-            for row in client
-                .query(&sql)
-                .await?
-                .iter()
-                .filter(|row| row.get(0) == database)
-            {
+            for row in client.query(&sql).await?.iter().filter(|row| row.get(0) == database) {
                 let name = TableName::new(database, row.get(1));
                 if row.get(3) == "BASE TABLE" {
-                    catalog.tables.insert(
-                        name,
-                        (row.get(2).parse().unwrap_or(0), row.get(4).to_owned()),
-                    );
+                    catalog
+                        .tables
+                        .insert(name, (row.get(2).parse().unwrap_or(0), row.get(4).to_owned()));
                 } else if options.captures(&name) {
                     catalog.versioned = Some(name);
                 }
@@ -337,10 +292,7 @@ impl Server {
         problems.set_wait(Some(wait.clone()));
         let result = query.await;
         problems.set_wait(None);
-        result.map_err(|failure| Failure {
-            error: in_context(wait, &failure.error),
-            ..failure
-        })
+        result.map_err(|failure| Failure { error: in_context(wait, &failure.error), ..failure })
     }
 
     /// A table's current definition, or `None` if there is no such table.
@@ -350,11 +302,7 @@ impl Server {
         name: &TableName,
     ) -> Result<Option<Created>, Failure> {
         let row = match self
-            .query_table(
-                client,
-                name,
-                &format!("SHOW CREATE TABLE {}", name.quoted()),
-            )
+            .query_table(client, name, &format!("SHOW CREATE TABLE {}", name.quoted()))
             .await
         {
             Err(failure) if failure.is_missing_table() => return Ok(None),
@@ -362,10 +310,7 @@ impl Server {
         };
         let sql = row.get(1).to_owned();
         match ddl::parse(&sql, &self.session(&name.database, 0)) {
-            Statement::CreateTable {
-                definition: Definition::Columns(mut table),
-                ..
-            } => {
+            Statement::CreateTable { definition: Definition::Columns(mut table), .. } => {
                 table.mark_unknown_labels();
                 Ok(Some(Created { sql, table }))
             }
@@ -385,19 +330,12 @@ impl Server {
         name: &TableName,
     ) -> Result<Option<Table>, Failure> {
         match self
-            .query_table(
-                client,
-                name,
-                &format!("SELECT 1 FROM {} LIMIT 0", name.quoted()),
-            )
+            .query_table(client, name, &format!("SELECT 1 FROM {} LIMIT 0", name.quoted()))
             .await
         {
             Err(failure) if failure.is_missing_table() => Ok(None),
             Err(failure) => Err(failure),
-            Ok(_) => Ok(self
-                .definition(client, name)
-                .await?
-                .map(|created| created.table)),
+            Ok(_) => Ok(self.definition(client, name).await?.map(|created| created.table)),
         }
     }
 
@@ -426,9 +364,6 @@ fn position(file: &str, offset: &str, gtids: Option<&str>) -> Result<BinlogPosit
         offset: offset
             .parse()
             .map_err(|_| ConnectError::fatal("the server reports no binlog position"))?,
-        gtids: gtids
-            .map(str::parse)
-            .transpose()
-            .map_err(ConnectError::fatal)?,
+        gtids: gtids.map(str::parse).transpose().map_err(ConnectError::fatal)?,
     })
 }

@@ -78,11 +78,8 @@ async fn copy(
     resumed: Option<SnapshotPosition>,
 ) -> Result<()> {
     let (is_ahead, position) = (resumed.is_some(), resumed.unwrap_or_default());
-    let mut tables: Vec<_> = catalog
-        .tables
-        .iter()
-        .filter(|(name, _)| is_read(capture, name))
-        .collect();
+    let mut tables: Vec<_> =
+        catalog.tables.iter().filter(|(name, _)| is_read(capture, name)).collect();
     tables.sort_by_cached_key(|(name, _)| name.to_string());
     let mut copy = Copy {
         origin: origin(capture, &checkpoint.position),
@@ -145,11 +142,7 @@ impl Copy<'_> {
         self.stores_progress = false;
         while std::mem::take(&mut self.is_ahead) {
             start::transaction(client, &self.capture.server).await?;
-            for name in Server::catalog(client, &self.capture.options)
-                .await?
-                .tables
-                .keys()
-            {
+            for name in Server::catalog(client, &self.capture.options).await?.tables.keys() {
                 if is_read(self.capture, name) && !self.complete.contains(name) {
                     self.table(client, name, &[], None).await?;
                 }
@@ -167,10 +160,7 @@ impl Copy<'_> {
         created: Option<&str>,
     ) -> Result<()> {
         let context = |failure: Failure| {
-            in_context(
-                format_args!("failed to read the table {name}"),
-                &failure.error,
-            )
+            in_context(format_args!("failed to read the table {name}"), &failure.error)
         };
         self.report(&name.to_string());
         client.query("SAVEPOINT before_table").await?;
@@ -186,9 +176,7 @@ impl Copy<'_> {
             let mut current = self.capture.connect().await?;
             prepare_session(&mut current, &self.capture.server).await?;
             current.query("START TRANSACTION").await?;
-            self.rows(&mut current, name, after, None)
-                .await
-                .map_err(context)?;
+            self.rows(&mut current, name, after, None).await.map_err(context)?;
             current.close().await;
         }
         Ok(())
@@ -219,11 +207,8 @@ impl Copy<'_> {
             return Ok(true);
         };
         let query = Arc::new(TableQuery::new(self.capture, client, name, shown).await?);
-        let is_known = self
-            .capture
-            .definitions
-            .table(name)
-            .is_some_and(|known| query.agrees_with(known));
+        let is_known =
+            self.capture.definitions.table(name).is_some_and(|known| query.agrees_with(known));
         if let Some(created) = created {
             // In the transaction, MySQL shows the catalog as it was at the start.
             let mut other = self.capture.connect().await?;
@@ -250,22 +235,12 @@ impl Copy<'_> {
     }
 
     fn emit(&mut self, (query, bytes): &Row, mark: SnapshotMark) -> Result<()> {
-        let (
-            table,
-            Capture {
-                emitter, events, ..
-            },
-        ) = (&query.captured, &mut *self.capture);
+        let (table, Capture { emitter, events, .. }) = (&query.captured, &mut *self.capture);
         let source = table.source(&self.origin, emitter, mark)?;
         self.position.rows += 1;
         // A truncated value still keeps its whole row alive.
         events.add_bytes(bytes.len());
-        emitter.emit(
-            &table.events,
-            Change::Read(query.values(bytes)?),
-            source,
-            events,
-        )
+        emitter.emit(&table.events, Change::Read(query.values(bytes)?), source, events)
     }
 
     /// Hands over the batch, which ends with `last`.
@@ -291,8 +266,6 @@ impl Copy<'_> {
             ..SnapshotPosition::default()
         };
         let estimate = Some(self.estimate).filter(|rows| *rows > 0);
-        self.capture
-            .task
-            .set_progress(shown.progress(self.table_number, self.tables, estimate));
+        self.capture.task.set_progress(shown.progress(self.table_number, self.tables, estimate));
     }
 }

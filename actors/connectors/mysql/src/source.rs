@@ -29,11 +29,7 @@ pub(crate) struct BinlogSource<const MARIADB: bool> {
 }
 
 impl<const MARIADB: bool> BinlogSource<MARIADB> {
-    const FLAVOR: Flavor = if MARIADB {
-        Flavor::MariaDb
-    } else {
-        Flavor::MySql
-    };
+    const FLAVOR: Flavor = if MARIADB { Flavor::MariaDb } else { Flavor::MySql };
 }
 
 impl<const MARIADB: bool> Source for BinlogSource<MARIADB> {
@@ -56,9 +52,7 @@ impl<const MARIADB: bool> Source for BinlogSource<MARIADB> {
     }
 
     async fn open(config: Config, task: &TaskContext) -> Result<Self> {
-        let options = config
-            .options(Self::FLAVOR, task.access())
-            .map_err(ConnectError::fatal)?;
+        let options = config.options(Self::FLAVOR, task.access()).map_err(ConnectError::fatal)?;
         if config.ignores_trust_store() {
             tracing::warn!(
                 connector = task.connector(),

@@ -32,12 +32,8 @@ impl State {
     }
 
     pub(crate) fn read(offset: &Json) -> Result<Self> {
-        let position = |key| {
-            stored::json_text(offset, key)?
-                .as_ref()
-                .map(BinlogPosition::read)
-                .transpose()
-        };
+        let position =
+            |key| stored::json_text(offset, key)?.as_ref().map(BinlogPosition::read).transpose();
         Ok(Self {
             lists: stored::json_text(offset, "lists")?
                 .ok_or_else(|| stored::unreadable("lists", "it is missing"))?,
@@ -63,9 +59,8 @@ pub(crate) fn lists(properties: &Properties) -> Lists {
     let mut lists = Lists::new();
     for kind in ["database", "table"] {
         for names in [["include.list", "whitelist"], ["exclude.list", "blacklist"]] {
-            let mut values = names
-                .iter()
-                .filter_map(|name| properties.get(&format!("{kind}.{name}")));
+            let mut values =
+                names.iter().filter_map(|name| properties.get(&format!("{kind}.{name}")));
             let value = values.find(|value| !value.trim().is_empty());
             lists.extend(value.map(|value| (format!("{kind}.{}", names[0]), value.clone())));
         }
@@ -89,11 +84,7 @@ impl ListChange {
             NameFilter::new(kind, list("include"), list("exclude"))
                 .map_err(|error| stored::unreadable("lists", error))
         };
-        let filters = |kind| {
-            old.iter()
-                .map(|old| filter(old, kind))
-                .collect::<Result<Vec<_>>>()
-        };
+        let filters = |kind| old.iter().map(|old| filter(old, kind)).collect::<Result<Vec<_>>>();
         Ok(Self {
             old_databases: filters("database")?,
             old_tables: filters("table")?,
@@ -109,10 +100,7 @@ impl ListChange {
     /// Whether the old lists left out a table.
     pub(crate) fn adds(&self, name: &TableName) -> bool {
         self.adds_database(&name.database)
-            || self
-                .old_tables
-                .iter()
-                .any(|old| !old.accepts(&name.to_string()))
+            || self.old_tables.iter().any(|old| !old.accepts(&name.to_string()))
     }
 }
 

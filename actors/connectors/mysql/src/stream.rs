@@ -55,10 +55,7 @@ pub(crate) async fn follow(
         return Ok(Gap(reason.clone()));
     }
     let mut start = start.clone();
-    start
-        .position
-        .gtids
-        .take_if(|_| !capture.server.has_gtids());
+    start.position.gtids.take_if(|_| !capture.server.has_gtids());
     if let Some(gap) = history::foreign_position(capture, &mut client, &start).await? {
         // Later writes and purges would hide the gap. At another server, the right one may come back.
         if start.server.as_deref() == Some(capture.server.identity()) {
@@ -95,10 +92,7 @@ pub(crate) async fn follow(
                 _ => failure.error,
             };
             in_context(
-                format_args!(
-                    "failed to read the binlog after {}",
-                    stream.tracker.position()
-                ),
+                format_args!("failed to read the binlog after {}", stream.tracker.position()),
                 &error,
             )
         })?;
@@ -159,9 +153,8 @@ impl<'a> Stream<'a> {
         self.origin.offset = raw.start;
         self.origin.server_id = raw.header.server_id;
         if raw.header.seconds > 0 {
-            self.origin.time_us = self
-                .committed_us
-                .unwrap_or(i64::from(raw.header.seconds) * MICROS);
+            self.origin.time_us =
+                self.committed_us.unwrap_or(i64::from(raw.header.seconds) * MICROS);
         }
         if raw.header.code == FORMAT_DESCRIPTION {
             self.tracker.file_created = Some(raw.header.seconds);
@@ -173,10 +166,7 @@ impl<'a> Stream<'a> {
         };
         // Debezium counts the events that it receives, and asks for annotations only with `include.query`.
         let is_counted = match event {
-            Event::RowsQuery {
-                is_annotation: true,
-                ..
-            } => self.capture.options.includes_query,
+            Event::RowsQuery { is_annotation: true, .. } => self.capture.options.includes_query,
             Event::Heartbeat | Event::Rotate(..) => false,
             _ => true,
         };
@@ -241,10 +231,7 @@ impl<'a> Stream<'a> {
         self.origin.gtid = start.gtid.as_ref().map(|gtid| gtid.to_string().into());
         (self.committed_us, self.is_tentative) = (start.committed_us, start.is_tentative);
         self.tracker.open(raw.start, start.gtid.clone());
-        self.capture
-            .state
-            .snapshot_end
-            .take_if(|end| !self.tracker.precedes(end));
+        self.capture.state.snapshot_end.take_if(|end| !self.tracker.precedes(end));
         if start.begins {
             self.begin(raw);
         }
@@ -253,16 +240,8 @@ impl<'a> Stream<'a> {
     fn begin(&mut self, raw: &RawEvent) {
         self.tracker.begin(raw.start);
         if self.capture.options.transaction_topic.is_some() {
-            let Origin {
-                gtid,
-                file,
-                offset,
-                time_us,
-                ..
-            } = &self.origin;
-            let id = gtid
-                .clone()
-                .unwrap_or_else(|| format!("file={file},pos={offset}").into());
+            let Origin { gtid, file, offset, time_us, .. } = &self.origin;
+            let id = gtid.clone().unwrap_or_else(|| format!("file={file},pos={offset}").into());
             self.capture.emitter.in_transaction(id.clone(), *time_us);
             self.reported_id = Some(id);
         }
@@ -278,12 +257,8 @@ impl<'a> Stream<'a> {
         if self.tables.len() > MAX_MAPPED_TABLES {
             self.tables.clear();
         }
-        let Capture {
-            emitter, events, ..
-        } = &mut *self.capture;
-        self.reported_id
-            .take()
-            .map_or(Ok(()), |id| emitter.end_transaction(&id, events))
+        let Capture { emitter, events, .. } = &mut *self.capture;
+        self.reported_id.take().map_or(Ok(()), |id| emitter.end_transaction(&id, events))
     }
 
     /// Advances incremental snapshots, hands over the batch when it is due, and waits for the next event.
@@ -294,19 +269,11 @@ impl<'a> Stream<'a> {
         let mut idle = Duration::ZERO;
         while idle < MAX_IDLE {
             self.take_signal().await?;
-            let wait = if self.advance_snapshots().await? {
-                LINGER
-            } else {
-                IDLE_STEP
-            };
+            let wait = if self.advance_snapshots().await? { LINGER } else { IDLE_STEP };
             idle += wait;
             let capture = &mut *self.capture;
             self.has_moved = self.has_moved || capture.take_changed();
-            let age = capture
-                .task
-                .clock()
-                .monotonic()
-                .saturating_sub(self.flushed_at);
+            let age = capture.task.clock().monotonic().saturating_sub(self.flushed_at);
             let has_heartbeat = capture.emitter.heartbeat(&mut capture.events)?;
             let is_due = match capture.events.has_records() {
                 true => {
@@ -346,10 +313,7 @@ impl<'a> Stream<'a> {
         let mode = self.capture.options.on_bad_event;
         Self::check_skippable(mode.or(Some(FailureMode::Fail)), error)?;
         self.capture.task.count_event("events_skipped", 1);
-        self.capture
-            .incremental
-            .problems()
-            .mark_incomplete(None, &error.to_string());
+        self.capture.incremental.problems().mark_incomplete(None, &error.to_string());
         if mode == Some(FailureMode::Warn) {
             self.warn("skipped a binlog event; its changes are lost", error);
         }

@@ -17,10 +17,7 @@ pub(crate) struct TableName {
 
 impl TableName {
     pub(crate) fn new(database: impl Into<String>, table: impl Into<String>) -> Self {
-        Self {
-            database: database.into(),
-            table: table.into(),
-        }
+        Self { database: database.into(), table: table.into() }
     }
 
     pub(crate) fn id(&self) -> TableId {
@@ -89,10 +86,7 @@ impl Table {
     }
 
     pub(crate) fn charsets(&self) -> Vec<&str> {
-        self.columns
-            .iter()
-            .filter_map(|column| column.charset.as_deref())
-            .collect()
+        self.columns.iter().filter_map(|column| column.charset.as_deref()).collect()
     }
 
     /// The positions of the columns of the primary key, or else of the first unique key that allows no NULL.
@@ -192,10 +186,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     pub(crate) fn has_charset(self) -> bool {
-        matches!(
-            self,
-            Self::Char | Self::VarChar | Self::Text | Self::Enum | Self::Set
-        )
+        matches!(self, Self::Char | Self::VarChar | Self::Text | Self::Enum | Self::Set)
     }
 }
 
@@ -250,10 +241,7 @@ impl Column {
             return;
         };
         if charset == Some("binary") && !matches!(kind, Kind::Enum | Kind::Set) {
-            self.type_name = self
-                .type_name
-                .replace("CHAR", "BINARY")
-                .replace("TEXT", "BLOB");
+            self.type_name = self.type_name.replace("CHAR", "BINARY").replace("TEXT", "BLOB");
             self.charset = None;
         } else {
             self.charset = charset.map(str::to_owned);

@@ -41,28 +41,16 @@ enum Kind {
 
 impl Ambiguity {
     pub(crate) fn parent(relation: &Relation, table: TableName) -> Self {
-        let part = TableName {
-            schema: relation.schema.clone(),
-            name: relation.name.clone(),
-        };
-        Self {
-            table,
-            kind: Kind::Parent(part),
-        }
+        let part = TableName { schema: relation.schema.clone(), name: relation.name.clone() };
+        Self { table, kind: Kind::Parent(part) }
     }
 
     pub(crate) fn renamed(table: &TableName) -> Self {
-        Self {
-            table: table.clone(),
-            kind: Kind::Renamed,
-        }
+        Self { table: table.clone(), kind: Kind::Renamed }
     }
 
     pub(crate) fn swapped_out(table: &TableName, xid: u32) -> Self {
-        Self {
-            table: table.clone(),
-            kind: Kind::SwappedOut(xid),
-        }
+        Self { table: table.clone(), kind: Kind::SwappedOut(xid) }
     }
 
     /// Whether a change by transaction `xid` could leave a topic wrong. A running task follows the names of
@@ -100,10 +88,7 @@ impl Ambiguity {
 
 /// Reports changes whose key is unknown. `columns` have the last known one.
 pub(crate) fn report_key(reader: &Reader, table: &TableName, columns: &[ColumnInfo]) -> Result<()> {
-    let key: Vec<_> = key_cells(columns)
-        .into_iter()
-        .map(|cell| &columns[cell].name)
-        .collect();
+    let key: Vec<_> = key_cells(columns).into_iter().map(|cell| &columns[cell].name).collect();
     let problem = format!(
         "the key of table {} was changed or dropped before its changes were read, and without the default replica \
          identity the log does not show which key each had; the last known key is {key:?}",
@@ -123,9 +108,7 @@ pub(crate) fn stop_or_count(
             "{problem}. To continue, set event.processing.failure.handling.mode=warn"
         )));
     }
-    reader
-        .problems()
-        .mark_incomplete(Some(&table.id()), problem);
+    reader.problems().mark_incomplete(Some(&table.id()), problem);
     reader.emitter.losses().count(loss, &table.to_string(), "");
     Ok(())
 }
@@ -171,9 +154,7 @@ impl Orphan<'_> {
         }
         if may_be_renamed {
             let vacated = inventory.entries().filter(|(_, entry)| {
-                layout
-                    .table(entry.root)
-                    .is_none_or(|root| root.name != entry.name)
+                layout.table(entry.root).is_none_or(|root| root.name != entry.name)
             });
             roots.extend(vacated.map(|(_, entry)| entry.root));
         }
@@ -192,24 +173,16 @@ impl Orphan<'_> {
         let is_certain = candidates.next().is_none()
             && layout.table(root).is_some_and(|table| table.name == name)
             && self.is_sent_through(inventory, layout, root);
-        Some(if is_certain {
-            Parent::Certain(name, root)
-        } else {
-            Parent::Possible(name)
-        })
+        Some(if is_certain { Parent::Certain(name, root) } else { Parent::Possible(name) })
     }
 
     /// Whether only the partitioned table `root` can have made the server send the change: the table is not
     /// published now, and no other published parent has its columns.
     fn is_sent_through(&self, inventory: &Inventory, layout: &Layout, root: u32) -> bool {
-        let additions = layout
-            .publication
-            .iter()
-            .flat_map(|publication| publication.additions.keys());
+        let additions =
+            layout.publication.iter().flat_map(|publication| publication.additions.keys());
         let parents = additions.filter(|oid| {
-            layout
-                .table(**oid)
-                .is_some_and(|table| table.is_partitioned)
+            layout.table(**oid).is_some_and(|table| table.is_partitioned)
                 && self.resembles(inventory, layout, **oid)
         });
         self.info.is_some_and(|info| !layout.is_published(info)) && parents.eq([&root])
@@ -229,29 +202,21 @@ fn had_columns(
     columns: &BTreeSet<&String>,
 ) -> bool {
     let table = layout.table(oid);
-    let known = [
-        inventory.get(oid).map(|entry| &entry.columns),
-        table.map(|table| &table.columns),
-    ];
+    let known = [inventory.get(oid).map(|entry| &entry.columns), table.map(|table| &table.columns)];
     let mut known = known.into_iter().flatten().map(BTreeSet::from_iter);
     let Some(earlier) = known.next() else {
         return false;
     };
     let later = known.next().unwrap_or_else(|| earlier.clone());
     let is_generated = |name| table.is_some_and(|table| table.generated_columns.contains(name));
-    earlier
-        .intersection(&later)
-        .all(|name| columns.contains(name) || is_generated(name))
+    earlier.intersection(&later).all(|name| columns.contains(name) || is_generated(name))
         && (earlier != later || columns.is_subset(&earlier))
 }
 
 /// Finds a table that has joined and left a captured parent since the last review, where the publication names that
 /// parent's partitions one by one. The server has sent none of its changes.
 pub(crate) fn unpublished_partition(inventory: &Inventory, layout: &Layout) -> Option<Ambiguity> {
-    let publication = layout
-        .publication
-        .as_ref()
-        .filter(|publication| publication.is_marked)?;
+    let publication = layout.publication.as_ref().filter(|publication| publication.is_marked)?;
     let mut moved = layout.tables.iter().filter(|table| {
         table.moved_xid.is_some()
             && table.ancestors.is_empty()
@@ -276,21 +241,16 @@ pub(crate) fn unpublished_partition(inventory: &Inventory, layout: &Layout) -> O
 
 /// The captured tables whose parts the server describes under their own names, at the last review or now.
 fn parents(inventory: &Inventory, layout: &Layout) -> BTreeSet<u32> {
-    let earlier = inventory
-        .entries()
-        .filter(|(oid, entry)| entry.is_partitioned || entry.root != *oid);
+    let earlier =
+        inventory.entries().filter(|(oid, entry)| entry.is_partitioned || entry.root != *oid);
     let current = layout.tables.iter().filter_map(|table| {
-        layout
-            .root(table)
-            .filter(|root| table.is_partitioned || root.oid != table.oid)
+        layout.root(table).filter(|root| table.is_partitioned || root.oid != table.oid)
     });
     let mut roots: BTreeSet<_> = earlier.map(|(_, entry)| entry.root).collect();
     roots.extend(current.map(|root| root.oid));
     // Only `publish_via_partition_root` gives a partitioned table an entry in the publication.
     roots.retain(|oid| {
-        layout
-            .table(*oid)
-            .is_none_or(|root| !(root.is_partitioned && layout.is_published(root)))
+        layout.table(*oid).is_none_or(|root| !(root.is_partitioned && layout.is_published(root)))
     });
     roots
 }

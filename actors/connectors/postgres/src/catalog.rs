@@ -129,9 +129,7 @@ impl TableInfo {
     /// The OID of a name of the lineage.
     pub(crate) fn oid_of(&self, name: &TableName) -> u32 {
         let mut ancestors = std::iter::zip(&self.ancestors, &self.ancestor_oids);
-        ancestors
-            .find(|(ancestor, _)| *ancestor == name)
-            .map_or(self.oid, |(_, oid)| *oid)
+        ancestors.find(|(ancestor, _)| *ancestor == name).map_or(self.oid, |(_, oid)| *oid)
     }
 
     /// Whether `CREATE TABLE ... PARTITION OF` created the table, so that it never had rows outside its parent.
@@ -219,9 +217,8 @@ pub(crate) struct ColumnInfo {
 
 /// The indexes of the key's columns, in the key's order.
 pub(crate) fn key_cells(columns: &[ColumnInfo]) -> Vec<usize> {
-    let mut cells: Vec<_> = (0..columns.len())
-        .filter(|cell| columns[*cell].key_place.is_some())
-        .collect();
+    let mut cells: Vec<_> =
+        (0..columns.len()).filter(|cell| columns[*cell].key_place.is_some()).collect();
     cells.sort_by_key(|cell| columns[*cell].key_place);
     cells
 }

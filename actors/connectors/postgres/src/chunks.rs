@@ -56,10 +56,8 @@ impl Chunks {
             _ => Scan::new(reader, session, layout, table, true).await?,
         };
         let after = scan.key_of(cursor);
-        let (mut condition, mut range_end) = (
-            request.condition.as_deref().unwrap_or("true").to_owned(),
-            None,
-        );
+        let (mut condition, mut range_end) =
+            (request.condition.as_deref().unwrap_or("true").to_owned(), None);
         if scan.is_by_location() {
             let page = after
                 .first()
@@ -70,13 +68,7 @@ impl Chunks {
             range_end = (end < locked.pages).then(|| vec![Cell::Text(format!("({end},0)").into())]);
         }
         session.timeout = reader.options.query_timeout;
-        session
-            .start(&format!(
-                "{} LIMIT {}",
-                scan.sql(&after, &condition),
-                request.limit
-            ))
-            .await?;
+        session.start(&format!("{} LIMIT {}", scan.sql(&after, &condition), request.limit)).await?;
         let (chunk, last_key) = receive(reader, session, &mut scan, request.limit).await?;
         let next = last_key.or(range_end).map(|key| {
             let mut cursor = scan.blank_cursor();
@@ -99,24 +91,16 @@ async fn position_in<'a>(
 ) -> Result<(&'a TableInfo, Option<Vec<String>>)> {
     // Through their parent, each query of one partition might scan all the others, so the parent is read as a whole.
     let is_indirect = tables.len() > 1 && tables.iter().any(|table| !table.is_readable);
-    let parent = layout
-        .root(tables[0])
-        .filter(|root| is_indirect && root.is_partitioned);
+    let parent = layout.root(tables[0]).filter(|root| is_indirect && root.is_partitioned);
     if let Some(parent) = parent
         && !scan::sort_columns(session, parent.oid).await?.is_empty()
     {
         return Ok((parent, None));
     }
-    let was_whole = layout
-        .table(first)
-        .is_some_and(|earlier| earlier.is_partitioned);
-    let index = tables
-        .partition_point(|table| !was_whole && table.oid < first)
-        .min(tables.len() - 1);
-    Ok((
-        tables[index],
-        tables.get(index + 1).map(|next| vec![next.oid.to_string()]),
-    ))
+    let was_whole = layout.table(first).is_some_and(|earlier| earlier.is_partitioned);
+    let index =
+        tables.partition_point(|table| !was_whole && table.oid < first).min(tables.len() - 1);
+    Ok((tables[index], tables.get(index + 1).map(|next| vec![next.oid.to_string()])))
 }
 
 /// Handles a request that no table matches any more.
@@ -124,13 +108,8 @@ fn follow_rename(reader: &mut Reader, layout: &Layout, name: &TableId) {
     let names = layout.names();
     if !names.contains(name) {
         // The table is read again if it gets this name back.
-        reader
-            .inventory
-            .mark_missing(|entry| entry.name.id() == *name);
-        let known = reader
-            .inventory
-            .entries()
-            .filter(|(_, entry)| entry.name.id() == *name);
+        reader.inventory.mark_missing(|entry| entry.name.id() == *name);
+        let known = reader.inventory.entries().filter(|(_, entry)| entry.name.id() == *name);
         let renamed = known
             .filter_map(|(_, entry)| Some(layout.table(entry.root)?.name.id()))
             .find(|new| names.contains(new));
@@ -138,21 +117,15 @@ fn follow_rename(reader: &mut Reader, layout: &Layout, name: &TableId) {
             return reader.incremental.rename(name, renamed);
         }
     }
-    reader
-        .incremental
-        .abandon("the table has been dropped or renamed, or is no longer captured");
+    reader.incremental.abandon("the table has been dropped or renamed, or is no longer captured");
 }
 
 /// The tables whose rows the request asks for.
 pub(crate) fn members<'a>(layout: &'a Layout, request: &ChunkRequest) -> Vec<&'a TableInfo> {
     let oid = |term: &str| term.strip_prefix(ONLY_TABLE)?.parse::<u32>().ok();
-    let only: Option<Vec<_>> = request
-        .condition
-        .as_ref()
-        .and_then(|condition| condition.split(" OR ").map(oid).collect());
-    let named = layout
-        .captured()
-        .filter(|(_, root)| root.name.id() == request.table);
+    let only: Option<Vec<_>> =
+        request.condition.as_ref().and_then(|condition| condition.split(" OR ").map(oid).collect());
+    let named = layout.captured().filter(|(_, root)| root.name.id() == request.table);
     named
         .map(|(table, _)| table)
         .filter(|table| only.as_ref().is_none_or(|only| only.contains(&table.oid)))
@@ -172,11 +145,7 @@ async fn receive(
         count += 1;
         match message.oversized {
             _ if chunk.is_full() => {}
-            Some(bytes) => {
-                reader
-                    .reject_oversized(scan.captured.events.topic(), bytes)
-                    .await?
-            }
+            Some(bytes) => reader.reject_oversized(scan.captured.events.topic(), bytes).await?,
             None => {
                 let bytes = message.body.len();
                 let mut cells = pgoutput::data_row(message.body)?;
@@ -187,9 +156,7 @@ async fn receive(
         }
     }
     if count == limit && last_key.is_none() {
-        return Err(ConnectError::retriable(
-            "every row of a chunk is too large to read",
-        ));
+        return Err(ConnectError::retriable("every row of a chunk is too large to read"));
     }
     chunk.table = Arc::clone(&scan.captured.events);
     let has_more = count == limit || chunk.is_full();

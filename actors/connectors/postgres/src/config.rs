@@ -23,10 +23,7 @@ const UNSUPPORTED: &[(&str, &str)] = &[
     ("slot.stream.params", ""),
     ("snapshot.isolation.mode", "serializable"),
     ("snapshot.locking.mode", "none"),
-    (
-        "sourceinfo.struct.maker",
-        "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker",
-    ),
+    ("sourceinfo.struct.maker", "io.debezium.connector.postgresql.PostgresSourceInfoStructMaker"),
     ("truncate.handling.mode", "skip"),
     ("xmin.fetch.interval.ms", "0"),
 ];
@@ -212,21 +209,13 @@ impl Config {
         let publication = &self.publication_name;
         if publication.len() > MAX_NAME_BYTES || publication.contains('\0') {
             let reason = "expected a name of at most 63 bytes";
-            return Err(ConfigError::invalid(
-                "publication.name",
-                publication,
-                reason,
-            ));
+            return Err(ConfigError::invalid("publication.name", publication, reason));
         }
         let placeholder =
             set(&self.unavailable_value_placeholder).or(set(&self.toasted_value_placeholder));
         if let Some(hex) = placeholder.filter(|text| text.starts_with("hex:")) {
             let reason = "a placeholder in hexadecimal is not supported";
-            return Err(ConfigError::invalid(
-                "unavailable.value.placeholder",
-                hex,
-                reason,
-            ));
+            return Err(ConfigError::invalid("unavailable.value.placeholder", hex, reason));
         }
         Ok(Options {
             connection: self.connection(access)?,
@@ -255,9 +244,7 @@ impl Config {
             money_scale: self.money_fraction_digits.into(),
             includes_unknown_types: self.include_unknown_datatypes,
             has_varbit_as_text: true,
-            placeholder: placeholder
-                .unwrap_or("__debezium_unavailable_value")
-                .to_owned(),
+            placeholder: placeholder.unwrap_or("__debezium_unavailable_value").to_owned(),
             transaction_topic: self
                 .provide_transaction_metadata
                 .then(|| common.topic(&[&self.topic_transaction])),

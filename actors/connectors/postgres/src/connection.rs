@@ -120,10 +120,7 @@ impl Settings {
         let (host, port) = (&self.host, self.port);
         let result = result.unwrap_or_else(|| Err(timed_out()));
         result.map_err(|error| {
-            context(
-                &format!("failed to connect to PostgreSQL at {host}:{port}"),
-                &error,
-            )
+            context(&format!("failed to connect to PostgreSQL at {host}:{port}"), &error)
         })
     }
 }
@@ -198,14 +195,7 @@ pub(crate) fn has_code(error: &ConnectError, code: &str) -> bool {
 
 /// The SQLSTATE of an error that came from [`server_error`].
 pub(crate) fn code(error: &ConnectError) -> Option<String> {
-    Some(
-        error
-            .to_string()
-            .rsplit_once("(SQLSTATE ")?
-            .1
-            .get(..5)?
-            .to_owned(),
-    )
+    Some(error.to_string().rsplit_once("(SQLSTATE ")?.1.get(..5)?.to_owned())
 }
 
 pub(crate) fn io_error(error: &std::io::Error) -> ConnectError {

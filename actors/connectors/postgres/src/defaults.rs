@@ -4,13 +4,8 @@ use odeon_connect::Value;
 
 use crate::types::Codec;
 
-const CURRENT_TIMES: [&str; 5] = [
-    "current_timestamp",
-    "current_time",
-    "current_date",
-    "localtime",
-    "localtimestamp",
-];
+const CURRENT_TIMES: [&str; 5] =
+    ["current_timestamp", "current_time", "current_date", "localtime", "localtimestamp"];
 
 /// The default for a column of the type `type_name`. A constant gives its value, and a function the type's zero. Any
 /// other expression gives none, and so do the types that Debezium does not read defaults of.
@@ -36,13 +31,7 @@ pub(crate) fn default_value(type_name: &str, codec: &Codec, expression: &str) ->
     };
     let text = match (codec, text.split_once('.')) {
         // The text of a `numeric` has the column's scale, which the expression may lack.
-        (
-            Codec::Numeric {
-                scale: Some(scale @ 1..),
-                ..
-            },
-            parts,
-        ) => {
+        (Codec::Numeric { scale: Some(scale @ 1..), .. }, parts) => {
             let (whole, fraction) = parts.unwrap_or((&text, ""));
             format!("{whole}.{fraction:0<width$}", width = *scale as usize)
         }
@@ -60,18 +49,13 @@ pub(crate) fn is_call(expression: &str) -> bool {
         |character: char| character.is_ascii_alphanumeric() || matches!(character, '_' | '.');
     let rest = expression.trim_start_matches(is_name);
     (rest.len() < expression.len() && rest.starts_with('('))
-        || CURRENT_TIMES
-            .iter()
-            .any(|name| expression.eq_ignore_ascii_case(name))
+        || CURRENT_TIMES.iter().any(|name| expression.eq_ignore_ascii_case(name))
 }
 
 /// The text of a number, or of a string with an optional cast: `'it''s'::text`.
 fn constant(expression: &str) -> Option<String> {
     let Some(quoted) = expression.strip_prefix('\'') else {
-        return expression
-            .parse::<f64>()
-            .is_ok()
-            .then(|| expression.to_owned());
+        return expression.parse::<f64>().is_ok().then(|| expression.to_owned());
     };
     let (text, cast) = quoted.rsplit_once('\'')?;
     (cast.is_empty() || cast.starts_with("::")).then(|| text.replace("''", "'"))

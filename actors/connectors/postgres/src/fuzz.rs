@@ -20,11 +20,7 @@ pub fn decode_anything(input: &[u8]) {
     frames.spare().extend_from_slice(input);
     while let Ok(Some(_)) = frames.next() {}
     let bytes = Bytes::copy_from_slice(input);
-    drop((
-        Notice::parse(input),
-        pgoutput::frame(bytes.clone()),
-        pgoutput::data_row(bytes.clone()),
-    ));
+    drop((Notice::parse(input), pgoutput::frame(bytes.clone()), pgoutput::data_row(bytes.clone())));
     if let Ok(Logical::Row { kind, rest, .. }) = pgoutput::logical(bytes.clone()) {
         drop(pgoutput::row_change(kind, rest));
     }
@@ -32,19 +28,9 @@ pub fn decode_anything(input: &[u8]) {
         return;
     };
     let mut codecs = vec![
-        Codec::Numeric {
-            format: DecimalMode::Precise.format(None, None),
-            scale: None,
-        },
-        Codec::Numeric {
-            format: DecimalMode::Precise.format(Some(9), Some(2)),
-            scale: Some(2),
-        },
-        Codec::Money {
-            format: DecimalMode::Precise.format(None, Some(2)),
-            digits: 3,
-            scale: 2,
-        },
+        Codec::Numeric { format: DecimalMode::Precise.format(None, None), scale: None },
+        Codec::Numeric { format: DecimalMode::Precise.format(Some(9), Some(2)), scale: Some(2) },
+        Codec::Money { format: DecimalMode::Precise.format(None, Some(2)), digits: 3, scale: 2 },
         Codec::Bytea(BinaryMode::Bytes),
         Codec::Bits(9),
         Codec::TimeTz,
@@ -57,24 +43,12 @@ pub fn decode_anything(input: &[u8]) {
         Codec::Vector { is_half: true },
         Codec::Array(Codec::Enum(String::new()).into()),
     ];
-    for format in [
-        TimeFormat::Millis,
-        TimeFormat::Nanos,
-        TimeFormat::Connect,
-        TimeFormat::Iso,
-    ] {
-        codecs.extend([
-            Codec::Date(format),
-            Codec::Time(format),
-            Codec::Timestamp(format),
-        ]);
+    for format in [TimeFormat::Millis, TimeFormat::Nanos, TimeFormat::Connect, TimeFormat::Iso] {
+        codecs.extend([Codec::Date(format), Codec::Time(format), Codec::Timestamp(format)]);
     }
     for codec in codecs {
         let decoded = codec.decode(text.clone(), &mut None);
-        for value in decoded
-            .into_iter()
-            .chain(default_value("text", &codec, &text))
-        {
+        for value in decoded.into_iter().chain(default_value("text", &codec, &text)) {
             assert_eq!(codec.schema().optional().validate(&value), Ok(()));
         }
     }

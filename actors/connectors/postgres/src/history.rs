@@ -53,17 +53,11 @@ impl History {
 
     /// Each line of the history file of timeline `id` has an earlier timeline, its end, and a reason.
     fn parse(system: &str, id: u32, file: &str) -> Result<Self> {
-        let timeline = |id, start| Timeline {
-            system: system.to_owned(),
-            id,
-            start,
-        };
+        let timeline = |id, start| Timeline { system: system.to_owned(), id, start };
         let mut earlier = Vec::new();
         let mut start = Lsn::default();
-        for line in file
-            .lines()
-            .map(str::trim)
-            .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        for line in
+            file.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
         {
             let mut fields = line.split_whitespace();
             let (Some(Ok(id)), Some(end)) = (fields.next().map(str::parse), fields.next()) else {
@@ -74,10 +68,7 @@ impl History {
             earlier.push(timeline(id, start));
             start = Lsn::try_from(end.to_owned())?;
         }
-        Ok(Self {
-            earlier,
-            current: timeline(id, start),
-        })
+        Ok(Self { earlier, current: timeline(id, start) })
     }
 
     fn timelines(&self) -> impl Iterator<Item = &Timeline> {
@@ -87,9 +78,7 @@ impl History {
     /// The timeline that wrote the log just before `lsn`.
     pub(crate) fn at(&self, lsn: Lsn) -> &Timeline {
         let mut ended = std::iter::zip(&self.earlier, self.timelines().skip(1));
-        ended
-            .find(|(_, next)| lsn <= next.start)
-            .map_or(&self.current, |(timeline, _)| timeline)
+        ended.find(|(_, next)| lsn <= next.start).map_or(&self.current, |(timeline, _)| timeline)
     }
 
     pub(crate) fn has_system_of(&self, timeline: &Timeline) -> bool {
@@ -128,9 +117,7 @@ impl History {
 async fn identify(session: &mut Session) -> Result<(String, u32)> {
     match &session.query("IDENTIFY_SYSTEM").await?.concat()[..] {
         [system, id, ..] => Ok((system.clone(), id.parse()?)),
-        _ => Err(ConnectError::retriable(
-            "PostgreSQL did not identify its system",
-        )),
+        _ => Err(ConnectError::retriable("PostgreSQL did not identify its system")),
     }
 }
 
@@ -144,26 +131,16 @@ mod tests {
     #[test]
     fn a_position_is_valid_up_to_the_point_where_the_server_left_its_timeline() {
         let history = History::parse("7", 4, FILE).unwrap();
-        assert_eq!(
-            [0x100, 0x101, 0x200, 0x201].map(|lsn| history.at(Lsn(lsn)).id),
-            [1, 3, 3, 4]
-        );
+        assert_eq!([0x100, 0x101, 0x200, 0x201].map(|lsn| history.at(Lsn(lsn)).id), [1, 3, 3, 4]);
         let diverges = |system: &str, id, start, lsn| {
-            let read = Timeline {
-                system: system.into(),
-                id,
-                start: Lsn(start),
-            };
+            let read = Timeline { system: system.into(), id, start: Lsn(start) };
             history.divergence(&read, Lsn(lsn)).is_some()
         };
         assert!(!diverges("7", 1, 0, 0x100) && diverges("7", 1, 0, 0x101));
         assert!(!diverges("7", 3, 0x100, 0x200) && !diverges("7", 4, 0x200, 0x900));
         assert!(diverges("8", 1, 0, 0x50), "another system");
         assert!(diverges("7", 2, 0x80, 0x90), "an abandoned timeline");
-        assert!(
-            diverges("7", 4, 0x180, 0x900),
-            "another standby with the same id"
-        );
+        assert!(diverges("7", 4, 0x180, 0x900), "another standby with the same id");
         assert!(diverges("7", 5, 0x300, 0x900), "the old primary is back");
         assert!(History::parse("7", 2, "1").is_err());
     }

@@ -90,10 +90,7 @@ pub(crate) struct Inventory {
 impl Inventory {
     pub(crate) fn load(positions: &[Position], prefix: &str) -> Result<Self> {
         let mut inventory = Self::default();
-        for page in positions
-            .iter()
-            .filter(|position| position.partition["tables_of"] == prefix)
-        {
+        for page in positions.iter().filter(|position| position.partition["tables_of"] == prefix) {
             let tables = stored::json_text(&page.offset, "tables")?;
             inventory
                 .tables
@@ -135,9 +132,7 @@ impl Inventory {
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u32, &Entry)> {
-        self.tables
-            .iter()
-            .filter_map(|(oid, entry)| Some((*oid, entry.as_ref()?)))
+        self.tables.iter().filter_map(|(oid, entry)| Some((*oid, entry.as_ref()?)))
     }
 
     /// Returns whether the entry has changed.
@@ -212,11 +207,7 @@ impl Inventory {
 
     /// The listed tables that the layout no longer has.
     pub(crate) fn dropped(&self, layout: &Layout) -> Vec<u32> {
-        self.tables
-            .keys()
-            .copied()
-            .filter(|oid| layout.table(*oid).is_none())
-            .collect()
+        self.tables.keys().copied().filter(|oid| layout.table(*oid).is_none()).collect()
     }
 
     pub(crate) fn remove(&mut self, oids: &[u32]) {
@@ -233,19 +224,17 @@ impl Inventory {
         self.set_other_parts(layout);
         for table in &layout.tables {
             let entry =
-                layout
-                    .root(table)
-                    .map(|root| match !table.is_partitioned && is_unread(table) {
-                        _ if layout.is_deferred(table) => Entry {
-                            is_new: true,
-                            ..Entry::new(layout, table, root, State::Unpublished)
-                        },
-                        true => Entry {
-                            version: Some(table.version),
-                            ..Entry::new(layout, table, root, State::Missing)
-                        },
-                        false => Entry::new(layout, table, root, settled(layout, table)),
-                    });
+                layout.root(table).map(|root| match !table.is_partitioned && is_unread(table) {
+                    _ if layout.is_deferred(table) => Entry {
+                        is_new: true,
+                        ..Entry::new(layout, table, root, State::Unpublished)
+                    },
+                    true => Entry {
+                        version: Some(table.version),
+                        ..Entry::new(layout, table, root, State::Missing)
+                    },
+                    false => Entry::new(layout, table, root, settled(layout, table)),
+                });
             self.set(table.oid, entry);
         }
     }
@@ -299,8 +288,7 @@ impl Inventory {
 
     /// See [`Entry::is_new`].
     pub(crate) fn is_new(&self, oid: u32) -> bool {
-        self.get(oid)
-            .map_or(!self.contains(oid), |known| known.is_new)
+        self.get(oid).map_or(!self.contains(oid), |known| known.is_new)
     }
 
     /// The state of a published table whose events get this name from now on.
@@ -316,32 +304,23 @@ impl Inventory {
 
     /// Whether a table has had its present name and its place in the publication since the last review.
     fn is_streamed(&self, layout: &Layout, oid: u32) -> bool {
-        self.get(oid)
-            .zip(layout.table(oid))
-            .is_some_and(|(known, table)| {
-                known.state == State::Complete
-                    && layout
-                        .root(table)
-                        .is_some_and(|root| root.name == known.name)
-                    && known.membership == layout.membership(table)
-            })
+        self.get(oid).zip(layout.table(oid)).is_some_and(|(known, table)| {
+            known.state == State::Complete
+                && layout.root(table).is_some_and(|root| root.name == known.name)
+                && known.membership == layout.membership(table)
+        })
     }
 
     /// The entries for a layout that the stream has reached. Those that need a snapshot are [`State::Missing`].
     pub(crate) fn review(&self, layout: &Layout) -> Vec<(u32, Option<Entry>)> {
-        let has_all_tables = layout
-            .publication
-            .as_ref()
-            .is_some_and(|publication| publication.has_all_tables);
+        let has_all_tables =
+            layout.publication.as_ref().is_some_and(|publication| publication.has_all_tables);
         let state = |table: &TableInfo, root: &TableInfo| {
             let is_published_by_parent = || {
                 let publication = layout.publication.as_ref();
                 publication
                     .is_some_and(|publication| !publication.additions.contains_key(&table.oid))
-                    && table
-                        .ancestor_oids
-                        .iter()
-                        .any(|oid| self.is_streamed(layout, *oid))
+                    && table.ancestor_oids.iter().any(|oid| self.is_streamed(layout, *oid))
             };
             let membership = self.get(table.oid).and_then(|known| known.membership);
             match (settled(layout, table), self.state_as(table.oid, &root.name)) {
@@ -369,11 +348,7 @@ impl Inventory {
                 ..Entry::new(layout, table, root, state)
             })
         };
-        layout
-            .tables
-            .iter()
-            .map(|table| (table.oid, entry(table)))
-            .collect()
+        layout.tables.iter().map(|table| (table.oid, entry(table))).collect()
     }
 }
 

@@ -16,16 +16,11 @@ pub(crate) fn relation_columns(
     stored: Option<&Entry>,
     is_key_later: bool,
 ) -> Vec<ColumnInfo> {
-    let current = key_cells(catalog)
-        .into_iter()
-        .map(|index| find_current(relation, catalog, index));
+    let current =
+        key_cells(catalog).into_iter().map(|index| find_current(relation, catalog, index));
     let current: Option<Vec<_>> = current.collect();
     let earlier = stored.and_then(|stored| {
-        stored
-            .key
-            .iter()
-            .map(|name| find_earlier(relation, stored, name))
-            .collect()
+        stored.key.iter().map(|name| find_earlier(relation, stored, name)).collect()
     });
     let candidates = match is_key_later || catalog.is_empty() {
         true => [earlier, current.filter(|key| !key.is_empty())],
@@ -45,10 +40,7 @@ pub(crate) fn relation_columns(
     let columns = relation.columns.iter().enumerate().map(|(cell, column)| {
         let known = catalog.iter().find(|known| known.name == column.name);
         let same = known.filter(|known| known.type_oid == column.type_oid);
-        let key_place = key
-            .iter()
-            .position(|other| *other == cell)
-            .map(|place| place as i32);
+        let key_place = key.iter().position(|other| *other == cell).map(|place| place as i32);
         ColumnInfo {
             name: column.name.clone(),
             type_oid: column.type_oid,
@@ -89,10 +81,7 @@ pub(crate) fn is_replaced(
 }
 
 fn cell_named(relation: &Relation, name: &str) -> Option<usize> {
-    relation
-        .columns
-        .iter()
-        .position(|column| column.name == name)
+    relation.columns.iter().position(|column| column.name == name)
 }
 
 /// The cell of a column of the catalog. Columns keep their order, so a renamed one follows the columns that are
@@ -119,19 +108,12 @@ fn find_current(relation: &Relation, catalog: &[ColumnInfo], index: usize) -> Op
         return cells.find(has_type).or(named);
     }
     // A dropped column could be taken for this one, unless a later column proves that this one existed.
-    let later = catalog[index + 1..]
-        .iter()
-        .find_map(|later| cell_named(relation, &later.name));
+    let later = catalog[index + 1..].iter().find_map(|later| cell_named(relation, &later.name));
     let mut renamed = cells.filter(|cell| {
         Some(*cell) < later
-            && catalog
-                .iter()
-                .all(|other| other.name != relation.columns[*cell].name)
+            && catalog.iter().all(|other| other.name != relation.columns[*cell].name)
     });
-    renamed
-        .next()
-        .filter(|_| renamed.next().is_none())
-        .or(named)
+    renamed.next().filter(|_| renamed.next().is_none()).or(named)
 }
 
 /// The cell of a stored column: by its name, or by its position if no column has moved.
@@ -140,13 +122,8 @@ fn find_earlier(relation: &Relation, stored: &Entry, name: &str) -> Option<usize
         && (0..)
             .zip(&stored.columns)
             .all(|(index, name)| cell_named(relation, name).is_none_or(|cell| cell == index));
-    cell_named(relation, name).or_else(|| {
-        stored
-            .columns
-            .iter()
-            .position(|other| other == name)
-            .filter(|_| is_aligned)
-    })
+    cell_named(relation, name)
+        .or_else(|| stored.columns.iter().position(|other| other == name).filter(|_| is_aligned))
 }
 
 #[cfg(test)]
@@ -166,16 +143,9 @@ mod tests {
             modifier: -1,
         };
         let columns = message.chars().map(sent).collect();
-        let relation = Relation {
-            oid: 1,
-            schema: "s".into(),
-            name: "t".into(),
-            identity: b'f',
-            columns,
-        };
-        let catalog = (1..)
-            .zip(catalog.chars())
-            .filter(|(_, letter)| *letter != '-');
+        let relation =
+            Relation { oid: 1, schema: "s".into(), name: "t".into(), identity: b'f', columns };
+        let catalog = (1..).zip(catalog.chars()).filter(|(_, letter)| *letter != '-');
         let catalog: Vec<_> = catalog
             .map(|(number, letter)| ColumnInfo {
                 name: name(letter),
@@ -198,34 +168,19 @@ mod tests {
             (!stored.is_empty()).then_some(&entry),
             is_key_later,
         );
-        key_cells(&columns)
-            .into_iter()
-            .map(|cell| &*columns[cell].name)
-            .collect()
+        key_cells(&columns).into_iter().map(|cell| &*columns[cell].name).collect()
     }
 
     #[test]
     fn a_change_has_the_whole_key_of_its_own_time() {
         assert_eq!(key("", "abv", "ACv", false), "ab", "renamed");
-        assert_eq!(
-            key("", "afbk", "agbK", false),
-            "k",
-            "a generated column renamed"
-        );
+        assert_eq!(key("", "afbk", "agbK", false), "k", "a generated column renamed");
         assert_eq!(key("", "ab", "Ba", false), "a", "names exchanged");
         assert_eq!(key("", "abv", "A-Cv", false), "ab", "renamed after a drop");
-        assert_eq!(
-            key("AxBv", "axbv", "A-Cv", false),
-            "ab",
-            "renamed and dropped"
-        );
+        assert_eq!(key("AxBv", "axbv", "A-Cv", false), "ab", "renamed and dropped");
         assert_eq!(key("ABv", "abv", "Abv", true), "ab", "replaced later");
         assert_eq!(key("ABv", "abv", "Abv", false), "a", "replaced before");
-        assert_eq!(
-            key("ABv", "acv", "", false),
-            "ac",
-            "renamed, and the table dropped"
-        );
+        assert_eq!(key("ABv", "acv", "", false), "ac", "renamed, and the table dropped");
         assert_eq!(key("", "av", "AvN", true), "", "never a part");
     }
 }

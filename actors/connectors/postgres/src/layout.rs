@@ -36,25 +36,14 @@ impl Layout {
     ) -> Self {
         let none = Publication::default();
         let root = |table: &TableInfo| {
-            let name = publication
-                .as_ref()
-                .unwrap_or(&none)
-                .captured_as(options, table)?;
+            let name = publication.as_ref().unwrap_or(&none).captured_as(options, table)?;
             Some((table.oid, table.oid_of(name)))
         };
-        Self {
-            roots: tables.iter().filter_map(root).collect(),
-            tables,
-            publication,
-        }
+        Self { roots: tables.iter().filter_map(root).collect(), tables, publication }
     }
 
     pub(crate) fn table(&self, oid: u32) -> Option<&TableInfo> {
-        self.tables.get(
-            self.tables
-                .binary_search_by_key(&oid, |table| table.oid)
-                .ok()?,
-        )
+        self.tables.get(self.tables.binary_search_by_key(&oid, |table| table.oid).ok()?)
     }
 
     /// The table whose name the events of `table` get, if it is captured.
@@ -86,9 +75,7 @@ impl Layout {
 
     /// Whether the server sends the table's changes.
     pub(crate) fn is_published(&self, table: &TableInfo) -> bool {
-        self.publication
-            .as_ref()
-            .is_some_and(|publication| publication.entry(table).is_some())
+        self.publication.as_ref().is_some_and(|publication| publication.entry(table).is_some())
     }
 
     /// Whether a table is read only once the connector has published it, so that its topic has no stale rows.
@@ -107,17 +94,12 @@ impl Layout {
         let addition = lineage.find_map(|oid| publication.additions.get(oid).copied());
         let is_independent = self.roots.get(&table.oid) == Some(&table.oid)
             && (publication.has_all_tables || publication.additions.contains_key(&table.oid));
-        Some([
-            addition.unwrap_or(0),
-            table.attach_xid.filter(|_| !is_independent).unwrap_or(0),
-        ])
+        Some([addition.unwrap_or(0), table.attach_xid.filter(|_| !is_independent).unwrap_or(0)])
     }
 
     /// The table itself if the user may read it, or else the nearest ancestor through which the user may.
     pub(crate) fn readable(&self, table: &TableInfo) -> Option<&TableInfo> {
         let lineage = std::iter::once(&table.oid).chain(&table.ancestor_oids);
-        lineage
-            .filter_map(|oid| self.table(*oid))
-            .find(|table| table.is_readable)
+        lineage.filter_map(|oid| self.table(*oid)).find(|table| table.is_readable)
     }
 }

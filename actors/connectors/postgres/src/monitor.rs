@@ -70,22 +70,14 @@ impl Monitor {
 
     /// Uses the short interval for the next check, unless the publication has all tables anyway.
     pub(crate) fn check_early(&mut self) {
-        if self
-            .layout
-            .publication
-            .as_ref()
-            .is_some_and(|publication| !publication.has_all_tables)
-        {
+        if self.layout.publication.as_ref().is_some_and(|publication| !publication.has_all_tables) {
             self.next_check = self.next_check.min(self.early_check);
         }
     }
 
     /// The chunk that [`Self::step`] would read now.
     pub(crate) fn due_chunk(&self, reader: &Reader) -> Option<ChunkRequest> {
-        reader
-            .incremental
-            .next_chunk()
-            .filter(|_| reader.now() >= self.next_chunk)
+        reader.incremental.next_chunk().filter(|_| reader.now() >= self.next_chunk)
     }
 
     /// Runs the queries that are due. The server must respond to those of the catalog within `timeout`.
@@ -155,9 +147,7 @@ impl Monitor {
         let mut view = self.begin(reader, session).await?;
         self.check_catalog(reader, session, &view).await?;
         if let Some(signal) = self.signal.take() {
-            let outcome = reader
-                .incremental
-                .apply(signal.value(), &self.layout.names());
+            let outcome = reader.incremental.apply(signal.value(), &self.layout.names());
             reader.events.batch.acknowledge(&signal, outcome);
             return Ok(());
         }
@@ -171,11 +161,7 @@ impl Monitor {
         }
         view.tighten(&self.chunk_view);
         self.chunk_view = view;
-        match self
-            .chunks
-            .read(reader, session, &self.layout, &request)
-            .await
-        {
+        match self.chunks.read(reader, session, &self.layout, &request).await {
             Ok(true) => {}
             Ok(false) => self.fingerprint.clear(),
             Err(error) => {
@@ -235,11 +221,8 @@ impl Monitor {
             (self.reviewed, reader.inventory.needs_review) = (self.fingerprint.clone(), false);
             self.is_first_review = has_changed;
             let dropped = reader.inventory.dropped(&self.layout);
-            self.review = Some(Review {
-                layout: Arc::clone(&self.layout),
-                view: view.clone(),
-                dropped,
-            });
+            self.review =
+                Some(Review { layout: Arc::clone(&self.layout), view: view.clone(), dropped });
         }
         Ok(())
     }
@@ -249,8 +232,7 @@ impl Monitor {
         let mut backoff = VISIBILITY_BACKOFF_MS.into_iter();
         loop {
             let view = View::begin(session, reader.now()).await?;
-            self.unconfirmed
-                .retain(|xid| !view.is_standby && !view.sees(*xid));
+            self.unconfirmed.retain(|xid| !view.is_standby && !view.sees(*xid));
             self.chunk_view.tighten(&view);
             if let Some(review) = &mut self.review {
                 review.view.tighten(&view);
@@ -260,11 +242,7 @@ impl Monitor {
                 return Ok(view);
             };
             session.query("ROLLBACK").await?;
-            reader
-                .task
-                .clock()
-                .sleep(Duration::from_millis(pause))
-                .await;
+            reader.task.clock().sleep(Duration::from_millis(pause)).await;
         }
     }
 
@@ -285,13 +263,9 @@ impl Monitor {
             Some("55P03") => {
                 session.query("ROLLBACK AND CHAIN").await?;
                 let tables = Vec::from_iter(
-                    chunks::members(&self.layout, request)
-                        .iter()
-                        .map(|table| table.oid),
+                    chunks::members(&self.layout, request).iter().map(|table| table.oid),
                 );
-                reader
-                    .incremental
-                    .postpone(&locks::held(session, &tables).await?);
+                reader.incremental.postpone(&locks::held(session, &tables).await?);
             }
             // A missing privilege can be granted, but a condition stays invalid.
             Some(code) if error.is_fatal() && code != "42501" && request.condition.is_some() => {

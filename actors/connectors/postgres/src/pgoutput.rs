@@ -95,10 +95,7 @@ pub(crate) struct RelationColumn {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum RowChange {
     Insert(Vec<Cell>),
-    Update {
-        old: Option<Vec<Cell>>,
-        new: Vec<Cell>,
-    },
+    Update { old: Option<Vec<Cell>>, new: Vec<Cell> },
     Delete(Vec<Cell>),
 }
 
@@ -126,21 +123,14 @@ pub(crate) fn logical(data: Bytes) -> Result<Logical> {
                 let commit = Lsn(input.try_get_u64().ok()?);
                 let commit_time_us = input.try_get_i64().ok()?.saturating_add(EPOCH_US);
                 let xid = input.try_get_u32().ok()?;
-                Logical::Begin {
-                    xid,
-                    commit,
-                    commit_time_us,
-                }
+                Logical::Begin { xid, commit, commit_time_us }
             }
             b'C' => {
                 take(input, 9)?;
                 let end = Lsn(input.try_get_u64().ok()?);
                 Logical::Commit { end }
             }
-            b'O' => Logical::Origin {
-                lsn: Lsn(input.try_get_u64().ok()?),
-                name: string(input)?,
-            },
+            b'O' => Logical::Origin { lsn: Lsn(input.try_get_u64().ok()?), name: string(input)? },
             b'R' => Logical::Relation(relation(input)?),
             kind @ (b'I' | b'U' | b'D') => Logical::Row {
                 relation: input.try_get_u32().ok()?,
@@ -151,9 +141,7 @@ pub(crate) fn logical(data: Bytes) -> Result<Logical> {
                 let count = input.try_get_u32().ok()?;
                 input.try_get_u8().ok()?;
                 Logical::Truncate(
-                    (0..count)
-                        .map(|_| input.try_get_u32().ok())
-                        .collect::<Option<_>>()?,
+                    (0..count).map(|_| input.try_get_u32().ok()).collect::<Option<_>>()?,
                 )
             }
             b'Y' => Logical::Type {
@@ -173,14 +161,10 @@ pub(crate) fn row_change(kind: u8, rest: Bytes) -> Result<RowChange> {
         match (kind, marker) {
             (b'I', b'N') => Some(RowChange::Insert(first)),
             (b'D', b'K' | b'O') => Some(RowChange::Delete(first)),
-            (b'U', b'N') => Some(RowChange::Update {
-                old: None,
-                new: first,
-            }),
-            (b'U', b'K' | b'O') if input.try_get_u8().ok()? == b'N' => Some(RowChange::Update {
-                old: Some(first),
-                new: tuple(input)?,
-            }),
+            (b'U', b'N') => Some(RowChange::Update { old: None, new: first }),
+            (b'U', b'K' | b'O') if input.try_get_u8().ok()? == b'N' => {
+                Some(RowChange::Update { old: Some(first), new: tuple(input)? })
+            }
             _ => None,
         }
     })
@@ -207,9 +191,7 @@ pub(crate) fn status_update(
     out.put_u8(b'd');
     out.put_u32(38);
     out.put_u8(b'r');
-    [received, flushed, flushed]
-        .into_iter()
-        .for_each(|lsn| out.put_u64(lsn.0));
+    [received, flushed, flushed].into_iter().for_each(|lsn| out.put_u64(lsn.0));
     out.put_i64(now_ms * 1_000 - EPOCH_US);
     out.put_u8(wants_reply.into());
 }
@@ -232,9 +214,7 @@ fn relation(input: &mut Bytes) -> Option<Relation> {
         schema: string(input)?,
         name: string(input)?,
         identity: input.try_get_u8().ok()?,
-        columns: (0..input.try_get_u16().ok()?)
-            .map(|_| column(input))
-            .collect::<Option<_>>()?,
+        columns: (0..input.try_get_u16().ok()?).map(|_| column(input)).collect::<Option<_>>()?,
     })
 }
 

@@ -79,19 +79,9 @@ pub(crate) struct Position {
 impl Position {
     pub(crate) fn read(offset: &Json) -> Result<Self> {
         // Java writes an LSN as a signed number.
-        let number = |key: &str| {
-            offset[key]
-                .as_u64()
-                .or(offset[key].as_i64().map(|n| n as u64))
-        };
-        let mut numbers = [
-            "lsn",
-            "lsn_commit",
-            "lsn_proc",
-            "lsn_events_processed",
-            "txId",
-        ]
-        .into_iter();
+        let number = |key: &str| offset[key].as_u64().or(offset[key].as_i64().map(|n| n as u64));
+        let mut numbers =
+            ["lsn", "lsn_commit", "lsn_proc", "lsn_events_processed", "txId"].into_iter();
         if let Some(key) = numbers.find(|key| !offset[key].is_null() && number(key).is_none()) {
             return Err(stored::unreadable(key, "expected a number"));
         }
@@ -163,8 +153,7 @@ impl Position {
 
     /// The furthest that the slot can be without a gap. Debezium may confirm a change inside a transaction.
     pub(crate) fn furthest(&self) -> Lsn {
-        self.change
-            .map_or(self.commit, |change| change.lsn.max(self.commit))
+        self.change.map_or(self.commit, |change| change.lsn.max(self.commit))
     }
 
     /// The end of the log that the topics depend on.

@@ -89,18 +89,13 @@ impl Publication {
             );
             let found: Vec<Published> = session.select(&sql).await?;
             // The server ignores the filters of a table whose schema is published.
-            let found = found
-                .into_iter()
-                .filter(|table| !schemas.contains(&table.name.schema));
+            let found = found.into_iter().filter(|table| !schemas.contains(&table.name.schema));
             filtered.extend(found.map(|table| (table.name.clone(), table)));
         }
         for table in tables {
             if publication.sends_as(table, &schemas) {
-                let whole = || Published {
-                    name: table.name.clone(),
-                    columns: None,
-                    row_filter: None,
-                };
+                let whole =
+                    || Published { name: table.name.clone(), columns: None, row_filter: None };
                 let published = filtered.remove(&table.name).unwrap_or_else(whole);
                 publication.tables.insert(table.name.clone(), published);
             }
@@ -110,13 +105,11 @@ impl Publication {
 
     /// Whether the server sends changes under this table's name. `schemas` are those that are published whole.
     fn sends_as(&self, table: &TableInfo, schemas: &[String]) -> bool {
-        let members = publishers(table)
-            .zip(table.lineage())
-            .filter(|(oid, name)| {
-                self.has_all_tables
-                    || self.additions.contains_key(*oid)
-                    || schemas.contains(&name.schema)
-            });
+        let members = publishers(table).zip(table.lineage()).filter(|(oid, name)| {
+            self.has_all_tables
+                || self.additions.contains_key(*oid)
+                || schemas.contains(&name.schema)
+        });
         let top = members.last().filter(|_| table.is_logged);
         top.is_some_and(|(top, _)| match self.is_via_root {
             true => *top == table.oid,
@@ -151,10 +144,8 @@ impl Publication {
         server: &Server,
         tables: &'a [TableInfo],
     ) -> Vec<&'a TableInfo> {
-        let harmed = self
-            .harmed(server, tables)
-            .into_iter()
-            .filter(|_| self.is_extended && self.is_marked);
+        let harmed =
+            self.harmed(server, tables).into_iter().filter(|_| self.is_extended && self.is_marked);
         let harmful = BTreeSet::from_iter(harmed.flat_map(publishers));
         tables
             .iter()
@@ -171,10 +162,7 @@ impl Publication {
     pub(crate) fn entry(&self, table: &TableInfo) -> Option<&Published> {
         // A parent by `INHERITS` does not publish its children.
         let depth = if table.is_partition { usize::MAX } else { 1 };
-        table
-            .lineage()
-            .take(depth)
-            .find_map(|name| self.tables.get(name))
+        table.lineage().take(depth).find_map(|name| self.tables.get(name))
     }
 
     /// The published tables on which the server rejects updates and deletes.
@@ -183,12 +171,9 @@ impl Publication {
         server: &Server,
         tables: &'a [TableInfo],
     ) -> Vec<&'a TableInfo> {
-        let published = tables
-            .iter()
-            .filter(|table| !table.is_partitioned && self.entry(table).is_some());
-        published
-            .filter(|table| !self.is_safe(server, table))
-            .collect()
+        let published =
+            tables.iter().filter(|table| !table.is_partitioned && self.entry(table).is_some());
+        published.filter(|table| !self.is_safe(server, table)).collect()
     }
 
     /// The name under which the stream captures a table's rows, so that a snapshot can use the same.
@@ -210,10 +195,9 @@ impl Publication {
     ) -> bool {
         let listed = self.entry(table).and_then(|entry| entry.columns.as_ref());
         server.version >= GENERATED_VERSION
-            && listed.map_or(
-                self.has_generated && table.columns.contains(column),
-                |listed| listed.contains(column),
-            )
+            && listed.map_or(self.has_generated && table.columns.contains(column), |listed| {
+                listed.contains(column)
+            })
     }
 
     /// The captured tables with rows whose changes are sent under a name that is not captured, or are not sent and
@@ -227,9 +211,8 @@ impl Publication {
         let is_added = |table: &TableInfo| {
             self.is_extended && table.is_logged && is_fit(server, table, self.has_generated)
         };
-        let captured = tables
-            .iter()
-            .filter(|table| !table.is_partitioned && is_captured(options, table));
+        let captured =
+            tables.iter().filter(|table| !table.is_partitioned && is_captured(options, table));
         let missing = captured.filter(|table| match self.entry(table) {
             Some(_) => self.captured_as(options, table).is_none(),
             None => !is_added(table),
@@ -240,9 +223,7 @@ impl Publication {
 
 /// Whether a statement failed because a table was dropped or renamed, or another connector was faster.
 pub(crate) fn is_outdated(error: &ConnectError) -> bool {
-    ["42704", "42710", "23505", "42P01", "3F000"]
-        .iter()
-        .any(|code| has_code(error, code))
+    ["42704", "42710", "23505", "42P01", "3F000"].iter().any(|code| has_code(error, code))
 }
 
 /// Whether the user can publish a table with rows, without harm to the application.
@@ -252,9 +233,7 @@ fn is_fit(server: &Server, table: &TableInfo, has_generated: bool) -> bool {
 
 /// Whether the application can still update a table once it is published, with or without stored generated columns.
 fn can_update(server: &Server, table: &TableInfo, has_generated: bool) -> bool {
-    let generated = table
-        .generated_identity
-        .filter(|_| server.version >= GENERATED_VERSION);
+    let generated = table.generated_identity.filter(|_| server.version >= GENERATED_VERSION);
     table.has_identity && generated.is_none_or(|kind| kind == 's' && has_generated)
 }
 
@@ -272,9 +251,7 @@ fn candidates<'a>(
     is_allowed: impl Fn(&TableInfo) -> bool,
 ) -> Vec<&'a TableInfo> {
     let mut captured = Vec::from_iter(
-        tables
-            .iter()
-            .filter(|table| table.is_logged && is_captured(options, table)),
+        tables.iter().filter(|table| table.is_logged && is_captured(options, table)),
     );
     let mut kept = BTreeSet::from_iter(captured.iter().map(|table| table.oid));
     for table in &captured {
@@ -287,11 +264,7 @@ fn candidates<'a>(
             publishers(table).for_each(|oid| _ = kept.remove(oid));
         }
     }
-    captured.retain(|table| {
-        publishers(table)
-            .filter(|oid| kept.contains(*oid))
-            .eq([&table.oid])
-    });
+    captured.retain(|table| publishers(table).filter(|oid| kept.contains(*oid)).eq([&table.oid]));
     captured
 }
 
@@ -302,12 +275,7 @@ fn publishers(table: &TableInfo) -> impl Iterator<Item = &u32> {
 
 /// The tables as a publication names them. Without `ONLY`, it would get their children, which may lack a key.
 pub(crate) fn only(tables: &[&TableInfo]) -> String {
-    Vec::from_iter(
-        tables
-            .iter()
-            .map(|table| format!("ONLY {}", table.name.quoted())),
-    )
-    .join(", ")
+    Vec::from_iter(tables.iter().map(|table| format!("ONLY {}", table.name.quoted()))).join(", ")
 }
 
 /// Why the server rejects updates of a table once it is published, and the remedy.

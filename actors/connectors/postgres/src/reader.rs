@@ -91,18 +91,12 @@ impl Reader {
     ) -> Result<(Self, Session, Start)> {
         let stored = task.position(&options.common.partition());
         let incremental = Incremental::new(&options.common, task, stored)?;
-        incremental
-            .problems()
-            .retain(|table| options.captures(&table.namespace, &table.table));
+        incremental.problems().retain(|table| options.captures(&table.namespace, &table.table));
         let inventory = Inventory::load(task.positions(), &options.common.topic_prefix)?;
         let stored = stored.map(Position::read).transpose()?;
         let owner = stored.as_ref().and_then(|position| position.owner.clone());
         let owner = owner.unwrap_or_else(|| format!("{:016x}", RandomState::new().hash_one(0)));
-        let mode = if options.streams() {
-            Mode::Replication
-        } else {
-            Mode::Sql
-        };
+        let mode = if options.streams() { Mode::Replication } else { Mode::Sql };
         let application = slot::application_name(&owner, task.connector());
         let mut session = Session::connect(&options.connection, task, mode, &application).await?;
         let server = catalog::server(&mut session).await?;
@@ -138,10 +132,7 @@ impl Reader {
         };
         reader.position = stored.unwrap_or_default();
         let publication = &reader.options.publication;
-        reader
-            .position
-            .witness
-            .take_if(|witness| witness.publication != *publication);
+        reader.position.witness.take_if(|witness| witness.publication != *publication);
         Ok((reader, session, start))
     }
 
@@ -167,15 +158,11 @@ impl Reader {
             }
         }
         if !self.position.has_inventory {
-            let (layout, snapshot) = (
-                Layout::read(&mut session, &options).await?,
-                self.position.snapshot.as_ref(),
-            );
+            let (layout, snapshot) =
+                (Layout::read(&mut session, &options).await?, self.position.snapshot.as_ref());
             self.inventory.reset(&layout, |table| {
                 // Release 0.1.0 did not read the children of a parent by `INHERITS`.
-                let parent = layout
-                    .root(table)
-                    .and_then(|root| table.inherited_root(root.oid));
+                let parent = layout.root(table).and_then(|root| table.inherited_root(root.oid));
                 is_owner_stored && parent.is_some()
                     || snapshot.is_some_and(|snapshot| {
                         snapshot.remaining(&table.name.to_string()).is_some()
@@ -211,9 +198,7 @@ impl Reader {
         loop {
             monitor.step(&mut self, CATALOG_TIMEOUT).await?;
             // Without a stream, a chunk has nothing to wait for.
-            monitor
-                .advance(&mut self, &mut Relations::default(), Lsn(u64::MAX))
-                .await?;
+            monitor.advance(&mut self, &mut Relations::default(), Lsn(u64::MAX)).await?;
             if self.incremental.take_changed() || !self.events.batch.is_empty() {
                 self.flush().await?;
             } else if let Some(idle) = self.session.take() {
@@ -296,8 +281,7 @@ impl Reader {
         self.incremental.write(&mut offset);
         self.inventory.report_vacated(self.incremental.problems());
         self.problems().store(&mut batch);
-        self.inventory
-            .store(&self.options.common.topic_prefix, &mut batch);
+        self.inventory.store(&self.options.common.topic_prefix, &mut batch);
         batch.set_position(self.options.common.partition(), offset);
         Ok(batch)
     }
@@ -328,10 +312,7 @@ impl Reader {
         root: u32,
         columns: &[ColumnInfo],
     ) -> Result<CapturedTable> {
-        let others = self
-            .inventory
-            .entries()
-            .filter(|(_, entry)| entry.root != root);
+        let others = self.inventory.entries().filter(|(_, entry)| entry.root != root);
         self.options.common.check_topic(
             [&name.schema, &name.name],
             others.map(|(_, entry)| [&*entry.name.schema, &*entry.name.name]),
@@ -339,24 +320,13 @@ impl Reader {
         )?;
         let mut types = Types {
             options: &self.options,
-            by_oid: catalog::types(
-                session,
-                columns.iter().map(|column| column.type_oid).collect(),
-            )
-            .await?,
+            by_oid: catalog::types(session, columns.iter().map(|column| column.type_oid).collect())
+                .await?,
             money_digits: self.server.money_digits,
         };
-        for (&oid, name) in self
-            .base_types
-            .iter()
-            .filter(|(_, name)| !name.starts_with('_'))
-        {
-            let base = || TypeInfo {
-                oid,
-                name: name.clone(),
-                is_scalar: true,
-                ..TypeInfo::default()
-            };
+        for (&oid, name) in self.base_types.iter().filter(|(_, name)| !name.starts_with('_')) {
+            let base =
+                || TypeInfo { oid, name: name.clone(), is_scalar: true, ..TypeInfo::default() };
             types.by_oid.entry(oid).or_insert_with(base);
         }
         CapturedTable::new(&self.emitter, &types, name, columns)
@@ -382,10 +352,7 @@ impl Reader {
         let names = [id.namespace.into(), id.table.into()];
         let source = self.source(names, SnapshotMark::Incremental, self.snapshot_place())?;
         let mut reads = rows.into_iter().map(Change::Read);
-        reads.try_for_each(|read| {
-            self.emitter
-                .emit(&table, read, source.clone(), &mut self.events)
-        })
+        reads.try_for_each(|read| self.emitter.emit(&table, read, source.clone(), &mut self.events))
     }
 
     /// The value of `source`.

@@ -115,9 +115,7 @@ impl Relations {
     /// Whether the table's route is known for a transaction that commits at `commit`.
     pub(crate) fn is_resolved(&mut self, oid: u32, xid: u32, commit: Lsn) -> bool {
         match self.routes.get(&oid) {
-            Some(Route {
-                until: Some(until), ..
-            }) if !precedes(xid, *until) => {
+            Some(Route { until: Some(until), .. }) if !precedes(xid, *until) => {
                 self.routes.remove(&oid);
                 false
             }
@@ -135,11 +133,7 @@ impl Relations {
     ) -> Result<()> {
         let mut session = reader.take_session().await?;
         if self.routes.contains_key(&oid) {
-            reader
-                .task
-                .clock()
-                .sleep(self.next_parent_check.saturating_sub(reader.now()))
-                .await;
+            reader.task.clock().sleep(self.next_parent_check.saturating_sub(reader.now())).await;
             self.next_parent_check = reader.now() + PARENT_INTERVAL;
             self.check_parents(&mut session).await?;
         }
@@ -187,19 +181,15 @@ impl Relations {
         if let Some(info) = info.filter(|info| info.is_partitioned || !is_named) {
             let parents = info.lineage().skip((!info.is_partitioned).into());
             for name in parents.clone() {
-                self.parents
-                    .entry(info.oid_of(name))
-                    .or_insert_with(|| name.clone());
+                self.parents.entry(info.oid_of(name)).or_insert_with(|| name.clone());
                 route.has_parents = true;
             }
             let current = catalog::captured_as(&reader.options, parents)
                 .map(|name| (name.clone(), info.oid_of(name)));
             target = match target.filter(|earlier| current.as_ref() != Some(earlier)) {
-                Some(earlier) => Some(
-                    route
-                        .choose(reader, session, info, (earlier, current), xid)
-                        .await?,
-                ),
+                Some(earlier) => {
+                    Some(route.choose(reader, session, info, (earlier, current), xid).await?)
+                }
                 None => current,
             };
         }
@@ -211,10 +201,7 @@ impl Relations {
             is_partitioned: self.last_announced != oid,
         };
         // The layout may be some seconds old, so a finding is confirmed.
-        if orphan
-            .parent(&reader.options, &reader.inventory, layout)
-            .is_some()
-        {
+        if orphan.parent(&reader.options, &reader.inventory, layout).is_some() {
             let layout = Layout::read(session, &reader.options).await?;
             match orphan.parent(&reader.options, &reader.inventory, &layout) {
                 Some(Parent::Certain(name, root)) => target = Some((name, root)),
@@ -248,11 +235,7 @@ impl Route {
         xid: u32,
     ) -> Result<Target> {
         let is_member = root == info.oid || info.ancestor_oids.contains(&root);
-        let rename = if is_member {
-            last_rename(session, root, &name).await?
-        } else {
-            None
-        };
+        let rename = if is_member { last_rename(session, root, &name).await? } else { None };
         match (rename, current.filter(|current| current.1 == root)) {
             // Transaction ids give the order of commits only roughly, and the topic of a name that changes hands
             // needs all the changes that were made under it.
@@ -289,37 +272,20 @@ async fn describe(
     xid: u32,
 ) -> Result<CapturedTable> {
     let oid = relation.oid;
-    let current = catalog::columns_as(
-        session,
-        oid,
-        info.and_then(|info| info.inherited_root(root)),
-    )
-    .await?;
+    let current =
+        catalog::columns_as(session, oid, info.and_then(|info| info.inherited_root(root))).await?;
     // A table that was created and dropped while the connector lagged has the key of the one that it replaced.
     let namesake = || {
-        reader
-            .inventory
-            .entries()
-            .map(|(_, entry)| entry)
-            .filter(|entry| entry.name == name)
-            .last()
+        reader.inventory.entries().map(|(_, entry)| entry).filter(|entry| entry.name == name).last()
     };
     let stored = reader.inventory.get(oid).or_else(namesake);
     let is_key_later =
         info.is_some_and(|info| info.key_xid.is_none_or(|created| precedes(xid, created)));
     let columns = relation_columns(relation, &current, stored, is_key_later);
-    let mut table = reader
-        .describe(session, &name, root, &columns)
-        .await?
-        .with_identity(relation);
+    let mut table = reader.describe(session, &name, root, &columns).await?.with_identity(relation);
     table.is_key_deferrable = info.is_some_and(|info| info.is_key_deferrable);
     if let Some(info) = info.filter(|_| !is_key_later) {
-        check_unsent(
-            reader,
-            &name,
-            &columns,
-            unsent(reader, layout, info, &current, &columns),
-        )?;
+        check_unsent(reader, &name, &columns, unsent(reader, layout, info, &current, &columns))?;
     }
     let is_key_in_doubt = (is_key_later || info.is_none() && !reader.inventory.contains(oid))
         && !table.events.has_custom_key()
@@ -337,14 +303,8 @@ async fn describe(
     let lacks_key =
         key_cells(&columns).is_empty() && is_key_later && !key_cells(&current).is_empty();
     let is_partitioned = info.is_some_and(|info| info.is_partitioned)
-        || reader
-            .inventory
-            .get(oid)
-            .is_some_and(|known| known.is_partitioned);
-    reader.inventory.observe(
-        oid,
-        Some(streamed_entry((name, root), is_partitioned, columns)),
-    );
+        || reader.inventory.get(oid).is_some_and(|known| known.is_partitioned);
+    reader.inventory.observe(oid, Some(streamed_entry((name, root), is_partitioned, columns)));
     if lacks_key || is_key_in_doubt {
         reader.inventory.mark_missing(|entry| entry.root == root);
     }
@@ -357,10 +317,7 @@ fn streamed_entry((name, root): Target, is_partitioned: bool, columns: Vec<Colum
         root,
         state: State::New,
         is_partitioned,
-        key: key_cells(&columns)
-            .into_iter()
-            .map(|cell| columns[cell].name.clone())
-            .collect(),
+        key: key_cells(&columns).into_iter().map(|cell| columns[cell].name.clone()).collect(),
         columns: columns.into_iter().map(|column| column.name).collect(),
         membership: None,
         version: None,
@@ -403,14 +360,8 @@ async fn current_table(
 
 /// The captured name in the message or else that of the stored parent, with the OID of the table that had this name.
 fn earlier_target(reader: &Reader, relation: &Relation) -> Option<Target> {
-    let own = TableName {
-        schema: relation.schema.clone(),
-        name: relation.name.clone(),
-    };
-    let parent = reader
-        .inventory
-        .get(relation.oid)
-        .filter(|entry| entry.root != relation.oid);
+    let own = TableName { schema: relation.schema.clone(), name: relation.name.clone() };
+    let parent = reader.inventory.get(relation.oid).filter(|entry| entry.root != relation.oid);
     let mut targets = std::iter::once((own, relation.oid))
         .chain(parent.map(|entry| (entry.name.clone(), entry.root)));
     targets.find(|(name, _)| reader.options.captures(&name.schema, &name.name))

@@ -58,9 +58,7 @@ impl Review {
             if let Some(entry) = &entry
                 && reader.inventory.is_interrupted(oid, entry)
             {
-                reader
-                    .problems()
-                    .mark_incomplete(Some(&entry.name.id()), unpublished::INTERRUPTED);
+                reader.problems().mark_incomplete(Some(&entry.name.id()), unpublished::INTERRUPTED);
             }
             if let Some(entry) = entry.as_mut().filter(|entry| entry.state == State::Missing) {
                 match queue_snapshot(reader, oid, entry, &names) {
@@ -77,19 +75,14 @@ impl Review {
             let is_partitioned = layout.table(oid).is_some_and(|table| table.is_partitioned);
             changed.extend((reader.inventory.set(oid, entry) || is_partitioned).then_some(oid));
         }
-        reader
-            .inventory
-            .report_vacated(reader.incremental.problems());
+        reader.inventory.report_vacated(reader.incremental.problems());
         for (_, root) in layout.captured() {
             reader.problems().occupy(&root.name.id());
         }
         relations.retry_failed();
         // The stream lacks what an open transaction wrote before the table was published.
         if !repaired.is_empty()
-            && layout
-                .publication
-                .as_ref()
-                .is_some_and(|publication| !publication.has_all_tables)
+            && layout.publication.as_ref().is_some_and(|publication| !publication.has_all_tables)
         {
             let mut session = reader.take_session().await?;
             let condition = format!("relation = ANY ('{{{}}}')", repaired.join(","));
@@ -114,26 +107,17 @@ impl Review {
         });
         let vacated: BTreeSet<_> = vacated.map(|(_, entry)| &entry.name).collect();
         let captured = self.layout.captured();
-        captured
-            .filter(|(_, root)| vacated.contains(&root.name))
-            .collect()
+        captured.filter(|(_, root)| vacated.contains(&root.name)).collect()
     }
 
     fn count_removed_partitions(&self, reader: &Reader) {
-        for (oid, entry) in reader
-            .inventory
-            .entries()
-            .filter(|(oid, entry)| entry.root != *oid)
-        {
+        for (oid, entry) in reader.inventory.entries().filter(|(oid, entry)| entry.root != *oid) {
             let has_left = match self.layout.table(oid) {
                 Some(table) => !table.ancestor_oids.contains(&entry.root),
                 None => self.dropped.contains(&oid),
             };
             if has_left && self.layout.table(entry.root).is_some() {
-                reader
-                    .emitter
-                    .losses()
-                    .count(Loss::PartitionRemoved, &entry.name.to_string(), "");
+                reader.emitter.losses().count(Loss::PartitionRemoved, &entry.name.to_string(), "");
             }
         }
     }
@@ -162,20 +146,15 @@ fn queue_snapshot(reader: &mut Reader, oid: u32, entry: &Entry, names: &[TableId
 pub(crate) fn count_problems(reader: &Reader, previous: &Layout, layout: &Layout) {
     let find = |layout: &Layout| -> [BTreeSet<TableName>; 2] {
         let (server, tables) = (&reader.server, &layout.tables);
-        let found = layout.publication.as_ref().map(|own| {
-            [
-                own.missing(&reader.options, server, tables),
-                own.harmed(server, tables),
-            ]
-        });
+        let found = layout
+            .publication
+            .as_ref()
+            .map(|own| [own.missing(&reader.options, server, tables), own.harmed(server, tables)]);
         found
             .unwrap_or_default()
             .map(|tables| tables.iter().map(|table| table.name.clone()).collect())
     };
-    let counters = [
-        "starts_with_unpublished_tables",
-        "published_tables_without_identity",
-    ];
+    let counters = ["starts_with_unpublished_tables", "published_tables_without_identity"];
     for ((counter, known), tables) in counters.into_iter().zip(find(previous)).zip(find(layout)) {
         if !tables.is_subset(&known) {
             reader.task.count_event(counter, 1);

@@ -47,10 +47,8 @@ impl Scan {
         by_location: bool,
     ) -> Result<Self> {
         let root = layout.root(table).unwrap_or(table);
-        let published = layout
-            .publication
-            .as_ref()
-            .and_then(|publication| publication.entry(table));
+        let published =
+            layout.publication.as_ref().and_then(|publication| publication.entry(table));
         // The stream has the columns and the key of the table that is published.
         let sent_as = published.map_or(table.oid, |published| table.oid_of(&published.name));
         let mut columns =
@@ -66,32 +64,20 @@ impl Scan {
             };
             columns = as_streamed(reader, &root.name, columns, is_sent)?;
         }
-        let captured = reader
-            .describe(session, &root.name, root.oid, &columns)
-            .await?;
+        let captured = reader.describe(session, &root.name, root.oid, &columns).await?;
         let mut sort = sort_columns(session, table.oid).await?;
         if sort.is_empty() && by_location {
-            let file = session
-                .query(&format!("SELECT pg_relation_filenode({})", table.oid))
-                .await?;
+            let file =
+                session.query(&format!("SELECT pg_relation_filenode({})", table.oid)).await?;
             let (name, base_type, operators) = ("ctid".into(), "tid".into(), "pg_catalog".into());
-            sort.push(SortColumn {
-                name,
-                base_type,
-                operators,
-                ordering: file.concat().concat(),
-            });
+            sort.push(SortColumn { name, base_type, operators, ordering: file.concat().concat() });
         }
         // A column that no event has is not read, so it needs no privilege.
-        let items = (0..)
-            .zip(&columns)
-            .map(|(cell, column)| match captured.uses(cell) {
-                true => quote(&column.name),
-                false => "NULL".to_owned(),
-            });
-        let items: Vec<_> = items
-            .chain(sort.iter().map(|column| quote(&column.name)))
-            .collect();
+        let items = (0..).zip(&columns).map(|(cell, column)| match captured.uses(cell) {
+            true => quote(&column.name),
+            false => "NULL".to_owned(),
+        });
+        let items: Vec<_> = items.chain(sort.iter().map(|column| quote(&column.name))).collect();
         let filter = published.and_then(|published| published.row_filter.as_deref());
         let select = format!(
             "SELECT {} FROM {} AND ({})",
@@ -100,40 +86,21 @@ impl Scan {
             filter.unwrap_or("true")
         );
         let mut signed = format!("{} {}", table.oid, root.name);
-        signed.extend(
-            sort.iter()
-                .flat_map(|column| [&*column.base_type, &*column.ordering]),
-        );
-        Ok(Self {
-            captured,
-            select,
-            sort,
-            signature: md5_hash(signed.as_bytes(), &[], [0; 4]),
-        })
+        signed.extend(sort.iter().flat_map(|column| [&*column.base_type, &*column.ordering]));
+        Ok(Self { captured, select, sort, signature: md5_hash(signed.as_bytes(), &[], [0; 4]) })
     }
 
     /// Whether the rows are in the order of `ctid`.
     pub(crate) fn is_by_location(&self) -> bool {
-        self.sort
-            .first()
-            .is_some_and(|column| column.name == "ctid")
+        self.sort.first().is_some_and(|column| column.name == "ctid")
     }
 
     /// The key values of a cursor, or none if it does not belong to this order. Release 0.1.0 stored no signature.
     pub(crate) fn key_of<'a>(&self, cursor: &'a [String]) -> Vec<&'a str> {
         let (pairs, signature) = cursor.as_chunks::<2>();
-        let is_valid = signature
-            .iter()
-            .all(|signature| *signature == self.signature)
-            && pairs
-                .iter()
-                .map(|[name, _]| name)
-                .eq(self.sort.iter().map(|column| &column.name));
-        pairs
-            .iter()
-            .filter(|_| is_valid)
-            .map(|[_, value]| value.as_str())
-            .collect()
+        let is_valid = signature.iter().all(|signature| *signature == self.signature)
+            && pairs.iter().map(|[name, _]| name).eq(self.sort.iter().map(|column| &column.name));
+        pairs.iter().filter(|_| is_valid).map(|[_, value]| value.as_str()).collect()
     }
 
     /// Removes the sort columns from a row of the query, and returns them.
@@ -143,10 +110,7 @@ impl Scan {
 
     /// A cursor without values, for [`fill_cursor`].
     pub(crate) fn blank_cursor(&self) -> Vec<String> {
-        let pairs = self
-            .sort
-            .iter()
-            .flat_map(|column| [column.name.clone(), String::new()]);
+        let pairs = self.sort.iter().flat_map(|column| [column.name.clone(), String::new()]);
         pairs.chain([self.signature.clone()]).collect()
     }
 
@@ -163,36 +127,21 @@ impl Scan {
     }
 
     fn follows(&self, key: &[&str]) -> String {
-        let operands = std::iter::zip(&self.sort, key).map(
-            |(
-                SortColumn {
-                    name, base_type, ..
-                },
-                value,
-            )| {
+        let operands =
+            std::iter::zip(&self.sort, key).map(|(SortColumn { name, base_type, .. }, value)| {
                 (
                     format!("{}::{base_type}", quote(name)),
                     format!("{}::{base_type}", escape_literal(value)),
                 )
-            },
-        );
+            });
         let (columns, values): (Vec<_>, Vec<_>) = operands.unzip();
         // A row comparison takes all its operators from one schema, so the key is compared in runs of such columns.
         let (mut condition, mut end) = (None, key.len());
-        for run in self.sort[..end]
-            .chunk_by(|a, b| a.operators == b.operators)
-            .rev()
-        {
+        for run in self.sort[..end].chunk_by(|a, b| a.operators == b.operators).rev() {
             let start = end - run.len();
-            let (columns, values) = (
-                columns[start..end].join(", "),
-                values[start..end].join(", "),
-            );
+            let (columns, values) = (columns[start..end].join(", "), values[start..end].join(", "));
             let compare = |operator| {
-                format!(
-                    "({columns}) OPERATOR({}.{operator}) ({values})",
-                    run[0].operators
-                )
+                format!("({columns}) OPERATOR({}.{operator}) ({values})", run[0].operators)
             };
             condition = Some(match condition {
                 None => compare(">"),
@@ -221,11 +170,8 @@ fn as_streamed(
 
 /// Puts a row's key into a cursor of its scan.
 pub(crate) fn fill_cursor(cursor: &mut [String], key: &[Cell]) {
-    for ([_, value], text) in cursor
-        .as_chunks_mut()
-        .0
-        .iter_mut()
-        .zip(key.iter().filter_map(Cell::text))
+    for ([_, value], text) in
+        cursor.as_chunks_mut().0.iter_mut().zip(key.iter().filter_map(Cell::text))
     {
         value.clear();
         value.push_str(&String::from_utf8_lossy(text));
@@ -239,24 +185,16 @@ async fn source(session: &mut Session, layout: &Layout, table: &TableInfo) -> Re
     if table.is_partitioned {
         let members = layout.captured().filter(|(_, root)| root.oid == oid);
         let members: Vec<_> = members.map(|(member, _)| member.oid.to_string()).collect();
-        return Ok(format!(
-            "{name} WHERE tableoid = ANY ('{{{}}}')",
-            members.join(",")
-        ));
+        return Ok(format!("{name} WHERE tableoid = ANY ('{{{}}}')", members.join(",")));
     }
     if from.oid == oid {
         return Ok(format!("ONLY {name} WHERE true"));
     }
     // The partition's bounds let the server skip the other partitions.
     let bounds = session
-        .query(&format!(
-            "SELECT coalesce(pg_get_partition_constraintdef({oid}), 'true')"
-        ))
+        .query(&format!("SELECT coalesce(pg_get_partition_constraintdef({oid}), 'true')"))
         .await?;
-    Ok(format!(
-        "{name} WHERE tableoid = '{oid}' AND ({})",
-        bounds.concat().concat()
-    ))
+    Ok(format!("{name} WHERE tableoid = '{oid}' AND ({})", bounds.concat().concat()))
 }
 
 /// The key's columns, if they are never null, their default order is that of the key's index, and the user may name
@@ -299,16 +237,9 @@ pub(crate) async fn lock(
 ) -> Result<Option<Locked>> {
     let (from, oid) = (layout.readable(table).unwrap_or(table), table.oid);
     let name = from.name.quoted();
-    let only = if from.oid == oid && !table.is_partitioned {
-        "ONLY"
-    } else {
-        ""
-    };
+    let only = if from.oid == oid && !table.is_partitioned { "ONLY" } else { "" };
     // A query takes the lock with a privilege on any column; `LOCK` needs one on the whole table.
-    match session
-        .query(&format!("SELECT FROM {only} {name} LIMIT 0"))
-        .await
-    {
+    match session.query(&format!("SELECT FROM {only} {name} LIMIT 0")).await {
         Err(error) if has_code(&error, "42P01") || has_code(&error, "3F000") => {
             session.drain().await?;
             return Ok(None);

@@ -79,12 +79,7 @@ impl Session {
             };
             let key = login::log_in(&mut session, settings, mode, application).await?;
             session.backend = key.map(|(pid, secret)| {
-                Arc::new(Backend {
-                    settings: settings.clone(),
-                    address,
-                    pid,
-                    secret,
-                })
+                Arc::new(Backend { settings: settings.clone(), address, pid, secret })
             });
             Ok(session)
         };
@@ -102,9 +97,7 @@ impl Session {
     /// Reads more bytes, without a timeout. Cancel safe.
     pub(crate) async fn fill(&mut self) -> Result<()> {
         match self.socket.read_buf(self.frames.spare()).await {
-            Ok(0) => Err(ConnectError::retriable(
-                "the PostgreSQL server closed the connection",
-            )),
+            Ok(0) => Err(ConnectError::retriable("the PostgreSQL server closed the connection")),
             Ok(_) => Ok(()),
             Err(error) => Err(lost(&error)),
         }
@@ -155,8 +148,7 @@ impl Session {
             socket.flush().await
         };
         let sent = self.task.within(self.timeout, sending).await;
-        sent.ok_or_else(|| silent(self.timeout))?
-            .map_err(|error| lost(&error))
+        sent.ok_or_else(|| silent(self.timeout))?.map_err(|error| lost(&error))
     }
 
     /// Sends a query, whose rows [`Self::next_row`] then returns.
@@ -193,14 +185,10 @@ impl Session {
 
     /// Runs a query, and reads each row into a struct by the names of its columns.
     pub(crate) async fn select<T: DeserializeOwned>(&mut self, sql: &str) -> Result<Vec<T>> {
-        let rows = self
-            .query(&format!("SELECT to_json(selected) FROM ({sql}) selected"))
-            .await?;
+        let rows = self.query(&format!("SELECT to_json(selected) FROM ({sql}) selected")).await?;
         let parsed = rows.iter().flatten().map(|row| serde_json::from_str(row));
         parsed.collect::<Result<_, _>>().map_err(|error| {
-            ConnectError::fatal(format!(
-                "PostgreSQL's catalog has an unexpected form: {error}"
-            ))
+            ConnectError::fatal(format!("PostgreSQL's catalog has an unexpected form: {error}"))
         })
     }
 
@@ -256,14 +244,9 @@ impl Session {
 }
 
 pub(crate) fn silent(limit: Duration) -> ConnectError {
-    ConnectError::retriable(format!(
-        "the PostgreSQL server did not respond within {limit:?}"
-    ))
+    ConnectError::retriable(format!("the PostgreSQL server did not respond within {limit:?}"))
 }
 
 fn lost(error: &std::io::Error) -> ConnectError {
-    connection::context(
-        "the connection to PostgreSQL failed",
-        &connection::io_error(error),
-    )
+    connection::context("the connection to PostgreSQL failed", &connection::io_error(error))
 }

@@ -65,10 +65,7 @@ impl Slot {
             }
             (None, _) => "is a physical slot".to_owned(),
         };
-        Some(format!(
-            "replication slot {} {problem}; choose another slot.name",
-            options.slot
-        ))
+        Some(format!("replication slot {} {problem}; choose another slot.name", options.slot))
     }
 }
 
@@ -85,9 +82,7 @@ pub(crate) fn gap(
         return Some(format!("replication slot {name} does not exist"));
     };
     if let Some(reason) = &slot.invalidation {
-        return Some(format!(
-            "the server has invalidated replication slot {name} ({reason})"
-        ));
+        return Some(format!("the server has invalidated replication slot {name} ({reason})"));
     }
     // The slot follows the position, so it is on the timeline of a position that names none.
     let confirmed = slot.confirmed.unwrap_or(position.commit);
@@ -95,10 +90,7 @@ pub(crate) fn gap(
     // `pg_upgrade` moves a slot to another system, and ahead.
     let is_trusted =
         options.trusts_slot && !history.has_system_of(timeline) && confirmed >= position.reach();
-    if let Some(cause) = history
-        .divergence(timeline, position.reach())
-        .filter(|_| !is_trusted)
-    {
+    if let Some(cause) = history.divergence(timeline, position.reach()).filter(|_| !is_trusted) {
         return Some(cause);
     }
     if position.reach() > end {
@@ -137,12 +129,7 @@ pub(crate) async fn take_over(
     let deadline = task.clock().monotonic() + RELEASE_TIMEOUT;
     loop {
         let slot = Slot::read(session, name).await?;
-        let Some(Slot {
-            pid: Some(pid),
-            application,
-            ..
-        }) = &slot
-        else {
+        let Some(Slot { pid: Some(pid), application, .. }) = &slot else {
             return Ok(slot);
         };
         let application = application.as_deref().unwrap_or_default();
@@ -201,16 +188,11 @@ pub(crate) async fn enable_failover(session: &mut Session, name: &str) -> Result
 }
 
 pub(crate) async fn remove(session: &mut Session, name: &str) -> Result<()> {
-    session
-        .query(&format!("DROP_REPLICATION_SLOT {}", quote(name)))
-        .await
-        .map(drop)
+    session.query(&format!("DROP_REPLICATION_SLOT {}", quote(name))).await.map(drop)
 }
 
 async fn run_create(session: &mut Session, name: &str, how: &str) -> Result<Lsn> {
-    let rows = session
-        .query(&format!("CREATE_REPLICATION_SLOT {} {how}", quote(name)))
-        .await;
+    let rows = session.query(&format!("CREATE_REPLICATION_SLOT {} {how}", quote(name))).await;
     let rows = rows
         .map_err(|error| context(&format!("failed to create replication slot {name}"), &error))?;
     Lsn::try_from(rows.into_iter().flatten().nth(1).unwrap_or_default())

@@ -120,24 +120,14 @@ impl Snapshot<'_> {
                 ..SnapshotPosition::default()
             };
             self.show_progress(&position, number);
-            let failed = |error| {
-                context(
-                    &format!("the snapshot of table {} failed", table.name),
-                    &error,
-                )
-            };
+            let failed =
+                |error| context(&format!("the snapshot of table {} failed", table.name), &error);
             // This releases the last table, so that DDL does not wait for the whole snapshot.
             session.query("ROLLBACK TO unlocked").await?;
-            if scan::lock(session, &layout, table)
-                .await
-                .map_err(failed)?
-                .is_none()
-            {
+            if scan::lock(session, &layout, table).await.map_err(failed)?.is_none() {
                 return Ok(Some(position.table));
             }
-            self.table(session, &layout, table, number)
-                .await
-                .map_err(failed)?;
+            self.table(session, &layout, table, number).await.map_err(failed)?;
             self.finished.push((table.oid, entry));
         }
         Ok(None)
@@ -157,18 +147,13 @@ impl Snapshot<'_> {
             names: [scan.captured.schema.clone(), scan.captured.name.clone()],
             blank_cursor: scan.blank_cursor(),
         });
-        let after = scan.key_of(if self.start.table == shared.table {
-            &self.start.key
-        } else {
-            &[]
-        });
+        let after =
+            scan.key_of(if self.start.table == shared.table { &self.start.key } else { &[] });
         let mut starts_table = after.is_empty();
         session.start(&scan.sql(&after, "true")).await?;
         while let Some(message) = session.next_row().await? {
             if let Some(bytes) = message.oversized {
-                self.reader
-                    .reject_oversized(scan.captured.events.topic(), bytes)
-                    .await?;
+                self.reader.reject_oversized(scan.captured.events.topic(), bytes).await?;
                 continue;
             }
             self.reader.events.add_bytes(message.body.len());
@@ -221,17 +206,10 @@ impl Snapshot<'_> {
         let reader = &mut *self.reader;
         let source = reader.source(row.shared.names.clone(), mark, self.place.clone())?;
         self.rows += 1;
-        reader.emitter.emit(
-            &row.events,
-            Change::Read(row.values),
-            source,
-            &mut reader.events,
-        )
+        reader.emitter.emit(&row.events, Change::Read(row.values), source, &mut reader.events)
     }
 
     fn show_progress(&self, position: &SnapshotPosition, number: usize) {
-        self.reader
-            .task
-            .set_progress(position.progress(number, self.tables, self.estimate));
+        self.reader.task.set_progress(position.progress(number, self.tables, self.estimate));
     }
 }

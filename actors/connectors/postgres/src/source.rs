@@ -60,12 +60,7 @@ impl Source for PostgresSource {
         let (reader, session, start) = Reader::open(options, task, sender, commits).await?;
         let mut running = JoinSet::new();
         running.spawn(Box::pin(reader.run(session, start)));
-        Ok(Self {
-            batches,
-            committed,
-            running,
-            task: task.clone(),
-        })
+        Ok(Self { batches, committed, running, task: task.clone() })
     }
 
     async fn poll(&mut self) -> Result<SourceBatch> {
@@ -73,12 +68,7 @@ impl Source for PostgresSource {
             Some(Some(batch)) => Ok(batch),
             None => Ok(SourceBatch::new()),
             Some(None) => {
-                let error = self
-                    .running
-                    .join_next()
-                    .await
-                    .transpose()?
-                    .and_then(Result::err);
+                let error = self.running.join_next().await.transpose()?.and_then(Result::err);
                 Err(error.unwrap_or_else(|| {
                     ConnectError::retriable("the PostgreSQL reader has stopped")
                 }))
@@ -87,14 +77,11 @@ impl Source for PostgresSource {
     }
 
     async fn committed(&mut self, positions: &[odeon_connect::Position]) -> Result<()> {
-        if let Some(position) = positions
-            .iter()
-            .rfind(|position| position.partition.get("server").is_some())
+        if let Some(position) =
+            positions.iter().rfind(|position| position.partition.get("server").is_some())
         {
             // If the reader has stopped, the next poll reports why.
-            _ = self
-                .committed
-                .send(Position::read(&position.offset)?.commit);
+            _ = self.committed.send(Position::read(&position.offset)?.commit);
         }
         Ok(())
     }

@@ -108,10 +108,7 @@ impl Stream {
     }
 
     async fn start(&mut self) -> Result<()> {
-        let (options, position) = (
-            Arc::clone(&self.reader.options),
-            self.reader.position.clone(),
-        );
+        let (options, position) = (Arc::clone(&self.reader.options), self.reader.position.clone());
         let command = command(&options, position.commit);
         // The host's name may lead to another server by now.
         let history = History::read(&mut self.session).await?;
@@ -144,16 +141,11 @@ impl Stream {
     }
 
     async fn follow(&mut self) -> Result<()> {
-        let (options, clock) = (
-            Arc::clone(&self.reader.options),
-            self.reader.task.clock().clone(),
-        );
+        let (options, clock) = (Arc::clone(&self.reader.options), self.reader.task.clock().clone());
         let batches = self.reader.batches.clone();
         let status_interval = options.status_interval.min(self.session.timeout / 4);
         let heartbeat_interval = options.common.heartbeat_interval().unwrap_or(Duration::MAX);
-        let tick = POSITION_INTERVAL
-            .min(status_interval)
-            .min(heartbeat_interval);
+        let tick = POSITION_INTERVAL.min(status_interval).min(heartbeat_interval);
         let mut heard = self.now();
         loop {
             // Queries never delay a batch, and a worker that is behind slows the chunks.
@@ -211,17 +203,13 @@ impl Stream {
             if let Some(result) = task.within(status_interval, &mut step).await {
                 return result;
             }
-            self.session
-                .send_status(received, self.confirmed, false)
-                .await?;
+            self.session.send_status(received, self.confirmed, false).await?;
         }
     }
 
     async fn advance_monitor(&mut self) -> Result<()> {
         let reached = self.reader.position.commit;
-        self.monitor
-            .advance(&mut self.reader, &mut self.relations, reached)
-            .await
+        self.monitor.advance(&mut self.reader, &mut self.relations, reached).await
     }
 
     /// The periodic steps: status messages, heartbeats and the lag.
@@ -266,18 +254,14 @@ impl Stream {
 
     async fn send_status(&mut self, wants_reply: bool) -> Result<()> {
         let (received, confirmed) = (self.reader.position.commit, self.confirmed);
-        self.session
-            .send_status(received, confirmed, wants_reply)
-            .await
+        self.session.send_status(received, confirmed, wants_reply).await
     }
 
     async fn handle(&mut self, message: Message) -> Result<()> {
         match message.tag {
             b'd' => {}
             b'c' | b'C' => {
-                return Err(ConnectError::retriable(
-                    "the PostgreSQL server is shutting down",
-                ));
+                return Err(ConnectError::retriable("the PostgreSQL server is shutting down"));
             }
             b'N' => return check_notice(&self.reader, &Notice::parse(&message.body)),
             _ => return Ok(()),
@@ -291,11 +275,7 @@ impl Stream {
                 if self.transaction.is_none() && sent > self.reader.position.commit {
                     (self.reader.position.commit, self.has_moved) = (sent, true);
                 }
-                return if wants_reply {
-                    self.send_status(false).await
-                } else {
-                    Ok(())
-                };
+                return if wants_reply { self.send_status(false).await } else { Ok(()) };
             }
         };
         self.logical(lsn, data, message.oversized).await

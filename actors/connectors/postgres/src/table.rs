@@ -63,9 +63,7 @@ impl CapturedTable {
         for (cell, info) in cells.iter().enumerate().filter(|(_, info)| !info.is_hidden) {
             // A key needs all its columns, or different rows would share it.
             let is_key = info.key_place.is_some()
-                || emitter
-                    .settings()
-                    .is_key_column(&name.schema, &name.name, &info.name);
+                || emitter.settings().is_key_column(&name.schema, &name.name, &info.name);
             let in_key = is_key.then_some(Codec::Unknown(types.options.common.binaries));
             let Some(codec) = types.codec(info.type_oid, info.modifier).or(in_key) else {
                 tracing::warn!(
@@ -99,9 +97,7 @@ impl CapturedTable {
         key.sort_unstable();
         let primary_key: Vec<_> = key.into_iter().map(|(_, field)| field).collect();
         Ok(Self {
-            events: emitter
-                .table(&name.schema, &name.name, &columns, &primary_key)?
-                .into(),
+            events: emitter.table(&name.schema, &name.name, &columns, &primary_key)?.into(),
             schema: name.schema.as_str().into(),
             name: name.name.as_str().into(),
             fields,
@@ -119,14 +115,9 @@ impl CapturedTable {
 
     /// Notes which columns an old row of this relation has.
     pub(crate) fn with_identity(mut self, relation: &Relation) -> Self {
-        let key = self
-            .events
-            .key_columns()
-            .iter()
-            .map(|field| self.fields[*field].cell);
-        self.key_outside_identity = key
-            .filter(|cell| !relation.columns[*cell].is_identity)
-            .collect();
+        let key = self.events.key_columns().iter().map(|field| self.fields[*field].cell);
+        self.key_outside_identity =
+            key.filter(|cell| !relation.columns[*cell].is_identity).collect();
         let mut key = self.primary_key.iter();
         self.has_key_in_identity =
             key.all(|field| relation.columns[self.fields[*field].cell].is_identity);
@@ -145,12 +136,10 @@ impl CapturedTable {
     fn note_unchanged(&mut self, old: Option<&[Cell]>, new: &[Cell]) {
         for (index, field) in self.fields.iter().enumerate() {
             if new.get(field.cell) == Some(&Cell::Unchanged) && self.events.uses(index) {
-                self.unavailable.get_or_insert_default().columns.extend(
-                    field
-                        .placeholder
-                        .is_none()
-                        .then(|| self.columns[index].name.clone()),
-                );
+                self.unavailable
+                    .get_or_insert_default()
+                    .columns
+                    .extend(field.placeholder.is_none().then(|| self.columns[index].name.clone()));
             }
         }
         if self.unavailable.is_some() && old.is_some_and(|old| self.changes_key(old, new)) {
@@ -159,11 +148,7 @@ impl CapturedTable {
     }
 
     fn changes_key(&self, old: &[Cell], new: &[Cell]) -> bool {
-        let mut cells = self
-            .events
-            .key_columns()
-            .iter()
-            .map(|field| self.fields[*field].cell);
+        let mut cells = self.events.key_columns().iter().map(|field| self.fields[*field].cell);
         cells.any(|cell| old.get(cell) != new.get(cell))
     }
 
@@ -190,10 +175,9 @@ impl CapturedTable {
         }
         match change {
             RowChange::Delete(old) => Some(self.key_condition(old)),
-            RowChange::Update {
-                old: Some(old),
-                new,
-            } if self.changes_key(old, new) => Some(self.key_condition(old)),
+            RowChange::Update { old: Some(old), new } if self.changes_key(old, new) => {
+                Some(self.key_condition(old))
+            }
             _ => None,
         }
     }
@@ -213,8 +197,7 @@ impl CapturedTable {
             }
             RowChange::Delete(old) => {
                 if !self.key_outside_identity.is_empty() {
-                    self.losses
-                        .count(Loss::KeyIncomplete, self.events.name(), "");
+                    self.losses.count(Loss::KeyIncomplete, self.events.name(), "");
                 }
                 Change::Delete(self.row(old)?)
             }
@@ -255,9 +238,8 @@ impl CapturedTable {
             }
         }
         if has_changed {
-            self.events = emitter
-                .table(&self.schema, &self.name, &self.columns, &self.primary_key)?
-                .into();
+            self.events =
+                emitter.table(&self.schema, &self.name, &self.columns, &self.primary_key)?.into();
         }
         Ok(())
     }
@@ -313,10 +295,7 @@ pub(crate) fn check_unsent<'a>(
     unsent: impl Iterator<Item = &'a ColumnInfo>,
 ) -> Result<()> {
     let is_chosen = |column: &ColumnInfo| {
-        reader
-            .options
-            .common
-            .is_key_column(&table.schema, &table.name, &column.name)
+        reader.options.common.is_key_column(&table.schema, &table.name, &column.name)
     };
     for column in unsent.filter(|column| column.is_generated) {
         if is_chosen(column) || column.key_place.is_some() && !sent.iter().any(is_chosen) {

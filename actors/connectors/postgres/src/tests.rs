@@ -36,31 +36,19 @@ const SAMPLES: [&[u8]; 13] = [
 
 fn decode(codec: &Codec, text: &str) -> (String, Option<Loss>) {
     let mut loss = None;
-    (
-        codec.decode(text.into(), &mut loss).unwrap().to_string(),
-        loss,
-    )
+    (codec.decode(text.into(), &mut loss).unwrap().to_string(), loss)
 }
 
 #[test]
 fn an_update_has_its_old_key_and_an_unchanged_value() {
-    let Ok(Logical::Row {
-        relation: 7,
-        kind,
-        rest,
-    }) = pgoutput::logical(Bytes::from_static(UPDATE))
+    let Ok(Logical::Row { relation: 7, kind, rest }) =
+        pgoutput::logical(Bytes::from_static(UPDATE))
     else {
         panic!("not a row of relation 7");
     };
     let text = |text| Cell::Text(Bytes::from_static(text));
-    let (old, new) = (
-        Some(vec![text(b"1"), Cell::Null]),
-        vec![text(b"2"), Cell::Unchanged],
-    );
-    assert_eq!(
-        pgoutput::row_change(kind, rest),
-        Ok(RowChange::Update { old, new })
-    );
+    let (old, new) = (Some(vec![text(b"1"), Cell::Null]), vec![text(b"2"), Cell::Unchanged]);
+    assert_eq!(pgoutput::row_change(kind, rest), Ok(RowChange::Update { old, new }));
 }
 
 #[test]
@@ -86,15 +74,8 @@ fn debeziums_offsets_are_understood() {
     let inside = read(json!({
         "lsn": 90, "lsn_proc": 90, "lsn_commit": 50, "txId": 7, "messageType": "INSERT", "lsn_events_processed": 2
     }));
-    let change = |xid, lsn, ordinal| ChangeId {
-        xid,
-        lsn: Lsn(lsn),
-        ordinal,
-    };
-    assert_eq!(
-        (inside.commit, inside.change),
-        (Lsn(50), Some(change(7, 90, 2)))
-    );
+    let change = |xid, lsn, ordinal| ChangeId { xid, lsn: Lsn(lsn), ordinal };
+    assert_eq!((inside.commit, inside.change), (Lsn(50), Some(change(7, 90, 2))));
     assert_eq!(read(inside.offset()), inside);
     let covers = |other| inside.change.unwrap().covers(other);
     assert!(covers(change(7, 40, 9)) && covers(change(7, 90, 2)));
@@ -107,19 +88,9 @@ fn debeziums_offsets_are_understood() {
     let snapshot = |done| {
         read(json!({"lsn": 9, "txId": 3, "snapshot": "INITIAL", "snapshot_completed": done}))
     };
-    assert_eq!(
-        snapshot(true),
-        Position {
-            commit: Lsn(9),
-            ..Position::default()
-        }
-    );
+    assert_eq!(snapshot(true), Position { commit: Lsn(9), ..Position::default() });
     assert_eq!(snapshot(false).snapshot, Some(SnapshotPosition::default()));
-    assert!(
-        Position::read(&json!({"lsn": "0/9"}))
-            .unwrap_err()
-            .is_fatal()
-    );
+    assert!(Position::read(&json!({"lsn": "0/9"})).unwrap_err().is_fatal());
 }
 
 #[test]
@@ -156,31 +127,16 @@ fn a_position_of_format_14_keeps_its_witness_and_gap_until_its_lsn_is_changed() 
 fn values_that_a_type_cannot_hold_are_reported() {
     let null = |loss| ("null".to_owned(), Some(loss));
     let latest = "294276-12-31 23:59:59.999999";
-    assert_eq!(
-        decode(&Codec::Timestamp(TimeFormat::Micros), latest),
-        null(Loss::TimeDropped)
-    );
-    assert_eq!(
-        decode(&Codec::TimestampTz(6), latest).0,
-        "+294276-12-31T23:59:59.999999Z"
-    );
+    assert_eq!(decode(&Codec::Timestamp(TimeFormat::Micros), latest), null(Loss::TimeDropped));
+    assert_eq!(decode(&Codec::TimestampTz(6), latest).0, "+294276-12-31T23:59:59.999999Z");
     assert_eq!(
         decode(&Codec::Interval(IntervalMode::Numeric), "-infinity"),
         null(Loss::TimeDropped)
     );
-    let numeric = Codec::Numeric {
-        format: DecimalMode::Precise.format(None, None),
-        scale: None,
-    };
-    assert_eq!(
-        decode(&numeric, &"9".repeat(3_000)),
-        null(Loss::DecimalDropped)
-    );
+    let numeric = Codec::Numeric { format: DecimalMode::Precise.format(None, None), scale: None };
+    assert_eq!(decode(&numeric, &"9".repeat(3_000)), null(Loss::DecimalDropped));
     let nested = decode(&Codec::Array(Codec::Int32.into()), "{{1,2},{3,NULL}}");
-    assert_eq!(
-        nested,
-        ("[1,2,3,null]".to_owned(), Some(Loss::ArrayFlattened))
-    );
+    assert_eq!(nested, ("[1,2,3,null]".to_owned(), Some(Loss::ArrayFlattened)));
 }
 
 #[test]
@@ -199,16 +155,8 @@ fn a_lost_bit_length_and_a_flattened_interval_are_reported() {
 
 #[test]
 fn a_varbit_is_text_except_in_older_connectors() {
-    let keys = [
-        "database.hostname",
-        "database.user",
-        "database.dbname",
-        "topic.prefix",
-    ];
-    let properties: Properties = keys
-        .into_iter()
-        .map(|key| (key.into(), "p".into()))
-        .collect();
+    let keys = ["database.hostname", "database.user", "database.dbname", "topic.prefix"];
+    let properties: Properties = keys.into_iter().map(|key| (key.into(), "p".into())).collect();
     let config = config::parse::<Config>(&properties).unwrap();
     let value = |task: TaskContext| {
         let varbit = TypeInfo {
@@ -225,17 +173,11 @@ fn a_varbit_is_text_except_in_older_connectors() {
             by_oid: [(1562, varbit)].into(),
             money_digits: 2,
         };
-        types
-            .codec(1562, -1)
-            .unwrap()
-            .decode("0010".into(), &mut None)
+        types.codec(1562, -1).unwrap().decode("0010".into(), &mut None)
     };
     let task = || TaskContext::new("c", 0, 1);
     assert_eq!(value(task()), Some("0010".into()));
-    assert_eq!(
-        value(task().with_created_format(Some(7))),
-        Some(vec![2_u8].into())
-    );
+    assert_eq!(value(task().with_created_format(Some(7))), Some(vec![2_u8].into()));
 }
 
 #[test]
@@ -245,10 +187,7 @@ fn money_is_read_in_any_locale() {
         digits,
         scale: 2,
     };
-    assert_eq!(
-        decode(&money(2), "-$92,233,720,368,547,758.08").0,
-        "-92233720368547758.08"
-    );
+    assert_eq!(decode(&money(2), "-$92,233,720,368,547,758.08").0, "-92233720368547758.08");
     assert_eq!(decode(&money(2), "(1.234,50 €)").0, "-1234.50");
     assert_eq!(decode(&money(0), "￥1,234").0, "1234.00");
 }
@@ -256,14 +195,9 @@ fn money_is_read_in_any_locale() {
 #[test]
 fn extension_types_are_decoded() {
     let geometry = Codec::Geometry(logical::geometry().into());
-    let point = geometry
-        .decode("0101000020E6100000".into(), &mut None)
-        .unwrap();
+    let point = geometry.decode("0101000020E6100000".into(), &mut None).unwrap();
     assert_eq!(point.get("srid"), Some(&Value::Int32(4326)));
-    assert_eq!(
-        decode(&Codec::Vector { is_half: false }, "[1,-2.5]").0,
-        "[1.0,-2.5]"
-    );
+    assert_eq!(decode(&Codec::Vector { is_half: false }, "[1,-2.5]").0, "[1.0,-2.5]");
 }
 
 #[test]
@@ -277,16 +211,8 @@ fn only_constants_and_functions_give_a_default() {
 #[test]
 fn outages_are_retriable_and_mistakes_are_fatal() {
     let is_fatal = |code| server_error(code, "", None).is_fatal();
-    assert!(
-        !["57P01", "53300", "40P01", "55006"]
-            .into_iter()
-            .any(is_fatal)
-    );
-    assert!(
-        ["28P01", "42501", "3D000", "58P01"]
-            .into_iter()
-            .all(is_fatal)
-    );
+    assert!(!["57P01", "53300", "40P01", "55006"].into_iter().any(is_fatal));
+    assert!(["28P01", "42501", "3D000", "58P01"].into_iter().all(is_fatal));
     assert_eq!(quote(r#"a"; b"#), r#""a""; b""#);
 }
 

@@ -13,10 +13,7 @@ pub(crate) async fn emptied(reader: &mut Reader, truncated: &[u32], xid: u32) ->
     let mut session = reader.take_session().await?;
     let (mut roots, mut emptied) = (Vec::new(), Vec::new());
     for &oid in truncated {
-        let Some(entry) = reader
-            .inventory
-            .get(oid)
-            .filter(|entry| !roots.contains(&entry.root))
+        let Some(entry) = reader.inventory.get(oid).filter(|entry| !roots.contains(&entry.root))
         else {
             continue;
         };
@@ -30,30 +27,21 @@ pub(crate) async fn emptied(reader: &mut Reader, truncated: &[u32], xid: u32) ->
                 && !truncated.contains(other)
         });
         let spared: Vec<_> = spared.collect();
-        let root_exists = spared.is_empty()
-            || !catalog::tables(&mut session, Some(entry.root))
-                .await?
-                .is_empty();
+        let root_exists =
+            spared.is_empty() || !catalog::tables(&mut session, Some(entry.root)).await?.is_empty();
         let mut keeps_rows = !root_exists;
         for (other, member) in spared {
             keeps_rows = keeps_rows
-                || catalog::tables(&mut session, Some(other))
-                    .await?
-                    .iter()
-                    .any(|table| {
-                        // A resumed snapshot also lists the partitions that were added after this change.
-                        let is_later = member.state == State::Missing
-                            && table.attach_xid.is_some_and(|at| precedes(xid, at));
-                        !is_later
-                            && (other == entry.root || table.ancestor_oids.contains(&entry.root))
-                    });
+                || catalog::tables(&mut session, Some(other)).await?.iter().any(|table| {
+                    // A resumed snapshot also lists the partitions that were added after this change.
+                    let is_later = member.state == State::Missing
+                        && table.attach_xid.is_some_and(|at| precedes(xid, at));
+                    !is_later && (other == entry.root || table.ancestor_oids.contains(&entry.root))
+                });
         }
         match keeps_rows {
             true => {
-                reader
-                    .emitter
-                    .losses()
-                    .count(Loss::PartitionRemoved, &entry.name.to_string(), "")
+                reader.emitter.losses().count(Loss::PartitionRemoved, &entry.name.to_string(), "")
             }
             false => emptied.push(oid),
         }

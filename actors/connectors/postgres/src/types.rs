@@ -121,9 +121,7 @@ impl Types<'_> {
                 // After an offset of 4, the precision is in the high half, and the scale is 11 bits with a sign.
                 let packed = size.and_then(|size| size.checked_sub(4));
                 let scale = packed.map(|packed| ((packed as i32 & 0x7ff) ^ 0x400) - 0x400);
-                let format = common
-                    .decimals
-                    .format(packed.map(|packed| packed >> 16), scale);
+                let format = common.decimals.format(packed.map(|packed| packed >> 16), scale);
                 Codec::Numeric { format, scale }
             }
             "money" => Codec::Money {

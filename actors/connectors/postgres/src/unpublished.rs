@@ -60,9 +60,8 @@ pub(crate) async fn publish(
         // Each table has its own statement, so that its lock or its owner does not keep the others out.
         for table in tables {
             let statement = alter(reader, action, table);
-            let Err(error) = session
-                .query(&format!("SET LOCAL lock_timeout = 100; {statement}"))
-                .await
+            let Err(error) =
+                session.query(&format!("SET LOCAL lock_timeout = 100; {statement}")).await
             else {
                 tracing::info!(
                     connector = reader.task.connector(),
@@ -132,11 +131,7 @@ fn left_out(
         )
     };
     // No list can leave out a part of a captured table.
-    let alternative = if table.ancestors.is_empty() {
-        ", or exclude the table"
-    } else {
-        ""
-    };
+    let alternative = if table.ancestors.is_empty() { ", or exclude the table" } else { "" };
     format!("table {name} is not streamed, because {cause}{alternative}")
 }
 
@@ -150,10 +145,8 @@ fn stop(problem: &str) -> ConnectError {
 pub(crate) fn check_left_out(reader: &Reader, layout: &Layout) -> Result<()> {
     let options = &reader.options;
 
-    let Some(publication) = layout
-        .publication
-        .as_ref()
-        .filter(|own| options.is_strict && own.is_extended)
+    let Some(publication) =
+        layout.publication.as_ref().filter(|own| options.is_strict && own.is_extended)
     else {
         return Ok(());
     };
@@ -161,16 +154,10 @@ pub(crate) fn check_left_out(reader: &Reader, layout: &Layout) -> Result<()> {
     // Earlier releases have continued without such a table in the mode `filtered`.
     let was_left_out = |oid| {
         options.autocreate.is_some()
-            && reader
-                .inventory
-                .get(oid)
-                .is_some_and(|entry| entry.state == State::Unpublished)
+            && reader.inventory.get(oid).is_some_and(|entry| entry.state == State::Unpublished)
     };
     // No publication can have an unlogged table.
-    match missing
-        .into_iter()
-        .find(|table| table.is_logged && !was_left_out(table.oid))
-    {
+    match missing.into_iter().find(|table| table.is_logged && !was_left_out(table.oid)) {
         Some(table) => Err(stop(&left_out(reader, layout, publication, table))),
         None => Ok(()),
     }
@@ -186,18 +173,11 @@ pub(crate) async fn check_replacements(
     layout: &Layout,
     tables: &[(&TableInfo, &TableInfo)],
 ) -> Result<bool> {
-    let Some(publication) = layout
-        .publication
-        .as_ref()
-        .filter(|own| !own.has_all_tables)
-    else {
+    let Some(publication) = layout.publication.as_ref().filter(|own| !own.has_all_tables) else {
         return Ok(true);
     };
     let is_strict = reader.options.is_strict;
-    for (table, root) in tables
-        .iter()
-        .filter(|(table, _)| !layout.is_published(table))
-    {
+    for (table, root) in tables.iter().filter(|(table, _)| !layout.is_published(table)) {
         if is_strict {
             let missing = publication.missing(&reader.options, &reader.server, &layout.tables);
             return match missing.iter().any(|other| other.oid == table.oid) {
@@ -205,10 +185,7 @@ pub(crate) async fn check_replacements(
                 false => Ok(false),
             };
         }
-        reader
-            .emitter
-            .losses()
-            .count(Loss::ReplacedUnpublished, &root.name.to_string(), "");
+        reader.emitter.losses().count(Loss::ReplacedUnpublished, &root.name.to_string(), "");
     }
     let mut found = gaps(reader, layout, tables).await?;
     // A task that was not running has missed more than a moment, so it waits for complete statistics.
@@ -220,11 +197,7 @@ pub(crate) async fn check_replacements(
             0 => STATISTICS_DELAY_MS,
             timeout_ms => STATISTICS_DELAY_MS.min(timeout_ms / 2),
         };
-        reader
-            .task
-            .clock()
-            .sleep(Duration::from_millis(delay_ms))
-            .await;
+        reader.task.clock().sleep(Duration::from_millis(delay_ms)).await;
         found = gaps(reader, layout, tables).await?;
     }
     for (root, gap) in found {

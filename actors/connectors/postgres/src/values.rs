@@ -36,11 +36,7 @@ impl Codec {
             Self::Float64 => Value::Float64(text.parse().ok()?),
             Self::Text(_) | Self::Enum(_) => Value::String(text),
             Self::Numeric { format, .. } => or_lost(numeric(format, &text), Loss::DecimalDropped),
-            Self::Money {
-                format,
-                digits,
-                scale,
-            } => {
+            Self::Money { format, digits, scale } => {
                 let amount = money(&text, *digits)?;
                 let amount = amount.with_scale(*scale).unwrap_or(amount);
                 or_lost(format.value(&amount.to_string()), Loss::DecimalDropped)
@@ -119,10 +115,9 @@ impl Codec {
             // An empty geometry collection.
             Self::Geometry(_) => "010700000000000000",
             Self::Array(_) | Self::Vector { .. } => return Value::Array(Vec::new()),
-            Self::Numeric {
-                scale: Some(scale @ 1..),
-                ..
-            } => &format!("0.{}", "0".repeat(*scale as usize)),
+            Self::Numeric { scale: Some(scale @ 1..), .. } => {
+                &format!("0.{}", "0".repeat(*scale as usize))
+            }
             _ => "0",
         };
         self.decode(text.into(), &mut None).unwrap_or_default()
@@ -164,11 +159,7 @@ fn numeric(format: &DecimalFormat, text: &str) -> Option<Value> {
 fn money(text: &str, fraction_digits: i32) -> Option<Decimal> {
     let digits: String = text.chars().filter(char::is_ascii_digit).collect();
     let magnitude = i128::from(digits.parse::<u64>().ok()?);
-    let sign = if text.contains(['-', '(', '−']) {
-        -1
-    } else {
-        1
-    };
+    let sign = if text.contains(['-', '(', '−']) { -1 } else { 1 };
     Some(Decimal::new(sign * magnitude, fraction_digits))
 }
 
@@ -187,21 +178,14 @@ fn hex(digits: &str) -> Option<Bytes> {
 /// Little-endian, without the high bytes that are zero.
 fn bits(digits: &str) -> Vec<u8> {
     let byte = |digits: &[u8]| digits.iter().fold(0, |byte, digit| byte << 1 | digit & 1);
-    digits
-        .trim_start_matches('0')
-        .as_bytes()
-        .rchunks(8)
-        .map(byte)
-        .collect()
+    digits.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect()
 }
 
 fn point(schema: &Arc<Schema>, x: f64, y: f64) -> Option<Value> {
     // Well-known binary: little-endian, the type 1, and the coordinates.
     let wkb = [&[1, 1, 0, 0, 0][..], &x.to_le_bytes(), &y.to_le_bytes()].concat();
     let values = vec![x.into(), y.into(), wkb.into(), Value::Null];
-    Struct::new(Arc::clone(schema), values)
-        .ok()
-        .map(Value::Struct)
+    Struct::new(Arc::clone(schema), values).ok().map(Value::Struct)
 }
 
 /// Extended well-known binary has a byte order, a type with flags, and then the SRID if a flag says so.
@@ -209,11 +193,7 @@ fn geometry(schema: &Arc<Schema>, wkb: Bytes) -> Option<Value> {
     const HAS_SRID: i32 = 0x2000_0000;
     let word = |start: usize| {
         let bytes = *wkb.get(start..)?.first_chunk()?;
-        Some(if wkb[0] == 1 {
-            i32::from_le_bytes(bytes)
-        } else {
-            i32::from_be_bytes(bytes)
-        })
+        Some(if wkb[0] == 1 { i32::from_le_bytes(bytes) } else { i32::from_be_bytes(bytes) })
     };
     let srid = match word(1)? & HAS_SRID {
         0 => None,
@@ -221,7 +201,5 @@ fn geometry(schema: &Arc<Schema>, wkb: Bytes) -> Option<Value> {
     };
     let mut values = vec![wkb.into(), srid.into()];
     values.resize(schema.fields().len(), Value::Null);
-    Struct::new(Arc::clone(schema), values)
-        .ok()
-        .map(Value::Struct)
+    Struct::new(Arc::clone(schema), values).ok().map(Value::Struct)
 }

@@ -16,13 +16,7 @@ const FLUSHED: &str = "CASE WHEN pg_is_in_recovery()
     THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
 
 pub(crate) async fn flushed(session: &mut Session) -> Result<Lsn> {
-    Lsn::try_from(
-        session
-            .query(&format!("SELECT {FLUSHED}"))
-            .await?
-            .concat()
-            .concat(),
-    )
+    Lsn::try_from(session.query(&format!("SELECT {FLUSHED}")).await?.concat().concat())
 }
 
 /// Whether one transaction id was assigned before another. The ids wrap around.
@@ -68,19 +62,12 @@ impl View {
                     AS fingerprint
             FROM txid_current_snapshot() s"
         );
-        Ok(Self {
-            taken: now,
-            ..session.select_one(&sql).await?
-        })
+        Ok(Self { taken: now, ..session.select_one(&sql).await? })
     }
 
     /// Whether the view is known to see a committed transaction.
     pub(crate) fn sees(&self, xid: u32) -> bool {
-        let bound = if self.is_standby {
-            self.xmin
-        } else {
-            self.xmax
-        };
+        let bound = if self.is_standby { self.xmin } else { self.xmax };
         precedes(xid, bound as u32) && !self.running.iter().any(|running| *running as u32 == xid)
     }
 
@@ -104,13 +91,7 @@ pub(crate) async fn writers(session: &mut Session, condition: &str) -> Result<Ve
             AND virtualtransaction IN (SELECT virtualtransaction FROM pg_locks WHERE mode = 'RowExclusiveLock'
                 AND database = (SELECT oid FROM pg_database WHERE datname = current_database()) AND {condition})"
     );
-    session
-        .query(&sql)
-        .await?
-        .iter()
-        .flatten()
-        .map(|xid| Ok(xid.parse()?))
-        .collect()
+    session.query(&sql).await?.iter().flatten().map(|xid| Ok(xid.parse()?)).collect()
 }
 
 #[cfg(test)]
@@ -120,17 +101,8 @@ mod tests {
     #[test]
     fn visibility_survives_the_wraparound_of_transaction_ids() {
         let xmin = u64::from(u32::MAX) - 1;
-        let view = View {
-            xmin,
-            xmax: xmin + 10,
-            running: vec![xmin, xmin + 7],
-            ..View::default()
-        };
-        assert!(
-            [u32::MAX - 2, u32::MAX, 4, 7]
-                .into_iter()
-                .all(|xid| view.sees(xid))
-        );
+        let view = View { xmin, xmax: xmin + 10, running: vec![xmin, xmin + 7], ..View::default() };
+        assert!([u32::MAX - 2, u32::MAX, 4, 7].into_iter().all(|xid| view.sees(xid)));
         assert!(![u32::MAX - 1, 5, 8].into_iter().any(|xid| view.sees(xid)));
     }
 }

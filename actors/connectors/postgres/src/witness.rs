@@ -79,20 +79,14 @@ pub(crate) async fn matches(reader: &Reader, confirmed: Lsn) -> Result<bool> {
     else {
         return Ok(true);
     };
-    reader
-        .task
-        .set_progress("comparing the server's log with the stored position");
+    reader.task.set_progress("comparing the server's log with the stored position");
     let mut session = reader.connect(Mode::Replication).await?;
     session.timeout = stream::silence_limit(reader);
-    let started = session
-        .start_copy_both(&stream::command(&reader.options, comparison.start))
-        .await;
+    let started =
+        session.start_copy_both(&stream::command(&reader.options, comparison.start)).await;
     started.map_err(|error| context("failed to start replication", &error))?;
     let is_same = compare(reader, &mut session, comparison).await?;
-    reader
-        .task
-        .within(CLOSE_TIMEOUT, session.close_and_wait())
-        .await;
+    reader.task.within(CLOSE_TIMEOUT, session.close_and_wait()).await;
     reader.task.set_progress("");
     Ok(is_same)
 }
@@ -104,9 +98,7 @@ async fn next_message(reader: &Reader, session: &mut Session) -> Result<Message>
         if let Some(message) = reader.task.within(STATUS_INTERVAL, session.next()).await {
             return message;
         }
-        session
-            .send_status(Lsn::default(), Lsn::default(), true)
-            .await?;
+        session.send_status(Lsn::default(), Lsn::default(), true).await?;
     }
     Err(silent(session.timeout))
 }
@@ -128,18 +120,12 @@ async fn compare(
         let result = match pgoutput::frame(message.body)? {
             Frame::Keepalive { sent, wants_reply } => {
                 if wants_reply {
-                    session
-                        .send_status(Lsn::default(), Lsn::default(), false)
-                        .await?;
+                    session.send_status(Lsn::default(), Lsn::default(), false).await?;
                 }
                 comparison.reach(sent).filter(|_| begun.is_none())
             }
             Frame::Data(_, data) => match pgoutput::logical(data)? {
-                Logical::Begin {
-                    xid,
-                    commit,
-                    commit_time_us,
-                } => {
+                Logical::Begin { xid, commit, commit_time_us } => {
                     begun = Some((commit, (xid, commit_time_us)));
                     comparison.reach(commit)
                 }
@@ -165,11 +151,7 @@ mod tests {
 
     /// The connector has read transaction 7, which commits at 50. `log` has commits and transaction ids.
     fn is_same(confirmed: u64, position: u64, log: &[(u64, u32)]) -> bool {
-        let witness = Witness {
-            publication: String::new(),
-            since: 50,
-            transaction: Some((7, 0)),
-        };
+        let witness = Witness { publication: String::new(), since: 50, transaction: Some((7, 0)) };
         Comparison::new(&witness, Lsn(confirmed), Lsn(position)).is_none_or(|mut comparison| {
             let start = comparison.start.0;
             let mut sent = log.iter().filter(|(commit, _)| *commit >= start);

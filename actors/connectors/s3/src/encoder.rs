@@ -62,11 +62,7 @@ impl Encoder {
                 schema: None,
             })
         };
-        let mut pieces = vec![piece(
-            Content::Value,
-            ("format.class", &*config.format_class),
-            "",
-        )?];
+        let mut pieces = vec![piece(Content::Value, ("format.class", &*config.format_class), "")?];
         if config.store_kafka_keys {
             pieces.push(piece(
                 Content::Key,
@@ -75,11 +71,7 @@ impl Encoder {
             )?);
         } else if config.behavior_on_null_values == OnNull::Write {
             let reason = "a tombstone is written as its key, which needs store.kafka.keys=true";
-            return Err(ConfigError::invalid(
-                "behavior.on.null.values",
-                "write",
-                reason,
-            ));
+            return Err(ConfigError::invalid("behavior.on.null.values", "write", reason));
         }
         if config.store_kafka_headers {
             let (key, class) = ("headers.format.class", &*config.headers_format_class);
@@ -92,10 +84,8 @@ impl Encoder {
             }
             pieces.push(piece(Content::Headers, (key, class), ".headers")?);
         }
-        let tombstones = configured_path(
-            "tombstone.encoded.partition",
-            &config.tombstone_encoded_partition,
-        )?;
+        let tombstones =
+            configured_path("tombstone.encoded.partition", &config.tombstone_encoded_partition)?;
         Ok(Self {
             naming: Arc::new(Naming::new(config)?),
             partitioner: Partitioner::new(config)?,
@@ -166,10 +156,7 @@ fn headers(record: &SinkRecord) -> Data {
             kept @ (Value::Null | Value::Bytes(_)) => kept.clone(),
             other => other.to_string().into(),
         };
-        Value::Map(vec![
-            ("key".into(), header.key.clone().into()),
-            ("value".into(), text),
-        ])
+        Value::Map(vec![("key".into(), header.key.clone().into()), ("value".into(), text)])
     });
     Value::Array(entries.collect()).into()
 }

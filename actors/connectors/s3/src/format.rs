@@ -48,16 +48,11 @@ pub(crate) fn new(
 ) -> Result<(RecordEncoder, ObjectFormat), ConfigError> {
     let invalid = |reason| Err(ConfigError::invalid(key, class, reason));
     let (encoder, extension) = match simple_name(class) {
-        "JsonFormat" => (
-            RecordEncoder::Json(json_converter(config.json_decimal_format)?),
-            ".json",
-        ),
+        "JsonFormat" => (RecordEncoder::Json(json_converter(config.json_decimal_format)?), ".json"),
         "ByteArrayFormat" => {
             let separator = separator(&config.format_bytearray_separator)?;
-            let extension = configured_text(
-                "format.bytearray.extension",
-                &config.format_bytearray_extension,
-            )?;
+            let extension =
+                configured_text("format.bytearray.extension", &config.format_bytearray_extension)?;
             (RecordEncoder::Bytes { separator }, extension)
         }
         #[cfg(feature = "parquet")]
@@ -87,10 +82,7 @@ pub(crate) fn new(
             let encoder = avro::DatumEncoder::new(config);
             let container = Container::Avro(encoder.mapping, config.avro_codec);
             let ending = format!("{infix}.avro");
-            return Ok((
-                RecordEncoder::Avro(encoder),
-                ObjectFormat { ending, container },
-            ));
+            return Ok((RecordEncoder::Avro(encoder), ObjectFormat { ending, container }));
         }
         _ => return invalid("expected JsonFormat, AvroFormat, ByteArrayFormat or ParquetFormat"),
     };
@@ -114,18 +106,11 @@ fn json_converter(decimals: DecimalFormat) -> Result<Box<dyn Converter>, ConfigE
         ("replace.null.with.default", "false"),
         ("decimal.format", decimals),
     ];
-    let settings: Properties = settings
-        .map(|(key, value)| (key.into(), value.into()))
-        .into();
-    let factory = converters()
-        .into_iter()
-        .find(|factory| factory.is_named("JsonConverter"));
+    let settings: Properties = settings.map(|(key, value)| (key.into(), value.into())).into();
+    let factory = converters().into_iter().find(|factory| factory.is_named("JsonConverter"));
     let converter = factory.and_then(|factory| factory.create(&settings).ok());
     converter.ok_or_else(|| {
-        ConfigError::new(
-            "format.class",
-            "JsonFormat needs the built-in JsonConverter",
-        )
+        ConfigError::new("format.class", "JsonFormat needs the built-in JsonConverter")
     })
 }
 
@@ -170,15 +155,11 @@ impl RecordEncoder {
     pub(crate) fn encode(&mut self, data: &Data, out: &mut Vec<u8>) -> Result<(), String> {
         match self {
             Self::Json(converter) => {
-                let json = converter
-                    .encode("", data)
-                    .map_err(|error| error.to_string())?;
+                let json = converter.encode("", data).map_err(|error| error.to_string())?;
                 out.extend_from_slice(json.as_deref().unwrap_or(b"null"));
                 out.push(b'\n');
             }
-            Self::Avro(encoder) => encoder
-                .encode(data, out)
-                .map_err(|error| error.to_string())?,
+            Self::Avro(encoder) => encoder.encode(data, out).map_err(|error| error.to_string())?,
             Self::Bytes { separator } => {
                 let kind = data.value.type_name();
                 let not_bytes = || {

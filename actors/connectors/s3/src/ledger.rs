@@ -107,8 +107,7 @@ impl Chain {
     }
 
     fn covered(&self) -> usize {
-        self.records
-            .partition_point(|(offset, _)| self.covers(*offset))
+        self.records.partition_point(|(offset, _)| self.covers(*offset))
     }
 }
 
@@ -128,12 +127,7 @@ pub(crate) struct Ledger<T> {
 
 impl<T> Ledger<T> {
     pub(crate) fn new() -> Self {
-        Self {
-            chains: BTreeMap::new(),
-            position: 0,
-            cut: None,
-            awaited: None,
-        }
+        Self { chains: BTreeMap::new(), position: 0, cut: None, awaited: None }
     }
 
     pub(crate) fn position(&self) -> i64 {
@@ -150,8 +144,7 @@ impl<T> Ledger<T> {
     }
 
     pub(crate) fn rotated(&mut self) {
-        self.chains
-            .retain(|_, (chain, _)| !chain.records.is_empty());
+        self.chains.retain(|_, (chain, _)| !chain.records.is_empty());
         let objects = self.chains.values().filter_map(|(chain, _)| chain.object);
         self.awaited = objects.map(|object| object.last).max();
         if self.chains.is_empty() {

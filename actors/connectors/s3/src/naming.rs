@@ -91,17 +91,9 @@ pub(crate) fn push_escaped(out: &mut String, text: &str) {
 pub(crate) fn check_path(path: &str) -> Result<(), String> {
     if path.len() > MAX_KEY_BYTES {
         Err(format!("a key may have at most {MAX_KEY_BYTES} bytes"))
-    } else if path
-        .split('/')
-        .any(|segment| segment.len() > MAX_SEGMENT_BYTES)
-    {
-        Err(format!(
-            "a name between slashes may have at most {MAX_SEGMENT_BYTES} bytes"
-        ))
-    } else if path
-        .split('/')
-        .any(|segment| matches!(segment.trim(), "" | "." | ".."))
-    {
+    } else if path.split('/').any(|segment| segment.len() > MAX_SEGMENT_BYTES) {
+        Err(format!("a name between slashes may have at most {MAX_SEGMENT_BYTES} bytes"))
+    } else if path.split('/').any(|segment| matches!(segment.trim(), "" | "." | "..")) {
         Err("a name between slashes must not be empty, . or ..".to_owned())
     } else if path.contains(|character: char| character.is_control() || character == '\\') {
         Err("a key must not contain control characters or backslashes".to_owned())
@@ -119,11 +111,7 @@ pub(crate) fn configured_path<'a>(key: &str, path: &'a str) -> Result<&'a str, C
 /// Checks a part of an object's name from the configuration.
 pub(crate) fn configured_text<'a>(key: &str, text: &'a str) -> Result<&'a str, ConfigError> {
     match text.len() > 32 || text.contains(|it: char| it.is_control() || matches!(it, '/' | '\\')) {
-        true => Err(ConfigError::invalid(
-            key,
-            text,
-            "expected at most 32 bytes, without slashes",
-        )),
+        true => Err(ConfigError::invalid(key, text, "expected at most 32 bytes, without slashes")),
         false => Ok(text),
     }
 }

@@ -63,9 +63,7 @@ impl Partition {
     /// Whether the partition must rotate, whatever record comes next.
     pub(crate) fn is_due(&self, now_ms: i64, timestamp_ms: Option<i64>) -> bool {
         self.ledger.has_caught_up()
-            || self
-                .deadlines
-                .is_some_and(|it| it.have_passed(now_ms, timestamp_ms))
+            || self.deadlines.is_some_and(|it| it.have_passed(now_ms, timestamp_ms))
     }
 
     /// Whether the record at `offset` cannot join the open objects.
@@ -76,16 +74,10 @@ impl Partition {
                 && pairs.any(|(spooled, piece)| !is_same(&spooled.schema, &piece.schema))
         };
         // An object then has every record in its range, so a replay loses none even if the clock goes back.
-        let has_clock_moved = record
-            .clock_path
-            .is_some_and(|path| path != self.clock_path);
+        let has_clock_moved = record.clock_path.is_some_and(|path| path != self.clock_path);
         self.is_due(now_ms, record.timestamp_ms)
             || has_clock_moved
-            || self
-                .ledger
-                .chains
-                .get(record.directory)
-                .is_some_and(has_new_schema)
+            || self.ledger.chains.get(record.directory).is_some_and(has_new_schema)
     }
 
     /// Spools a record. Returns what it adds to the partition's usage.
@@ -99,11 +91,7 @@ impl Partition {
         let (offset, mut added) = (source.original().offset, Usage::default());
         let (chain, spooled) = match self.ledger.chains.get_mut(record.directory) {
             Some(open) => open,
-            None => self
-                .ledger
-                .chains
-                .entry(record.directory.into())
-                .or_default(),
+            None => self.ledger.chains.entry(record.directory.into()).or_default(),
         };
         if spooled.is_empty() {
             added.objects = record.pieces.len();
@@ -117,9 +105,7 @@ impl Partition {
         for (index, (spooled, piece)) in spooled.iter_mut().zip(record.pieces).enumerate() {
             // The objects of keys and headers may be missing although the first object exists.
             let is_needed = index > 0 || !is_covered;
-            spooled
-                .queue
-                .push(if is_needed { &piece.bytes } else { &[] })?;
+            spooled.queue.push(if is_needed { &piece.bytes } else { &[] })?;
         }
         chain.push(offset, Bookmark::of(source.original()).checksum);
         self.ledger.advance(offset + 1);
@@ -128,8 +114,7 @@ impl Partition {
         }
         if !is_covered {
             (added.records, added.bytes) = (1, spooled_bytes(record));
-            self.deadlines
-                .get_or_insert_with(|| rotation.deadlines(now_ms, record.timestamp_ms));
+            self.deadlines.get_or_insert_with(|| rotation.deadlines(now_ms, record.timestamp_ms));
         }
         self.usage = self.usage.combine(added, usize::saturating_add);
         Ok(added)
@@ -164,11 +149,7 @@ impl Partition {
 }
 
 pub(crate) fn spooled_bytes(record: &Encoded<'_>) -> usize {
-    record
-        .pieces
-        .iter()
-        .map(|piece| Spool::size_of(&piece.bytes))
-        .sum()
+    record.pieces.iter().map(|piece| Spool::size_of(&piece.bytes)).sum()
 }
 
 fn is_same(one: &Option<Arc<Schema>>, other: &Option<Arc<Schema>>) -> bool {
@@ -186,18 +167,14 @@ mod tests {
     #[test]
     fn a_partition_rotates_when_the_clock_chooses_another_path() {
         let config = config(&[("partitioner.class", "HourlyPartitioner")]);
-        let (mut encoder, rotation) = (
-            Encoder::new(&config).unwrap(),
-            Rotation::new(&config).unwrap(),
-        );
+        let (mut encoder, rotation) =
+            (Encoder::new(&config).unwrap(), Rotation::new(&config).unwrap());
         let (mut partition, spool) = (Partition::new(), Spool::create().unwrap());
         let mut rotates = |topic, offset, now_ms| {
             let source = SinkRecord::new(Record::to(topic).value(1).offset(offset));
             let record = encoder.encode(&source, now_ms).unwrap();
             let rotates = partition.rotates_before(&record, offset, now_ms);
-            partition
-                .add(&source, &record, (&spool, &rotation), now_ms)
-                .unwrap();
+            partition.add(&source, &record, (&spool, &rotation), now_ms).unwrap();
             rotates
         };
         rotates("a", 0, 0);

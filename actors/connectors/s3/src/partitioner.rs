@@ -53,10 +53,9 @@ impl Partitioner {
             "FieldPartitioner" => Ok(Self::Fields(fields.clone())),
             "HourlyPartitioner" => by_time(HOURLY, HOUR_MS),
             "DailyPartitioner" => by_time(DAILY, DAY_MS),
-            "TimeBasedPartitioner" => by_time(
-                config.path_format.trim_matches('/'),
-                config.partition_duration_ms,
-            ),
+            "TimeBasedPartitioner" => {
+                by_time(config.path_format.trim_matches('/'), config.partition_duration_ms)
+            }
             _ => Err(ConfigError::invalid(
                 "partitioner.class",
                 &config.partitioner_class,
@@ -68,13 +67,7 @@ impl Partitioner {
 
     /// Whether a record that is consumed again may go to another directory.
     pub(crate) fn uses_wall_clock(&self) -> bool {
-        matches!(
-            self,
-            Self::Time(ByTime {
-                clock: Clock::Wall,
-                ..
-            })
-        )
+        matches!(self, Self::Time(ByTime { clock: Clock::Wall, .. }))
     }
 
     /// Appends the record's directory. Returns the timestamp that chose it, if one did.
@@ -168,37 +161,22 @@ impl ByTime {
             "RecordField" => Clock::Field(config.timestamp_field.clone()),
             _ => {
                 let reason = "expected Record, RecordField or Wallclock";
-                return Err(ConfigError::invalid(
-                    "timestamp.extractor",
-                    extractor,
-                    reason,
-                ));
+                return Err(ConfigError::invalid("timestamp.extractor", extractor, reason));
             }
         };
-        Ok(Self {
-            clock,
-            pattern,
-            duration_ms,
-            zone: config.time_zone()?,
-        })
+        Ok(Self { clock, pattern, duration_ms, zone: config.time_zone()? })
     }
 
     fn timestamp(&self, record: &SinkRecord, now_ms: i64) -> Result<i64, String> {
         let name = match &self.clock {
             Clock::Wall => return Ok(now_ms),
             Clock::Record => {
-                return record
-                    .timestamp_ms
-                    .ok_or_else(|| "it has no timestamp".to_owned());
+                return record.timestamp_ms.ok_or_else(|| "it has no timestamp".to_owned());
             }
             Clock::Field(name) => name,
         };
         let value = field(&record.value.value, name)?;
-        let schema = record
-            .value
-            .schema
-            .as_deref()
-            .and_then(|schema| field_schema(schema, name));
+        let schema = record.value.schema.as_deref().and_then(|schema| field_schema(schema, name));
         let debezium_type =
             schema.and_then(|schema| schema.name.as_deref()?.strip_prefix("io.debezium.time."));
         let timestamp_ms = match (value, debezium_type) {
@@ -229,9 +207,7 @@ impl ByTime {
 
     /// The local time at which the interval of a timestamp starts.
     fn start(&self, timestamp_ms: i64) -> Option<DateTime> {
-        let offset = self
-            .zone
-            .to_offset(Timestamp::from_millisecond(timestamp_ms).ok()?);
+        let offset = self.zone.to_offset(Timestamp::from_millisecond(timestamp_ms).ok()?);
         let local_ms = timestamp_ms + i64::from(offset.seconds()) * 1000;
         let start_ms = local_ms.checked_sub(local_ms.rem_euclid(self.duration_ms))?;
         Some(Offset::UTC.to_datetime(Timestamp::from_millisecond(start_ms).ok()?))
@@ -246,9 +222,7 @@ fn days_since_epoch(days: i32) -> Result<Timestamp, String> {
 /// Formats a time with any pattern, valid or not.
 pub(crate) fn format_any(pattern: &str, timestamp_ms: i64) -> Option<String> {
     let (pattern, mut out) = (TimePattern::new(pattern).ok()?, String::new());
-    pattern.push(
-        &mut out,
-        Offset::UTC.to_datetime(Timestamp::from_millisecond(timestamp_ms).ok()?),
-    );
+    pattern
+        .push(&mut out, Offset::UTC.to_datetime(Timestamp::from_millisecond(timestamp_ms).ok()?));
     Some(out)
 }

@@ -55,9 +55,7 @@ impl Rotation {
 
     fn next_scheduled(&self, now_ms: i64) -> Option<i64> {
         let interval = self.schedule_ms?;
-        let now = Timestamp::from_millisecond(now_ms)
-            .ok()?
-            .to_zoned_datetime(self.zone.clone());
+        let now = Timestamp::from_millisecond(now_ms).ok()?.to_zoned_datetime(self.zone.clone());
         let midnight = now.start_of_day().ok()?.timestamp().as_millisecond();
         let intervals = (now_ms - midnight) / interval + 1;
         Some(midnight.saturating_add(intervals.saturating_mul(interval)))
@@ -82,20 +80,9 @@ mod tests {
 
     #[test]
     fn a_schedule_counts_from_local_midnight() {
-        let keys = [
-            ("rotate.schedule.interval.ms", "21600000"),
-            ("timezone", "+05:30"),
-        ];
-        let deadlines = Rotation::new(&config(&keys))
-            .unwrap()
-            .deadlines(HOUR, Some(0));
+        let keys = [("rotate.schedule.interval.ms", "21600000"), ("timezone", "+05:30")];
+        let deadlines = Rotation::new(&config(&keys)).unwrap().deadlines(HOUR, Some(0));
         // 01:00 UTC is 06:30 there, and 12:00 there is 06:30 UTC.
-        assert_eq!(
-            deadlines,
-            Deadlines {
-                clock_ms: 6 * HOUR + HOUR / 2,
-                timestamp_ms: i64::MAX
-            }
-        );
+        assert_eq!(deadlines, Deadlines { clock_ms: 6 * HOUR + HOUR / 2, timestamp_ms: i64::MAX });
     }
 }

@@ -131,27 +131,15 @@ impl Sink for S3Sink {
             if partition.is_due(now_ms, None) {
                 self.open.rotate(&name).await?;
             }
-            safe.extend(
-                self.open
-                    .partition(&name)
-                    .ledger
-                    .safe()
-                    .map(|offset| (name, offset)),
-            );
+            safe.extend(self.open.partition(&name).ledger.safe().map(|offset| (name, offset)));
         }
         self.open.report();
         Ok(safe)
     }
 
     async fn revoked(&mut self, names: &[TopicPartition]) -> Result<()> {
-        for partition in names
-            .iter()
-            .filter_map(|name| self.open.partitions.remove(name))
-        {
-            self.open.usage = self
-                .open
-                .usage
-                .combine(partition.usage, usize::saturating_sub);
+        for partition in names.iter().filter_map(|name| self.open.partitions.remove(name)) {
+            self.open.usage = self.open.usage.combine(partition.usage, usize::saturating_sub);
         }
         self.open.report();
         Ok(())
@@ -184,19 +172,13 @@ impl OpenObjects {
     }
 
     fn partition(&mut self, name: &TopicPartition) -> &mut Partition {
-        self.partitions
-            .entry(name.clone())
-            .or_insert_with(Partition::new)
+        self.partitions.entry(name.clone()).or_insert_with(Partition::new)
     }
 
     /// Checks the keys of a directory at its first record.
     fn check_key(&self, source: &SinkRecord, record: &Encoded<'_>) -> Result<(), String> {
         let (name, directory) = (&source.original().partition, record.directory);
-        if self
-            .partitions
-            .get(name)
-            .is_some_and(|it| it.ledger.chains.contains_key(directory))
-        {
+        if self.partitions.get(name).is_some_and(|it| it.ledger.chains.contains_key(directory)) {
             return Ok(());
         }
         let mut endings = record.pieces.iter().map(|piece| &piece.format.ending);
@@ -222,10 +204,7 @@ impl OpenObjects {
         }
         // A rotation may have taken long, and the deadlines count from now.
         let now_ms = self.now_ms();
-        let partition = self
-            .partitions
-            .entry(name.clone())
-            .or_insert_with(Partition::new);
+        let partition = self.partitions.entry(name.clone()).or_insert_with(Partition::new);
         let added = partition.add(source, record, (&self.spool, &self.rotation), now_ms)?;
         self.usage = self.usage.combine(added, usize::saturating_add);
         if self.rotation.is_full(partition.usage.records) {
@@ -245,10 +224,7 @@ impl OpenObjects {
         } else {
             return None;
         };
-        let (name, largest) = self
-            .partitions
-            .iter()
-            .max_by_key(|(_, it)| measure(&it.usage))?;
+        let (name, largest) = self.partitions.iter().max_by_key(|(_, it)| measure(&it.usage))?;
         (measure(&largest.usage) > 0).then(|| name.clone())
     }
 
@@ -261,11 +237,7 @@ impl OpenObjects {
     }
 
     fn report(&self) {
-        let Usage {
-            records,
-            bytes,
-            objects,
-        } = self.usage;
+        let Usage { records, bytes, objects } = self.usage;
         self.uploader.task.set_progress(match records {
             0 => String::new(),
             _ => format!("{records} records ({bytes} bytes) in {objects} open objects wait for the next rotation"),

@@ -27,10 +27,7 @@ struct Blocks {
 impl Spool {
     pub(crate) fn create() -> io::Result<Arc<Self>> {
         let file = tempfile::tempfile().map_err(failed)?;
-        Ok(Arc::new(Self {
-            file,
-            blocks: Mutex::default(),
-        }))
+        Ok(Arc::new(Self { file, blocks: Mutex::default() }))
     }
 
     /// The space that a record takes.
@@ -39,12 +36,7 @@ impl Spool {
     }
 
     pub(crate) fn queue(self: &Arc<Self>) -> Queue {
-        Queue {
-            spool: Arc::clone(self),
-            blocks: VecDeque::new(),
-            tail: Vec::new(),
-            start: 0,
-        }
+        Queue { spool: Arc::clone(self), blocks: VecDeque::new(), tail: Vec::new(), start: 0 }
     }
 
     fn blocks(&self) -> MutexGuard<'_, Blocks> {
@@ -55,9 +47,7 @@ impl Spool {
         let mut blocks = self.blocks();
         let block = blocks.free.pop().unwrap_or(blocks.total);
         blocks.total = blocks.total.max(block + 1);
-        self.file
-            .write_all_at(bytes, position(block))
-            .map_err(failed)?;
+        self.file.write_all_at(bytes, position(block)).map_err(failed)?;
         Ok(block)
     }
 
@@ -167,10 +157,7 @@ impl Reader<'_> {
     }
 
     fn length(&mut self) -> io::Result<usize> {
-        let bytes = self
-            .read(LENGTH_BYTES)?
-            .try_into()
-            .map_err(io::Error::other)?;
+        let bytes = self.read(LENGTH_BYTES)?.try_into().map_err(io::Error::other)?;
         Ok(u32::from_le_bytes(bytes) as usize)
     }
 
@@ -183,8 +170,7 @@ impl Reader<'_> {
                     if self.loaded.replace(index) != Some(index) {
                         self.block.resize(BLOCK_BYTES, 0);
                         let file = &self.queue.spool.file;
-                        file.read_exact_at(&mut self.block, position(*block))
-                            .map_err(failed)?;
+                        file.read_exact_at(&mut self.block, position(*block)).map_err(failed)?;
                     }
                     &self.block[start..]
                 }

@@ -77,11 +77,7 @@ fn builder(
 ) -> AmazonS3Builder {
     let backoff = Duration::from_millis(config.s3_retry_backoff_ms.max(1).into());
     let retry = RetryConfig {
-        backoff: BackoffConfig {
-            init_backoff: backoff,
-            max_backoff: RETRY_TIMEOUT,
-            base: 2.0,
-        },
+        backoff: BackoffConfig { init_backoff: backoff, max_backoff: RETRY_TIMEOUT, base: 2.0 },
         max_retries: config.s3_part_retries as usize,
         retry_timeout: RETRY_TIMEOUT,
     };
@@ -107,16 +103,9 @@ impl Store {
         let builder = builder(config, &url, role::credentials(config, task)?, &transport);
         let client = |headers| {
             let options = ClientOptions::new().with_default_headers(headers);
-            builder
-                .clone()
-                .with_client_options(options)
-                .build()
-                .map_err(endpoint::unusable)
+            builder.clone().with_client_options(options).build().map_err(endpoint::unusable)
         };
-        let if_absent = (
-            reqwest::header::IF_NONE_MATCH,
-            HeaderValue::from_static("*"),
-        );
+        let if_absent = (reqwest::header::IF_NONE_MATCH, HeaderValue::from_static("*"));
         Ok(Self {
             plain: client(HeaderMap::new())?,
             creating: client(endpoint::object_headers(config)?)?,
@@ -144,46 +133,27 @@ impl Store {
             let id =
                 started.map_err(|error| self.explainer.explain("s3:PutObject", &path, &error))?;
             let aborted = self.plain.abort_multipart(&path, &id).await;
-            aborted.map_err(|error| {
-                self.explainer
-                    .explain("s3:AbortMultipartUpload", &path, &error)
-            })
+            aborted
+                .map_err(|error| self.explainer.explain("s3:AbortMultipartUpload", &path, &error))
         };
         let timed_out = |_| Err(self.explainer.unreachable("it did not respond in time"));
-        tokio::time::timeout(PROBE_TIMEOUT, Box::pin(probing))
-            .await
-            .unwrap_or_else(timed_out)
+        tokio::time::timeout(PROBE_TIMEOUT, Box::pin(probing)).await.unwrap_or_else(timed_out)
     }
 
     pub(crate) async fn put(&self, key: &str, extent: Extent, bytes: Vec<u8>) -> Result<Outcome> {
         let path = Path::parse(key)?;
-        let PutMultipartOptions {
-            tags, attributes, ..
-        } = self.multipart_options(extent);
-        let options = PutOptions {
-            mode: PutMode::Create,
-            tags,
-            attributes,
-            ..PutOptions::default()
-        };
-        self.outcome(
-            &path,
-            self.creating.put_opts(&path, bytes.into(), options).await,
-        )
+        let PutMultipartOptions { tags, attributes, .. } = self.multipart_options(extent);
+        let options =
+            PutOptions { mode: PutMode::Create, tags, attributes, ..PutOptions::default() };
+        self.outcome(&path, self.creating.put_opts(&path, bytes.into(), options).await)
     }
 
     pub(crate) async fn start(&self, key: &str, extent: Extent) -> Result<Multipart> {
         let path = Path::parse(key)?;
-        let started = self
-            .creating
-            .create_multipart_opts(&path, self.multipart_options(extent))
-            .await;
+        let started =
+            self.creating.create_multipart_opts(&path, self.multipart_options(extent)).await;
         let id = started.map_err(|error| self.explainer.explain("s3:PutObject", &path, &error))?;
-        Ok(Multipart {
-            path,
-            id,
-            parts: Vec::new(),
-        })
+        Ok(Multipart { path, id, parts: Vec::new() })
     }
 
     pub(crate) async fn put_part(&self, upload: &mut Multipart, bytes: Vec<u8>) -> Result<()> {
@@ -193,22 +163,14 @@ impl Store {
                 format!("the object {path} needs more than {MAX_PARTS} parts of s3.part.size");
             return Err(ConnectError::fatal(message));
         }
-        let part = self
-            .plain
-            .put_part(path, id, parts.len(), bytes.into())
-            .await;
+        let part = self.plain.put_part(path, id, parts.len(), bytes.into()).await;
         parts.push(part.map_err(|error| self.explainer.explain("s3:PutObject", path, &error))?);
         Ok(())
     }
 
     pub(crate) async fn complete(&self, upload: &Multipart) -> Result<Outcome> {
         let Multipart { path, id, parts } = upload;
-        self.outcome(
-            path,
-            self.completing
-                .complete_multipart(path, id, parts.clone())
-                .await,
-        )
+        self.outcome(path, self.completing.complete_multipart(path, id, parts.clone()).await)
     }
 
     /// A failure is only logged, because the upload's own error matters more.
@@ -216,10 +178,7 @@ impl Store {
         if let Err(error) = self.plain.abort_multipart(&path, &id).await
             && !matches!(error, object_store::Error::NotFound { .. })
         {
-            let error = self
-                .explainer
-                .explain("s3:AbortMultipartUpload", &path, &error)
-                .message;
+            let error = self.explainer.explain("s3:AbortMultipartUpload", &path, &error).message;
             tracing::warn!(%error, "the S3 sink failed to abort a multipart upload; its parts stay in the bucket");
         }
     }
@@ -236,12 +195,7 @@ impl Store {
         // The list may have uploads of longer keys. Their ids mean nothing under this key.
         let ids: Vec<_> = elements(&list, "UploadId").map(str::to_owned).collect();
         for id in ids {
-            self.abort(Multipart {
-                path: path.clone(),
-                id,
-                parts: Vec::new(),
-            })
-            .await;
+            self.abort(Multipart { path: path.clone(), id, parts: Vec::new() }).await;
         }
     }
 
@@ -249,19 +203,14 @@ impl Store {
     async fn list_uploads(&self, key: &str) -> Option<String> {
         let prefix = percent_encoding::utf8_percent_encode(key, percent_encoding::NON_ALPHANUMERIC);
         let mut request = HttpRequest::new(HttpRequestBody::empty());
-        *request.uri_mut() = format!("{}/?uploads=&max-uploads=100&prefix={prefix}", self.url)
-            .parse()
-            .ok()?;
+        *request.uri_mut() =
+            format!("{}/?uploads=&max-uploads=100&prefix={prefix}", self.url).parse().ok()?;
         let credential = self.plain.credentials().get_credential().await.ok()?;
         AwsAuthorizer::new(&credential, "s3", &self.region)
             .try_authorize(&mut request, None)
             .ok()?;
-        let response = self
-            .transport
-            .call(request)
-            .await
-            .ok()
-            .filter(|it| it.status().is_success())?;
+        let response =
+            self.transport.call(request).await.ok().filter(|it| it.status().is_success())?;
         String::from_utf8(response.into_body().bytes().await.ok()?.into()).ok()
     }
 
@@ -287,10 +236,7 @@ impl Store {
                 last: text(LAST_OFFSET)?.parse().ok()?,
                 records: text(RECORDS)?.parse().ok()?,
                 checksum: text(CHECKSUM)?.parse().ok()?,
-                last_checksum: text(LAST_CHECKSUM)
-                    .map(|text| text.parse())
-                    .transpose()
-                    .ok()?,
+                last_checksum: text(LAST_CHECKSUM).map(|text| text.parse()).transpose().ok()?,
             })
         };
         parsed().ok_or_else(|| {
@@ -302,10 +248,7 @@ impl Store {
     }
 
     async fn head(&self, path: &Path) -> object_store::Result<Attributes> {
-        let options = GetOptions {
-            head: true,
-            ..GetOptions::default()
-        };
+        let options = GetOptions { head: true, ..GetOptions::default() };
         Ok(self.plain.get_opts(path, options).await?.attributes)
     }
 
@@ -317,18 +260,11 @@ impl Store {
             tags.push("endOffset", &last);
             tags.push("recordCount", &records);
         }
-        let metadata = [
-            (LAST_OFFSET, last),
-            (RECORDS, records),
-            (CHECKSUM, extent.checksum.to_string()),
-        ];
+        let metadata =
+            [(LAST_OFFSET, last), (RECORDS, records), (CHECKSUM, extent.checksum.to_string())];
         let attributes = metadata
             .into_iter()
-            .chain(
-                extent
-                    .last_checksum
-                    .map(|crc| (LAST_CHECKSUM, crc.to_string())),
-            )
+            .chain(extent.last_checksum.map(|crc| (LAST_CHECKSUM, crc.to_string())))
             .map(|(name, value)| (Attribute::Metadata(name.into()), value));
         PutMultipartOptions {
             tags,
@@ -365,18 +301,10 @@ mod tests {
             x-amz-meta-odeon-first-record-crc32: 7\r\nx-amz-meta-odeon-last-record-crc32: 4000000000";
         for (head, last_checksum) in [(OLD, None), (NEW, Some(4_000_000_000))] {
             let mock = Mock::start(move |_| (head, String::new())).await;
-            let store = Store::new(
-                &config(&[("store.url", &mock.url)]),
-                &TaskContext::new("sink", 0, 1),
-            )
-            .unwrap();
-            let extent = Extent {
-                first: 5,
-                last: 9,
-                records: 3,
-                checksum: 7,
-                last_checksum,
-            };
+            let store =
+                Store::new(&config(&[("store.url", &mock.url)]), &TaskContext::new("sink", 0, 1))
+                    .unwrap();
+            let extent = Extent { first: 5, last: 9, records: 3, checksum: 7, last_checksum };
             assert_eq!(store.extent("a", 5).await.unwrap(), extent);
             let stored = store.head(&Path::from("a")).await.unwrap();
             assert_eq!(store.multipart_options(extent).attributes, stored);

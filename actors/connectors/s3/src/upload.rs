@@ -46,11 +46,8 @@ impl Uploader {
             match step.map_err(|(object, reason)| conflict(&key(object, &spooled[0]), &reason))? {
                 None => return Ok(()),
                 Some(Step::Create(extent)) => {
-                    let object = Object {
-                        key: key(extent, &spooled[0]),
-                        extent,
-                        spooled: &spooled[0],
-                    };
+                    let object =
+                        Object { key: key(extent, &spooled[0]), extent, spooled: &spooled[0] };
                     chain.stored(match self.create(&object).await? {
                         Outcome::Created => extent,
                         Outcome::Exists => self.existing(source, &object).await?,
@@ -60,12 +57,7 @@ impl Uploader {
                     // The first object has fixed the range, so every task writes the same keys and headers.
                     for spooled in &spooled[1..] {
                         let extent = Extent { records, ..extent };
-                        self.create(&Object {
-                            key: key(extent, spooled),
-                            extent,
-                            spooled,
-                        })
-                        .await?;
+                        self.create(&Object { key: key(extent, spooled), extent, spooled }).await?;
                     }
                     for spooled in spooled.iter_mut() {
                         spooled.queue.remove(records)?;
@@ -80,10 +72,7 @@ impl Uploader {
     async fn existing(&self, source: &TopicPartition, object: &Object<'_>) -> Result<Extent> {
         let found = self.store.extent(&object.key, object.extent.first).await?;
         if let Some(checksum) = found.last_checksum.filter(|_| found != object.extent) {
-            let last = Bookmark {
-                offset: found.last,
-                checksum,
-            };
+            let last = Bookmark { offset: found.last, checksum };
             if self.task.inspect_log(source, Some(last)).await?.has_record == Some(false) {
                 return Err(conflict(&object.key, &Conflict::OtherRecords));
             }
@@ -112,11 +101,7 @@ impl Uploader {
 
     /// Leaves the multipart upload in `upload`, if the object needs one.
     async fn send(&self, object: &Object<'_>, upload: &mut Option<Multipart>) -> Result<Outcome> {
-        let Object {
-            key,
-            extent,
-            spooled,
-        } = object;
+        let Object { key, extent, spooled } = object;
         if spooled.queue.bytes() > self.part_bytes && self.store.exists(key).await {
             return Ok(Outcome::Exists);
         }
@@ -127,8 +112,7 @@ impl Uploader {
                 self.task.extend_call(ASSEMBLY_TIMEOUT);
             }
             writer.write(records.next_record()?)?;
-            self.send_full_parts(object, writer.output(), upload)
-                .await?;
+            self.send_full_parts(object, writer.output(), upload).await?;
         }
         let mut rest = writer.finish()?;
         self.send_full_parts(object, &mut rest, upload).await?;
@@ -154,9 +138,7 @@ impl Uploader {
                 None => upload.insert(self.store.start(&object.key, object.extent).await?),
             };
             let rest = output.split_off(self.part_bytes);
-            self.store
-                .put_part(upload, std::mem::replace(output, rest))
-                .await?;
+            self.store.put_part(upload, std::mem::replace(output, rest)).await?;
         }
         Ok(())
     }

@@ -87,10 +87,7 @@ impl Action {
             (false, _) => Some(id_of_key(&record.key.value).map_err(Fault::Invalid)?),
             (true, false) => {
                 let partition = &original.partition;
-                Some(format!(
-                    "{}+{}+{}",
-                    partition.topic, partition.partition, original.offset
-                ))
+                Some(format!("{}+{}+{}", partition.topic, partition.partition, original.offset))
             }
             (true, true) => None,
         };
@@ -98,18 +95,10 @@ impl Action {
         let is_versioned = !ignores_key
             && operation != Operation::Create
             && config.write_method == WriteMethod::Insert;
-        let version = is_versioned
-            .then(|| version(record, config))
-            .transpose()
-            .map_err(Fault::Invalid)?;
+        let version =
+            is_versioned.then(|| version(record, config)).transpose().map_err(Fault::Invalid)?;
         let index = names.of(&record.topic).map_err(Fault::Invalid)?;
-        let mut action = Self {
-            operation,
-            index,
-            id,
-            version,
-            lines: Vec::with_capacity(256),
-        };
+        let mut action = Self { operation, index, id, version, lines: Vec::with_capacity(256) };
         action.write_metadata(config)?;
         if operation != Operation::Delete {
             action.write_document(record, config)?;
@@ -144,9 +133,7 @@ impl Action {
     fn write_document(&mut self, record: &SinkRecord, config: &SearchConfig) -> Result<(), Fault> {
         let shape = match config.ignores_schema(&record.topic) {
             true => Shape::Converter,
-            false => Shape::Mapped {
-                compact_maps: config.compact_map_entries,
-            },
+            false => Shape::Mapped { compact_maps: config.compact_map_entries },
         };
         let (value, schema) = (&record.value.value, record.value.schema.as_deref());
         let fields = Json { value, schema, shape }.fields().ok_or_else(|| {
@@ -175,13 +162,7 @@ impl Action {
         };
         let doc = Document { fields, timestamp };
         match self.operation {
-            Operation::Update => write_json(
-                &mut self.lines,
-                &Upsert {
-                    doc,
-                    doc_as_upsert: true,
-                },
-            )?,
+            Operation::Update => write_json(&mut self.lines, &Upsert { doc, doc_as_upsert: true })?,
             _ => write_json(&mut self.lines, &doc)?,
         }
         self.lines.push(b'\n');
@@ -220,11 +201,8 @@ fn version(record: &SinkRecord, config: &SearchConfig) -> Result<i64, String> {
     };
     let header = record.headers.iter().rfind(|header| header.key == name);
     let value = header.map(|header| &header.data.value);
-    let version = value.and_then(|value| {
-        value
-            .as_i64()
-            .or_else(|| value.as_str()?.trim().parse().ok())
-    });
+    let version =
+        value.and_then(|value| value.as_i64().or_else(|| value.as_str()?.trim().parse().ok()));
     let version = version.filter(|version| *version >= 0);
     version.ok_or_else(|| {
         format!("the record has no header {name:?} with a version, an integer of at least 0")

@@ -27,17 +27,15 @@ pub(crate) async fn connect(
         ConfigError::new(URL, format!("{error}; {advice}"))
     })?;
     let (url, version) = (client.url(), &response.json()["version"]);
-    let major = version["number"]
-        .as_str()
-        .and_then(|number| number.split('.').next()?.parse::<u32>().ok());
+    let major =
+        version["number"].as_str().and_then(|number| number.split('.').next()?.parse::<u32>().ok());
     let (key, problem) = match (response.status, major) {
         // A user may write without the privilege `monitor`, which this request needs.
         (StatusCode::FORBIDDEN, _) => return Ok(client),
         (StatusCode::UNAUTHORIZED, _) => ("connection.username", response.failure()),
-        (StatusCode::OK, None) => (
-            URL,
-            "the server is neither Elasticsearch nor OpenSearch".to_owned(),
-        ),
+        (StatusCode::OK, None) => {
+            (URL, "the server is neither Elasticsearch nor OpenSearch".to_owned())
+        }
         (StatusCode::OK, Some(major))
             if major < LOWEST_ELASTICSEARCH && version["distribution"] != "opensearch" =>
         {
@@ -92,10 +90,7 @@ pub(crate) async fn run(
                     && !exists(&client, &name).await.map_err(unreachable)? =>
             {
                 let path = format!("/_index_template/_simulate_index/{}", segment(&name));
-                let response = client
-                    .call(Method::POST, &path, None)
-                    .await
-                    .map_err(unreachable)?;
+                let response = client.call(Method::POST, &path, None).await.map_err(unreachable)?;
                 if response.status.is_success() && response.json()["template"].is_null() {
                     let problem =
                         format!("the data stream {name} cannot be created; {TEMPLATE_ADVICE}");
@@ -112,7 +107,5 @@ pub(crate) async fn run(
 fn untransformed_topics(task: &TaskContext) -> Vec<&str> {
     let property = |key: &str| task.properties().get(key).map_or("", |value| value.trim());
     let topics = property("topics").split(',').map(str::trim);
-    topics
-        .filter(|topic| !topic.is_empty() && property("transforms").is_empty())
-        .collect()
+    topics.filter(|topic| !topic.is_empty() && property("transforms").is_empty()).collect()
 }

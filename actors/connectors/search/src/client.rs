@@ -38,9 +38,7 @@ impl Response {
             _ => "",
         };
         let error = ServerError::of_body(&self.body).describe(true);
-        format!("the server responded with {} {error}", self.status.as_u16())
-            .trim_end()
-            .to_owned()
+        format!("the server responded with {} {error}", self.status.as_u16()).trim_end().to_owned()
             + advice
     }
 }
@@ -59,9 +57,7 @@ impl Client {
         let builder = transport::client(config.tls(access)?)?
             .connect_timeout(Duration::from_millis(config.connection_timeout_ms))
             .timeout(Duration::from_millis(
-                config
-                    .connection_timeout_ms
-                    .saturating_add(config.read_timeout_ms),
+                config.connection_timeout_ms.saturating_add(config.read_timeout_ms),
             ))
             .pool_idle_timeout(Duration::from_millis(config.max_connection_idle_time_ms));
         let unusable =
@@ -109,9 +105,7 @@ impl Client {
     ) -> Result<Response> {
         let mut request = self.http.request(method, format!("{}{path}", self.url()));
         if let Some(body) = body {
-            request = request
-                .header(CONTENT_TYPE, "application/json")
-                .body(body.to_string());
+            request = request.header(CONTENT_TYPE, "application/json").body(body.to_string());
         }
         self.send(request, MAX_RESPONSE_BYTES).await
     }
@@ -120,22 +114,14 @@ impl Client {
     pub(crate) async fn bulk(&self, mut lines: Vec<u8>, count: usize) -> Result<Response> {
         // An error and its cause may each quote the whole document.
         let limit = MAX_RESPONSE_BYTES + count * MAX_BYTES_PER_ITEM + 2 * lines.len();
-        let mut request = self
-            .http
-            .post(format!("{}/_bulk?filter_path={BULK_FIELDS}", self.url()));
+        let mut request = self.http.post(format!("{}/_bulk?filter_path={BULK_FIELDS}", self.url()));
         if self.compresses {
             let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
             encoder.write_all(&lines)?;
             lines = encoder.finish()?;
             request = request.header(CONTENT_ENCODING, "gzip");
         }
-        self.send(
-            request
-                .header(CONTENT_TYPE, "application/x-ndjson")
-                .body(lines),
-            limit,
-        )
-        .await
+        self.send(request.header(CONTENT_TYPE, "application/x-ndjson").body(lines), limit).await
     }
 
     async fn send(&self, mut request: RequestBuilder, limit: usize) -> Result<Response> {

@@ -14,10 +14,7 @@ use serde::{Deserialize, Serialize};
 const UNSUPPORTED: [(&str, &str); 3] = [
     ("kerberos.", "Kerberos is not supported"),
     ("proxy.host", "an HTTP proxy is not supported"),
-    (
-        "elastic.https.",
-        "this TLS setting is not supported; remove it",
-    ),
+    ("elastic.https.", "this TLS setting is not supported; remove it"),
 ];
 
 /// Writes records as documents to Elasticsearch 7 or later, or to OpenSearch.
@@ -252,11 +249,7 @@ impl SearchConfig {
     }
 
     pub(crate) fn ignores_schema(&self, topic: &str) -> bool {
-        self.schema_ignore
-            || self
-                .topic_schema_ignore
-                .iter()
-                .any(|listed| listed == topic)
+        self.schema_ignore || self.topic_schema_ignore.iter().any(|listed| listed == topic)
     }
 
     pub(crate) fn bulk_records(&self) -> usize {
@@ -269,8 +262,7 @@ impl SearchConfig {
 
     /// The type and the dataset, if the sink names data streams itself.
     pub(crate) fn data_stream(&self) -> Option<(&str, &str)> {
-        self.stream_type()
-            .zip(given(self.data_stream_dataset.as_ref()))
+        self.stream_type().zip(given(self.data_stream_dataset.as_ref()))
     }
 
     fn stream_type(&self) -> Option<&str> {
@@ -286,9 +278,7 @@ impl SearchConfig {
     /// The nodes' URLs, without a final slash. Errors do not quote a URL, which might contain a password.
     pub(crate) fn urls(&self) -> Result<Vec<String>, ConfigError> {
         let parse = |text: &String| {
-            let url = Url::parse(text)
-                .ok()
-                .filter(|url| matches!(url.scheme(), "http" | "https"));
+            let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
             let url = url.ok_or("expected URLs such as http://localhost:9200")?;
             if !url.username().is_empty() || url.password().is_some() {
                 return Err(
@@ -332,22 +322,17 @@ impl SearchConfig {
             .iter()
             .filter(|(key, value)| !value.trim().is_empty() && !is_neutral_tls_setting(key, value))
         {
-            if let Some((_, reason)) = UNSUPPORTED
-                .iter()
-                .find(|(prefix, _)| key.starts_with(prefix))
+            if let Some((_, reason)) =
+                UNSUPPORTED.iter().find(|(prefix, _)| key.starts_with(prefix))
             {
                 return Err(ConfigError::new(key, *reason));
             }
         }
-        let (is_stream, is_upsert) = (
-            self.writes_data_streams(),
-            self.write_method == WriteMethod::Upsert,
-        );
+        let (is_stream, is_upsert) =
+            (self.writes_data_streams(), self.write_method == WriteMethod::Upsert);
         let is_external = self.external_resource_usage != ExternalResource::Disabled;
-        let has_password = self
-            .connection_password
-            .as_ref()
-            .is_some_and(|word| !word.expose().is_empty());
+        let has_password =
+            self.connection_password.as_ref().is_some_and(|word| !word.expose().is_empty());
         let has_version_header = given(self.external_version_header.as_ref()).is_some();
         let rules = [
             (

@@ -32,19 +32,12 @@ pub(crate) struct Json<'a> {
 
 impl<'a> Json<'a> {
     fn part(self, value: &'a Value, schema: &'a Schema) -> Self {
-        Self {
-            value,
-            schema: Some(schema),
-            ..self
-        }
+        Self { value, schema: Some(schema), ..self }
     }
 
     /// The value as a point in time. The server reads any number as milliseconds, whatever its schema says.
     pub(crate) fn timestamp(self) -> Value {
-        match (
-            self.value,
-            self.schema.and_then(|schema| schema.name.as_deref()),
-        ) {
+        match (self.value, self.schema.and_then(|schema| schema.name.as_deref())) {
             (Value::Date(days), _) | (Value::Int32(days), Some("io.debezium.time.Date")) => {
                 Value::Timestamp(i64::from(*days) * DAY_MS)
             }
@@ -72,23 +65,13 @@ impl<'a> Json<'a> {
             (Value::Map(entries), kind) => {
                 let schema = match kind {
                     Some(Type::Map(keys, values)) => {
-                        let compact_maps = self.shape
-                            != Shape::Mapped {
-                                compact_maps: false,
-                            };
+                        let compact_maps = self.shape != Shape::Mapped { compact_maps: false };
                         Some(is_compact(keys, compact_maps).then_some(&**values)?)
                     }
                     _ => None,
                 };
                 let field = |(key, value): &'a (Value, Value)| {
-                    Some((
-                        key.as_str()?,
-                        Self {
-                            value,
-                            schema,
-                            ..self
-                        },
-                    ))
+                    Some((key.as_str()?, Self { value, schema, ..self }))
                 };
                 entries.iter().map(field).collect()
             }

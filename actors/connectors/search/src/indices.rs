@@ -41,12 +41,7 @@ impl Indices {
         if let Some(schema) = schema.filter(|schema| matches!(schema.kind, Type::Struct(_)))
             && !self.0[name]
         {
-            add_mapping(
-                client,
-                name,
-                &mapping::of(schema, config.compact_map_entries),
-            )
-            .await?;
+            add_mapping(client, name, &mapping::of(schema, config.compact_map_entries)).await?;
             self.0.insert(name.to_owned(), true);
         }
         Ok(())
@@ -59,9 +54,7 @@ fn failed(what: &str, name: &str, response: &Response) -> ConnectError {
 
 /// Whether an index, an alias or a data stream has this name. A user who may write but not look is assumed to be right.
 pub(crate) async fn exists(client: &Client, name: &str) -> Result<bool> {
-    let response = client
-        .call(Method::HEAD, &format!("/{}", segment(name)), None)
-        .await?;
+    let response = client.call(Method::HEAD, &format!("/{}", segment(name)), None).await?;
     match response.status {
         StatusCode::OK | StatusCode::FORBIDDEN => Ok(true),
         StatusCode::NOT_FOUND => Ok(false),
@@ -79,11 +72,7 @@ async fn create(client: &Client, config: &SearchConfig, name: &str) -> Result<()
         )));
     }
     let is_stream = config.writes_data_streams();
-    let path = format!(
-        "{}/{}",
-        if is_stream { "/_data_stream" } else { "" },
-        segment(name)
-    );
+    let path = format!("{}/{}", if is_stream { "/_data_stream" } else { "" }, segment(name));
     let response = client.call(Method::PUT, &path, None).await?;
     match response.status {
         status if status.is_success() => Ok(()),
@@ -92,9 +81,7 @@ async fn create(client: &Client, config: &SearchConfig, name: &str) -> Result<()
         }
         StatusCode::BAD_REQUEST if is_stream => {
             let error = failed("create the data stream", name, &response);
-            Err(ConnectError::retriable(format!(
-                "{error}; {TEMPLATE_ADVICE}"
-            )))
+            Err(ConnectError::retriable(format!("{error}; {TEMPLATE_ADVICE}")))
         }
         _ => Err(failed("create", name, &response)),
     }
@@ -103,22 +90,14 @@ async fn create(client: &Client, config: &SearchConfig, name: &str) -> Result<()
 /// The index is created without the mapping, so that one from an index template takes precedence.
 async fn add_mapping(client: &Client, name: &str, mapping: &Json) -> Result<()> {
     let path = format!("/{}/_mapping", segment(name));
-    let existing = client
-        .call(Method::GET, &format!("{path}?filter_path=*.mappings"), None)
-        .await?;
+    let existing =
+        client.call(Method::GET, &format!("{path}?filter_path=*.mappings"), None).await?;
     if !existing.status.is_success() {
         return Err(failed("read the mapping of", name, &existing));
     }
-    let is_mapped = |index: &Json| {
-        index["mappings"]
-            .as_object()
-            .is_some_and(|mappings| !mappings.is_empty())
-    };
-    if existing
-        .json()
-        .as_object()
-        .is_some_and(|indices| indices.values().any(is_mapped))
-    {
+    let is_mapped =
+        |index: &Json| index["mappings"].as_object().is_some_and(|mappings| !mappings.is_empty());
+    if existing.json().as_object().is_some_and(|indices| indices.values().any(is_mapped)) {
         return Ok(());
     }
     let response = client.call(Method::PUT, &path, Some(mapping)).await?;

@@ -34,18 +34,12 @@ impl Names {
             return pairs("topic.index.map", &config.topic_index_map).map(Self::Indices);
         };
         let namespace = &config.data_stream_namespace;
-        for (key, part) in [
-            ("type", kind),
-            ("dataset", dataset),
-            ("namespace", namespace),
-        ] {
+        for (key, part) in [("type", kind), ("dataset", dataset), ("namespace", namespace)] {
             let invalid =
                 |reason| ConfigError::invalid(&format!("data.stream.{key}"), part, reason);
             check(&part.to_lowercase()).map_err(invalid)?;
         }
-        Ok(Self::DataStreams(
-            format!("{kind}-{dataset}-{namespace}").to_lowercase(),
-        ))
+        Ok(Self::DataStreams(format!("{kind}-{dataset}-{namespace}").to_lowercase()))
     }
 
     /// Returns the name, or why the topic has none.
@@ -82,14 +76,9 @@ fn pairs(key: &str, pairs: &[String]) -> Result<HashMap<String, String>, ConfigE
     let mut targets = HashMap::new();
     for pair in pairs {
         let invalid = |reason| ConfigError::invalid(key, pair, reason);
-        let (topic, name) = pair
-            .split_once(':')
-            .ok_or_else(|| invalid("expected TOPIC:NAME"))?;
+        let (topic, name) = pair.split_once(':').ok_or_else(|| invalid("expected TOPIC:NAME"))?;
         check(name.trim()).map_err(invalid)?;
-        if targets
-            .insert(topic.trim().to_owned(), name.trim().to_owned())
-            .is_some()
-        {
+        if targets.insert(topic.trim().to_owned(), name.trim().to_owned()).is_some() {
             return Err(invalid("the topic is listed twice"));
         }
     }

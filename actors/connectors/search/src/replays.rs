@@ -55,18 +55,11 @@ impl Replay {
 
     /// The offset to commit, given the offsets that are still to be delivered. The error is a lost update.
     pub(crate) fn safe(&self, undelivered: std::ops::Range<i64>) -> Result<i64, Skipped> {
-        let lost = self
-            .awaited
-            .values()
-            .filter(|one| !undelivered.contains(&one.version));
+        let lost = self.awaited.values().filter(|one| !undelivered.contains(&one.version));
         if let Some(lost) = lost.min() {
             return Err(*lost);
         }
-        let held = self
-            .awaited
-            .values()
-            .map(|one| one.offset)
-            .chain(self.unchecked);
+        let held = self.awaited.values().map(|one| one.offset).chain(self.unchecked);
         Ok(held.min().unwrap_or(undelivered.start))
     }
 }
@@ -77,33 +70,12 @@ mod tests {
 
     #[test]
     fn a_skipped_record_is_committed_only_after_its_successor_is_written() {
-        let (mut replay, skipped) = (
-            Replay::default(),
-            Skipped {
-                offset: 2,
-                version: 7,
-            },
-        );
+        let (mut replay, skipped) = (Replay::default(), Skipped { offset: 2, version: 7 });
         replay.skipped(1, skipped, false);
-        replay.skipped(
-            1,
-            Skipped {
-                offset: 3,
-                ..skipped
-            },
-            false,
-        );
+        replay.skipped(1, Skipped { offset: 3, ..skipped }, false);
         assert_eq!(replay.safe(4..8), Ok(2));
-        assert_eq!(
-            replay.safe(4..7),
-            Err(skipped),
-            "the log ends before the version"
-        );
-        assert_eq!(
-            replay.safe(8..9),
-            Err(skipped),
-            "another document has that offset"
-        );
+        assert_eq!(replay.safe(4..7), Err(skipped), "the log ends before the version");
+        assert_eq!(replay.safe(8..9), Err(skipped), "another document has that offset");
         replay.written(1);
         assert_eq!(replay.safe(8..9), Ok(8));
     }
@@ -115,18 +87,10 @@ mod tests {
             let mut replay = Replay::default();
             for offset in start..20 {
                 let document = offset % 10;
-                let version = if document == foreign {
-                    99
-                } else {
-                    document + 10
-                };
+                let version = if document == foreign { 99 } else { document + 10 };
                 if offset < version {
                     let is_full = replay.awaited() >= 4;
-                    replay.skipped(
-                        document.unsigned_abs(),
-                        Skipped { offset, version },
-                        is_full,
-                    );
+                    replay.skipped(document.unsigned_abs(), Skipped { offset, version }, is_full);
                 } else {
                     replay.written(document.unsigned_abs());
                 }
@@ -135,13 +99,7 @@ mod tests {
             assert_eq!(replay.is_empty(), safe == Ok(20));
             safe
         };
-        assert_eq!(
-            [0, 4, 8].map(|start| pass(start, -1)),
-            [Ok(4), Ok(8), Ok(20)]
-        );
-        assert_eq!(
-            [0, 4, 8].map(|start| pass(start, 9)),
-            [Ok(4), Ok(8), Err(9)]
-        );
+        assert_eq!([0, 4, 8].map(|start| pass(start, -1)), [Ok(4), Ok(8), Ok(20)]);
+        assert_eq!([0, 4, 8].map(|start| pass(start, 9)), [Ok(4), Ok(8), Err(9)]);
     }
 }

@@ -69,26 +69,18 @@ impl ServerError {
     pub(crate) fn describe(&self, shows_values: bool) -> String {
         let mut reason = self.reason.as_deref().unwrap_or_default();
         if !shows_values {
-            reason = reason
-                .split_once(". Preview of field's value")
-                .map_or(reason, |(start, _)| start);
+            reason =
+                reason.split_once(". Preview of field's value").map_or(reason, |(start, _)| start);
         }
         let mut parts = vec![&*self.kind, reason];
         if let Some(cause) = &self.caused_by {
             parts.push(&cause.kind);
             parts.extend(
-                cause
-                    .reason
-                    .as_deref()
-                    .filter(|_| shows_values || cause.is_about_the_mapping()),
+                cause.reason.as_deref().filter(|_| shows_values || cause.is_about_the_mapping()),
             );
         }
         parts.retain(|part| !part.is_empty());
-        parts
-            .into_iter()
-            .map(printable)
-            .collect::<Vec<_>>()
-            .join(": ")
+        parts.into_iter().map(printable).collect::<Vec<_>>().join(": ")
     }
 
     /// The rest of a reason may quote the document, which must not decide the result.
@@ -114,10 +106,7 @@ impl ServerError {
 
     fn is_about_the_mapping(&self) -> bool {
         self.starts_with(&INDEX_REASONS)
-            || self
-                .caused_by
-                .as_deref()
-                .is_some_and(Self::is_about_the_mapping)
+            || self.caused_by.as_deref().is_some_and(Self::is_about_the_mapping)
     }
 }
 
@@ -155,11 +144,7 @@ pub(crate) fn outcomes(
         format!("the response is not that of a bulk request: {reason}")
     };
     let body: Body = serde_json::from_slice(body).map_err(|error| {
-        invalid(&format_args!(
-            "{:?} error at column {}",
-            error.classify(),
-            error.column()
-        ))
+        invalid(&format_args!("{:?} error at column {}", error.classify(), error.column()))
     })?;
     let items: Vec<_> = body.items.iter().flat_map(BTreeMap::values).collect();
     if items.len() != actions.len() {
@@ -169,10 +154,8 @@ pub(crate) fn outcomes(
             actions.len()
         )));
     }
-    let outcomes = actions
-        .iter()
-        .zip(items)
-        .map(|(action, item)| classify(action, item, shows_values));
+    let outcomes =
+        actions.iter().zip(items).map(|(action, item)| classify(action, item, shows_values));
     let mut outcomes: Vec<_> = outcomes.collect();
     keep_key_order(actions, &mut outcomes);
     Ok(outcomes)

@@ -64,9 +64,7 @@ impl Sink for SearchSink {
     }
 
     async fn check(config: SearchConfig, task: &TaskContext) -> Vec<ConfigError> {
-        check::run(&config, task)
-            .await
-            .unwrap_or_else(|error| vec![error])
+        check::run(&config, task).await.unwrap_or_else(|error| vec![error])
     }
 
     async fn open(config: SearchConfig, task: &TaskContext) -> Result<Self> {
@@ -111,19 +109,15 @@ impl Sink for SearchSink {
         for (partition, next) in &mut offsets {
             if let Some(replay) = self.replays.get(partition) {
                 let end = self.task.inspect_log(partition, None).await?.offsets.end;
-                *next = replay
-                    .safe(*next..end)
-                    .map_err(|lost| lost_update(partition, lost))?;
+                *next = replay.safe(*next..end).map_err(|lost| lost_update(partition, lost))?;
             }
         }
         Ok(offsets)
     }
 
     async fn revoked(&mut self, partitions: &[TopicPartition]) -> Result<()> {
-        self.replays
-            .retain(|partition, _| !partitions.contains(partition));
-        self.pending
-            .retain(|pending| !partitions.contains(&pending.record.original().partition));
+        self.replays.retain(|partition, _| !partitions.contains(partition));
+        self.pending.retain(|pending| !partitions.contains(&pending.record.original().partition));
         Ok(())
     }
 }
@@ -135,27 +129,16 @@ impl SearchSink {
 
     async fn add(&mut self, action: Action, record: &SinkRecord) -> Result<()> {
         if action.id.is_some() && self.config.ignores_key(&record.topic) {
-            self.offset_keys
-                .check(record.original(), &self.task)
-                .await?;
+            self.offset_keys.check(record.original(), &self.task).await?;
         }
         let has_mapping =
             action.operation != Operation::Delete && !self.config.ignores_schema(&record.topic);
         let schema = record.value.schema.as_deref().filter(|_| has_mapping);
-        self.indices
-            .prepare(&self.client, &self.config, &action.index, schema)
-            .await?;
+        self.indices.prepare(&self.client, &self.config, &action.index, schema).await?;
         self.request_bytes += action.lines.len();
         self.held_bytes += action.lines.len() + record.size_bytes();
-        self.held_bytes += record
-            .original()
-            .value
-            .as_ref()
-            .map_or(0, |bytes| bytes.len());
-        self.pending.push(Pending {
-            action,
-            record: record.clone(),
-        });
+        self.held_bytes += record.original().value.as_ref().map_or(0, |bytes| bytes.len());
+        self.pending.push(Pending { action, record: record.clone() });
         if self.pending.len() >= self.config.bulk_records()
             || self.request_bytes >= self.config.bulk_bytes()
             || self.held_bytes >= SearchConfig::MAX_BULK_BYTES
@@ -179,10 +162,7 @@ impl SearchSink {
             }
             let initial = Duration::from_millis(self.config.retry_backoff_ms);
             let backoff = Backoff::new(initial, Duration::MAX).delay(retries + 1);
-            let waited = clock
-                .monotonic()
-                .saturating_sub(start)
-                .saturating_add(backoff);
+            let waited = clock.monotonic().saturating_sub(start).saturating_add(backoff);
             if u64::from(retries) >= self.config.max_retries
                 || waited > Duration::from_millis(self.config.flush_timeout_ms)
             {
@@ -221,9 +201,7 @@ impl SearchSink {
             }
             _ => return Err(ConnectError::retriable(response.failure())),
         };
-        self.request_limit = self
-            .request_limit
-            .saturating_add(1 + self.request_limit / 4);
+        self.request_limit = self.request_limit.saturating_add(1 + self.request_limit / 4);
         let (mut outcomes, mut failure) = (outcomes.into_iter(), None);
         let mut pending = std::mem::take(&mut self.pending);
         pending.retain(|pending| {
@@ -256,10 +234,7 @@ impl SearchSink {
         let has_header = given(self.config.external_version_header.as_ref()).is_some();
         if let Some((offset, version)) = action.version.zip(version).filter(|_| !has_header) {
             let is_full = self.awaited() >= MAX_AWAITED;
-            let replay = self
-                .replays
-                .entry(record.original().partition.clone())
-                .or_default();
+            let replay = self.replays.entry(record.original().partition.clone()).or_default();
             replay.skipped(pending.document(), Skipped { offset, version }, is_full);
         }
         if is_power_of_ten(total) {
@@ -279,20 +254,12 @@ impl SearchSink {
     fn skip(&self, record: &SinkRecord, fault: Fault) {
         let on_malformed = self.config.behavior_on_malformed_documents;
         let (reason, counter, drops, warns) = match fault {
-            Fault::Invalid(reason) => (
-                reason,
-                "invalid_records",
-                self.config.drop_invalid_message,
-                true,
-            ),
+            Fault::Invalid(reason) => {
+                (reason, "invalid_records", self.config.drop_invalid_message, true)
+            }
             Fault::Malformed(reason) => {
                 let drops = on_malformed != OnMalformed::Fail;
-                (
-                    reason,
-                    "malformed_documents",
-                    drops,
-                    on_malformed == OnMalformed::Warn,
-                )
+                (reason, "malformed_documents", drops, on_malformed == OnMalformed::Warn)
             }
         };
         let total = self.task.count_event(counter, 1);
@@ -323,7 +290,5 @@ fn lost_update(partition: &TopicPartition, Skipped { offset, version }: Skipped)
 }
 
 fn is_power_of_ten(number: u64) -> bool {
-    number
-        .checked_ilog10()
-        .is_some_and(|exponent| 10_u64.pow(exponent) == number)
+    number.checked_ilog10().is_some_and(|exponent| 10_u64.pow(exponent) == number)
 }

@@ -19,13 +19,10 @@ use crate::sink::SearchSink;
 
 /// `settings` are `KEY=VALUE`, separated by spaces.
 fn parse(settings: &str) -> SearchConfig {
-    let pairs = ["connection.url=http://localhost:9200"]
-        .into_iter()
-        .chain(settings.split_whitespace());
+    let pairs =
+        ["connection.url=http://localhost:9200"].into_iter().chain(settings.split_whitespace());
     let pairs = pairs.map(|pair| pair.split_once('=').unwrap());
-    let properties: Properties = pairs
-        .map(|(key, value)| (key.into(), value.into()))
-        .collect();
+    let properties: Properties = pairs.map(|(key, value)| (key.into(), value.into())).collect();
     config::parse(&properties).unwrap()
 }
 
@@ -40,16 +37,11 @@ fn action(settings: &str, record: Record) -> Result<Option<Action>, Fault> {
 
 fn lines(settings: &str, record: Record) -> Vec<Json> {
     let text = String::from_utf8(action(settings, record).unwrap().unwrap().lines).unwrap();
-    text.lines()
-        .map(|line| serde_json::from_str(line).unwrap())
-        .collect()
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 fn order() -> Record {
-    Record::to("Orders")
-        .key(5)
-        .value(json!({"at": 9}))
-        .timestamp_ms(1000)
+    Record::to("Orders").key(5).value(json!({"at": 9})).timestamp_ms(1000)
 }
 
 #[test]
@@ -58,10 +50,7 @@ fn each_mode_has_its_action() {
     let versioned = |version, kind| json!({"_index": "orders", "_id": "5", "version": version, "version_type": kind});
     assert_eq!(
         lines("", order()),
-        [
-            json!({"index": versioned(7, "external_gte")}),
-            document.clone()
-        ]
+        [json!({"index": versioned(7, "external_gte")}), document.clone()]
     );
     assert_eq!(
         lines("external.version.header=v", order().header("v", "12"))[0],
@@ -84,10 +73,7 @@ fn each_mode_has_its_action() {
         [json!({"delete": versioned(7, "external_gte")})]
     );
     assert_eq!(
-        lines(
-            "behavior.on.null.values=delete write.method=upsert",
-            tombstone()
-        ),
+        lines("behavior.on.null.values=delete write.method=upsert", tombstone()),
         [json!({"delete": {"_index": "orders", "_id": "5"}})]
     );
     let stream = "data.stream.type=LOGS data.stream.dataset=shop";
@@ -99,25 +85,15 @@ fn each_mode_has_its_action() {
         ]
     );
     assert_eq!(
-        lines(
-            &format!("{stream} data.stream.timestamp.field=no,at"),
-            order()
-        )[1]["@timestamp"],
+        lines(&format!("{stream} data.stream.timestamp.field=no,at"), order())[1]["@timestamp"],
         9
     );
     let own = json!({"@timestamp": "2026-01-02"});
     assert_eq!(
-        lines(
-            &format!("{stream} data.stream.timestamp.field=at"),
-            order().value(own.clone())
-        )[1],
+        lines(&format!("{stream} data.stream.timestamp.field=at"), order().value(own.clone()))[1],
         own
     );
-    assert!(
-        action("behavior.on.null.values=ignore", tombstone())
-            .unwrap()
-            .is_none()
-    );
+    assert!(action("behavior.on.null.values=ignore", tombstone()).unwrap().is_none());
 }
 
 #[test]
@@ -129,11 +105,7 @@ fn records_that_would_fail_a_whole_request_are_rejected_alone() {
         ("", order().key("é".repeat(257)), "has 514 bytes"),
         ("", order().value(Data::NULL), "behavior.on.null.values"),
         ("", order().value("text"), "must be an object"),
-        (
-            "external.version.header=v",
-            order().header("v", -1),
-            "no header \"v\"",
-        ),
+        ("external.version.header=v", order().header("v", -1), "no header \"v\""),
     ] {
         let (Fault::Invalid(reason) | Fault::Malformed(reason)) =
             action(settings, record).unwrap_err();
@@ -162,10 +134,7 @@ fn a_schema_shapes_the_document_and_its_mapping() {
         document(""),
         json!({"price": 12.5, "names": {"a": 1}, "codes": codes, "level": null})
     );
-    assert_eq!(
-        document("compact.map.entries=false")["names"],
-        json!([{"key": "a", "value": 1}])
-    );
+    assert_eq!(document("compact.map.entries=false")["names"], json!([{"key": "a", "value": 1}]));
     assert_eq!(
         document("schema.ignore=true"),
         json!({"price": "BOI=", "names": {"a": 1}, "codes": [[4, 8]], "level": null})
@@ -189,21 +158,12 @@ fn a_time_that_the_server_reads_as_milliseconds_is_in_milliseconds() {
     };
     let date = record(Schema::date(), Value::Date(1));
     assert_eq!(lines("", date.clone())[1], json!({"at": DAY_MS}));
-    assert_eq!(
-        lines("schema.ignore=true", date.clone())[1],
-        json!({"at": 1})
-    );
+    assert_eq!(lines("schema.ignore=true", date.clone())[1], json!({"at": 1}));
     for record in [
         date,
         record(debezium(Schema::int32(), "Date"), Value::Int32(1)),
-        record(
-            debezium(Schema::int64(), "MicroTimestamp"),
-            Value::Int64(DAY_MS * 1_000),
-        ),
-        record(
-            debezium(Schema::int64(), "NanoTimestamp"),
-            Value::Int64(DAY_MS * 1_000_000),
-        ),
+        record(debezium(Schema::int64(), "MicroTimestamp"), Value::Int64(DAY_MS * 1_000)),
+        record(debezium(Schema::int64(), "NanoTimestamp"), Value::Int64(DAY_MS * 1_000_000)),
     ] {
         let stream =
             "data.stream.type=logs data.stream.dataset=shop data.stream.timestamp.field=at";
@@ -241,34 +201,16 @@ fn unsupported_and_contradictory_keys_are_rejected_by_name() {
     for (settings, key) in [
         ("kerberos.user.principal=a", "kerberos.user.principal"),
         ("proxy.host=a", "proxy.host"),
-        (
-            "elastic.https.ssl.cipher.suites=a",
-            "elastic.https.ssl.cipher.suites",
-        ),
+        ("elastic.https.ssl.cipher.suites=a", "elastic.https.ssl.cipher.suites"),
         ("connection.url=localhost:9200", "connection.url"),
-        (
-            "connection.url=http://user:hunter2@localhost",
-            "connection.url",
-        ),
+        ("connection.url=http://user:hunter2@localhost", "connection.url"),
         ("elastic.security.protocol=SSL", "connection.url"),
-        (
-            "elastic.https.ssl.truststore.location=a",
-            "elastic.https.ssl.truststore.location",
-        ),
+        ("elastic.https.ssl.truststore.location=a", "elastic.https.ssl.truststore.location"),
         ("connection.password=hunter2", "connection.username"),
         ("data.stream.type=logs", "data.stream.type"),
-        (
-            "data.stream.type=logs data.stream.dataset=a*",
-            "data.stream.dataset",
-        ),
-        (
-            "data.stream.type=logs data.stream.dataset=a write.method=upsert",
-            "write.method",
-        ),
-        (
-            "external.version.header=v key.ignore=true",
-            "external.version.header",
-        ),
+        ("data.stream.type=logs data.stream.dataset=a*", "data.stream.dataset"),
+        ("data.stream.type=logs data.stream.dataset=a write.method=upsert", "write.method"),
+        ("external.version.header=v key.ignore=true", "external.version.header"),
         ("external.resource.usage=index", "external.resource.usage"),
         ("topic.index.map=a:B", "topic.index.map"),
     ] {
@@ -282,20 +224,11 @@ fn unsupported_and_contradictory_keys_are_rejected_by_name() {
 }
 
 fn bare(operation: Operation, id: u8, version: Option<i64>) -> Action {
-    Action {
-        operation,
-        index: "i".into(),
-        id: Some(id.to_string()),
-        version,
-        lines: Vec::new(),
-    }
+    Action { operation, index: "i".into(), id: Some(id.to_string()), version, lines: Vec::new() }
 }
 
 fn body(items: impl IntoIterator<Item = Json>) -> Vec<u8> {
-    let items: Vec<_> = items
-        .into_iter()
-        .map(|item| json!({"index": item}))
-        .collect();
+    let items: Vec<_> = items.into_iter().map(|item| json!({"index": item})).collect();
     json!({"items": items}).to_string().into_bytes()
 }
 
@@ -303,14 +236,9 @@ fn body(items: impl IntoIterator<Item = Json>) -> Vec<u8> {
 fn only_a_fault_of_the_document_makes_it_malformed() {
     let outcome = |operation, version, status: u16, kind: &str, reason: &str| {
         let body = body([json!({"status": status, "error": {"type": kind, "reason": reason}})]);
-        outcomes(&[&bare(operation, 1, version)], &body, false)
-            .unwrap()
-            .remove(0)
+        outcomes(&[&bare(operation, 1, version)], &body, false).unwrap().remove(0)
     };
-    assert_eq!(
-        outcome(Operation::Delete, Some(1), 404, "", ""),
-        Outcome::Done
-    );
+    assert_eq!(outcome(Operation::Delete, Some(1), 404, "", ""), Outcome::Done);
     assert_eq!(
         outcome(
             Operation::Index,
@@ -352,10 +280,7 @@ fn only_a_fault_of_the_document_makes_it_malformed() {
         (400, "illegal_argument_exception"),
     ] {
         assert!(
-            matches!(
-                outcome(Operation::Update, None, status, kind, ""),
-                Outcome::Retry(_)
-            ),
+            matches!(outcome(Operation::Update, None, status, kind, ""), Outcome::Retry(_)),
             "{status}"
         );
     }

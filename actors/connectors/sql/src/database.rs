@@ -206,13 +206,8 @@ impl Database {
         let texts = self.query(sql, &[]).await?.concat();
         let times: Option<Vec<_>> = texts.iter().map(|text| time::parse(text)).collect();
         match times.as_deref() {
-            Some([utc, session @ ..]) => Ok(Now {
-                utc: *utc,
-                session: session.first().copied(),
-            }),
-            _ => Err(ConnectError::fatal(format!(
-                "the server's time {texts:?} is not valid"
-            ))),
+            Some([utc, session @ ..]) => Ok(Now { utc: *utc, session: session.first().copied() }),
+            _ => Err(ConnectError::fatal(format!("the server's time {texts:?} is not valid"))),
         }
     }
 
@@ -252,10 +247,9 @@ impl Database {
                 text_key: "text".into(),
                 postgis_schema: session.query(POSTGIS, &[]).await?.concat().pop(),
             },
-            Self::MySql(session) => ServerTypes {
-                text_key: session.text_key_type().await?,
-                postgis_schema: None,
-            },
+            Self::MySql(session) => {
+                ServerTypes { text_key: session.text_key_type().await?, postgis_schema: None }
+            }
         })
     }
 

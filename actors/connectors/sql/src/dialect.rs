@@ -69,9 +69,7 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 /// Quotes a result of MySQL's `CURRENT_USER()`.
 pub(crate) fn quote_account(account: &str) -> String {
     let (user, host) = account.rsplit_once('@').unwrap_or((account, "%"));
-    [user, host]
-        .map(|name| Dialect::MySql.quote(name))
-        .join("@")
+    [user, host].map(|name| Dialect::MySql.quote(name)).join("@")
 }
 
 impl Dialect {

@@ -57,11 +57,7 @@ impl Limit {
         let decimal = decimal.map(|(precision, scale)| Self::Decimal(precision, scale));
         let length = first.map(|length| length as usize);
         let integer = |bits: u32| {
-            let least = if text.contains("unsigned") {
-                0
-            } else {
-                -1 << (bits - 1)
-            };
+            let least = if text.contains("unsigned") { 0 } else { -1 << (bits - 1) };
             Self::Integer(least, least + (1 << bits) - 1)
         };
         let is_postgres = dialect == Dialect::Postgres;
@@ -123,11 +119,8 @@ impl Unit {
     pub(crate) fn smallest(text: &str) -> Self {
         let text = text.to_ascii_lowercase();
         let is_number = |c: char| c.is_ascii_digit() || ".:".contains(c);
-        let iso_date_end = if text.starts_with('p') {
-            text.find('t').unwrap_or(text.len())
-        } else {
-            0
-        };
+        let iso_date_end =
+            if text.starts_with('p') { text.find('t').unwrap_or(text.len()) } else { 0 };
         let mut smallest = Self::Year;
         let mut rest = &*text;
         while let Some(start) = rest.find(is_number) {
@@ -163,9 +156,7 @@ pub(crate) fn fraction_digits(text: &str) -> usize {
     if head.contains('.') && !head.contains(':') {
         return 0;
     }
-    let end = tail
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(tail.len());
+    let end = tail.find(|c: char| !c.is_ascii_digit()).unwrap_or(tail.len());
     tail[..end].trim_end_matches('0').len()
 }
 
@@ -208,11 +199,7 @@ impl Number {
 
     /// The digits that it needs before the point. Zeros after the point count negatively.
     pub(crate) fn whole_digits(&self) -> i64 {
-        if self.digits.is_empty() {
-            i64::from(i32::MIN)
-        } else {
-            self.exponent
-        }
+        if self.digits.is_empty() { i64::from(i32::MIN) } else { self.exponent }
     }
 
     /// The digits that it needs after the point. Zeros before the point count negatively.

@@ -78,10 +78,7 @@ impl<C: SinkConfig> Sink for SqlSink<C> {
 
     async fn open(config: C, task: &TaskContext) -> Result<Self> {
         let settings = settings(&config, task).map_err(ConnectError::fatal)?;
-        Ok(Self {
-            writer: Writer::open(settings, task).await?,
-            config: PhantomData,
-        })
+        Ok(Self { writer: Writer::open(settings, task).await?, config: PhantomData })
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {

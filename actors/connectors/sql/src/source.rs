@@ -46,11 +46,7 @@ fn settings(config: Config, task: &TaskContext) -> Result<Settings, ConfigError>
         && !config.mode.has_incrementing()
     {
         let reason = "only the modes incrementing and timestamp+incrementing never repeat a row";
-        return Err(ConfigError::invalid(
-            "exactly.once.support",
-            "required",
-            reason,
-        ));
+        return Err(ConfigError::invalid("exactly.once.support", "required", reason));
     }
     Settings::new(config)
 }
@@ -59,15 +55,9 @@ async fn check(settings: &Settings, task: &TaskContext) -> Result<Vec<ConfigErro
     let database = reader::connect(settings, task).await;
     let mut database = database.map_err(|error| ConfigError::new(URL_KEY, error.to_string()))?;
     let mut errors = Vec::new();
-    let listed = database
-        .list(settings.pattern())
-        .await
-        .map_err(|error| error.for_key(URL_KEY))?;
+    let listed = database.list(settings.pattern()).await.map_err(|error| error.for_key(URL_KEY))?;
     for entry in &settings.config.table_whitelist {
-        let problem = match listed
-            .iter()
-            .find(|table| settings.names(table).contains(entry))
-        {
+        let problem = match listed.iter().find(|table| settings.names(table).contains(entry)) {
             None => "the table does not exist, or the user has no privilege on it".into(),
             Some(table) if !settings.selects(table) => {
                 format!("table.types lacks {}, or it is excluded", table.kind)
@@ -76,26 +66,21 @@ async fn check(settings: &Settings, task: &TaskContext) -> Result<Vec<ConfigErro
         };
         errors.push(ConfigError::invalid("table.whitelist", entry, problem));
     }
-    let mut inputs = input::list(&mut database, settings)
-        .await
-        .map_err(|error| error.for_key(URL_KEY))?;
+    let mut inputs =
+        input::list(&mut database, settings).await.map_err(|error| error.for_key(URL_KEY))?;
     if let Some(conflict) = input::remove_conflicts(&mut inputs, |_| false).pop() {
         return Err(ConfigError::new("table.whitelist", conflict));
     }
     for input in inputs.iter().take(MAX_CHECKED_TABLES) {
-        errors.extend(
-            match (input.shape(&mut database, settings).await, &input.table) {
-                (Ok(shape), _) => shape.err(),
-                (Err(error), None) => Some(error.for_key("query")),
-                (Err(error), Some(table)) => {
-                    let (error, table) =
-                        (ConnectError::from(error), table.quoted(database.dialect()));
-                    let message =
-                        format!("{error}; the source needs the privilege SELECT on {table}");
-                    Some(ConfigError::new("table.whitelist", message))
-                }
-            },
-        );
+        errors.extend(match (input.shape(&mut database, settings).await, &input.table) {
+            (Ok(shape), _) => shape.err(),
+            (Err(error), None) => Some(error.for_key("query")),
+            (Err(error), Some(table)) => {
+                let (error, table) = (ConnectError::from(error), table.quoted(database.dialect()));
+                let message = format!("{error}; the source needs the privilege SELECT on {table}");
+                Some(ConfigError::new("table.whitelist", message))
+            }
+        });
     }
     Ok(errors)
 }
@@ -152,9 +137,9 @@ impl Source for SqlSource {
         }
         self.waited += POLL_WAIT;
         match self.waited > self.timeout {
-            true => Err(ConnectError::retriable(
-                "the database sent no rows within query.timeout.ms",
-            )),
+            true => {
+                Err(ConnectError::retriable("the database sent no rows within query.timeout.ms"))
+            }
             false => Ok(SourceBatch::new()),
         }
     }

@@ -28,10 +28,7 @@ impl TableName {
         }
         let mut parts = schema.into_iter().chain([table]);
         parts.try_for_each(|part| dialect.check_name(part))?;
-        Ok(Self {
-            schema: schema.map(String::from),
-            table: table.into(),
-        })
+        Ok(Self { schema: schema.map(String::from), table: table.into() })
     }
 
     pub(crate) fn quoted(&self, dialect: Dialect) -> String {
@@ -188,10 +185,7 @@ impl Table {
         let (mut by_name, mut by_lower_case) = (HashMap::new(), HashMap::<_, Vec<_>>::new());
         for (index, column) in columns.iter().enumerate() {
             by_name.insert(column.name.clone(), index);
-            by_lower_case
-                .entry(column.name.to_lowercase())
-                .or_default()
-                .push(index);
+            by_lower_case.entry(column.name.to_lowercase()).or_default().push(index);
         }
         Self {
             dialect,
@@ -210,10 +204,7 @@ impl Table {
     pub(crate) fn candidates(&self, name: &str) -> &[usize] {
         match self.by_name.get(name) {
             Some(index) => std::slice::from_ref(index),
-            None => self
-                .by_lower_case
-                .get(&name.to_lowercase())
-                .map_or(&[], Vec::as_slice),
+            None => self.by_lower_case.get(&name.to_lowercase()).map_or(&[], Vec::as_slice),
         }
     }
 
@@ -227,25 +218,18 @@ impl Table {
 
     /// Whether a unique index has the column.
     pub(crate) fn is_key(&self, column: &Column) -> bool {
-        self.unique_keys
-            .iter()
-            .flatten()
-            .any(|name| *name == column.name)
+        self.unique_keys.iter().flatten().any(|name| *name == column.name)
     }
 
     fn unique_keys_with(&self, key: &[usize]) -> impl Iterator<Item = &Vec<String>> {
         self.unique_keys.iter().filter(move |names| {
-            !key.is_empty()
-                && key
-                    .iter()
-                    .all(|index| names.contains(&self.columns[*index].name))
+            !key.is_empty() && key.iter().all(|index| names.contains(&self.columns[*index].name))
         })
     }
 
     /// Whether a unique index has exactly these columns.
     pub(crate) fn is_unique(&self, key: &[usize]) -> bool {
-        self.unique_keys_with(key)
-            .any(|names| names.len() == key.len())
+        self.unique_keys_with(key).any(|names| names.len() == key.len())
     }
 
     /// Whether rows can be upserted by this key. A view has no indexes, and those of a partitioned table must also

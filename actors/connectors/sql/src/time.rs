@@ -43,8 +43,7 @@ pub(crate) fn epoch_ms(time: DateTime) -> i64 {
 pub(crate) fn to_local(utc: DateTime, zone: &TimeZone) -> Option<DateTime> {
     let instant = Offset::UTC.to_timestamp(utc).unwrap_or(Timestamp::MAX);
     let offset = zone.to_offset(instant).seconds();
-    utc.checked_add(SignedDuration::from_secs(offset.into()))
-        .ok()
+    utc.checked_add(SignedDuration::from_secs(offset.into())).ok()
 }
 
 /// A local time that a change of the clocks repeats or skips becomes the earlier of its two instants.
@@ -61,13 +60,8 @@ pub(crate) fn zone_name(zone: &TimeZone) -> String {
     let minutes = zone.to_offset(Timestamp::UNIX_EPOCH).seconds() / 60;
     let (sign, minutes) = (if minutes < 0 { '-' } else { '+' }, minutes.abs());
     // A server knows names only if its time zone tables are loaded.
-    let name = zone
-        .iana_name()
-        .filter(|_| zone.following(Timestamp::UNIX_EPOCH).next().is_some());
-    name.map_or_else(
-        || format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60),
-        String::from,
-    )
+    let name = zone.iana_name().filter(|_| zone.following(Timestamp::UNIX_EPOCH).next().is_some());
+    name.map_or_else(|| format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60), String::from)
 }
 
 /// The start of the hour that occurs twice when the clocks go back, if `local` is in that hour.
@@ -89,9 +83,7 @@ pub(crate) fn parse(text: &str) -> Option<DateTime> {
         None => 0,
     };
     let local = pieces.date().to_datetime(pieces.time().unwrap_or_default());
-    local
-        .checked_sub(SignedDuration::from_secs(offset.into()))
-        .ok()
+    local.checked_sub(SignedDuration::from_secs(offset.into())).ok()
 }
 
 /// Splits text into a time and the offset or zone that follows it. Returns `None` if there is no such suffix.

@@ -107,7 +107,7 @@ fn decode(text: &str) -> Result<String, String> {
 fn host_and_port(authority: &str, default_port: u16) -> Result<(String, u16), String> {
     if authority.contains('@') {
         return Err(
-            "put the user and the password into connection.user and connection.password".into(),
+            "put the user and the password into connection.user and connection.password".into()
         );
     } else if authority.contains([',', '(']) {
         return Err("only one HOST:PORT is supported".into());
@@ -177,10 +177,8 @@ impl Endpoint {
             ignored: Vec::new(),
             stores: Stores::default(),
         };
-        let mut flags = Flags {
-            is_mysql: scheme.eq_ignore_ascii_case("jdbc:mysql"),
-            ..Flags::default()
-        };
+        let mut flags =
+            Flags { is_mysql: scheme.eq_ignore_ascii_case("jdbc:mysql"), ..Flags::default() };
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
             let set = endpoint.set(name, decode(value)?, &mut flags);
@@ -287,8 +285,7 @@ impl Endpoint {
             (Postgres, "currentschema") => self.session.push(variable("search_path")),
             (Postgres, "applicationname") => self.session.push(variable("application_name")),
             (Postgres, "options") | (MySql, "sessionvariables") => {
-                self.session
-                    .extend(parameters::variables(self.dialect, value)?);
+                self.session.extend(parameters::variables(self.dialect, value)?);
             }
             (Postgres, "targetservertype") => {
                 self.needs_standby = match &*lower {

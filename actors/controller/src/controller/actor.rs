@@ -91,10 +91,7 @@ pub struct ControllerState {
 #[derive(Debug)]
 enum Phase {
     Standby,
-    Activating {
-        proposer: Proposer,
-        waiting: VecDeque<(Command, Reply)>,
-    },
+    Activating { proposer: Proposer, waiting: VecDeque<(Command, Reply)> },
     Active(Box<Active>),
 }
 
@@ -165,18 +162,11 @@ impl Actor for ClusterController {
         match message {
             Message::Decide(command, reply) => state.handle_command(&myself, command, reply),
             Message::RoleChanged(role) => state.follow_role(&myself, role),
-            Message::CaughtUp {
-                activation,
-                outcome,
-            } if activation == state.activation => {
+            Message::CaughtUp { activation, outcome } if activation == state.activation => {
                 state.activate(&myself, outcome);
             }
             Message::Flush => state.flush(&myself),
-            Message::Written {
-                activation,
-                ticket,
-                outcome,
-            } if activation == state.activation => {
+            Message::Written { activation, ticket, outcome } if activation == state.activation => {
                 state.written(&myself, ticket, outcome);
             }
             Message::Tick => state.tick(&myself),
@@ -219,19 +209,13 @@ impl ControllerState {
         self.activation += 1;
         let (activation, to) = (self.activation, myself.clone());
         let proposer = self.arguments.quorum.proposer(self.role.term);
-        self.phase = Phase::Activating {
-            proposer: proposer.clone(),
-            waiting: VecDeque::new(),
-        };
+        self.phase = Phase::Activating { proposer: proposer.clone(), waiting: VecDeque::new() };
         if is_planted(Bug::EagerLeader) {
             return self.activate(myself, Ok(0));
         }
         // Entries of an earlier activation may still be in flight. Once this one is applied, the image is complete.
         proposer.propose(Bytes::new(), move |outcome| {
-            let _ = to.cast(ControllerMsg(Message::CaughtUp {
-                activation,
-                outcome,
-            }));
+            let _ = to.cast(ControllerMsg(Message::CaughtUp { activation, outcome }));
         });
     }
 
@@ -246,10 +230,8 @@ impl ControllerState {
         };
         let image = MetadataImage::clone(&self.arguments.image.get());
         let version = image.metadata_version();
-        let (oldest, newest) = (
-            odeon_metadata::MIN_METADATA_VERSION,
-            odeon_metadata::LATEST_METADATA_VERSION,
-        );
+        let (oldest, newest) =
+            (odeon_metadata::MIN_METADATA_VERSION, odeon_metadata::LATEST_METADATA_VERSION);
         if version != 0 && !(oldest..=newest).contains(&version) {
             // The state machine stops at an unknown record, but an unsupported version need not contain one. Stay on
             // standby rather than write records that other nodes cannot read.
@@ -269,12 +251,7 @@ impl ControllerState {
         }
         records.extend(decisions.claim_producer_ids(&image));
         let shell = Shell::new(image);
-        let active = Active {
-            proposer,
-            decisions,
-            shell,
-            flush_queued: false,
-        };
+        let active = Active { proposer, decisions, shell, flush_queued: false };
         tracing::info!(term = self.role.term, "this node is the active controller");
         self.phase = Phase::Active(Box::new(active));
         self.stage(myself, records, Box::new(|_| {}));
@@ -288,9 +265,7 @@ impl ControllerState {
         match std::mem::replace(&mut self.phase, Phase::Standby) {
             Phase::Standby => {}
             Phase::Activating { waiting, .. } => {
-                waiting
-                    .into_iter()
-                    .for_each(|(_, reply)| refuse(reply, not_controller()));
+                waiting.into_iter().for_each(|(_, reply)| refuse(reply, not_controller()));
             }
             Phase::Active(active) => {
                 tracing::info!("this node is no longer the active controller");
@@ -385,15 +360,9 @@ impl ControllerState {
             active.proposer.propose(entry, |_| {});
         }
         let (activation, ticket, to) = (self.activation, batch.ticket, myself.clone());
-        active
-            .proposer
-            .propose(last.unwrap_or_default(), move |outcome| {
-                let _ = to.cast(ControllerMsg(Message::Written {
-                    activation,
-                    ticket,
-                    outcome,
-                }));
-            });
+        active.proposer.propose(last.unwrap_or_default(), move |outcome| {
+            let _ = to.cast(ControllerMsg(Message::Written { activation, ticket, outcome }));
+        });
     }
 
     fn written(&mut self, myself: &ActorRef<ControllerMsg>, ticket: Ticket, outcome: Proposed) {
@@ -427,16 +396,11 @@ impl ControllerState {
         }
         let moved = active.decisions.balance_leaders(&mut draft, now);
         if moved > 0 {
-            tracing::info!(
-                moved,
-                "moved partition leadership back to preferred replicas"
-            );
+            tracing::info!(moved, "moved partition leadership back to preferred replicas");
         }
         Decisions::unregister_former_voters(&mut draft, || Voters(&self.arguments).all());
         let now_ms = self.arguments.clock.now_ms();
-        active
-            .decisions
-            .remove_expired_tokens(&mut draft, now, now_ms);
+        active.decisions.remove_expired_tokens(&mut draft, now, now_ms);
         draft.expire_reserved_names(now_ms);
         if !draft.records.is_empty() {
             self.stage(myself, draft.records, Box::new(|_| {}));

@@ -50,10 +50,9 @@ async fn tell_one(arguments: &ControllerArguments, id: NodeId, incarnation: Inca
             broker = id,
             "a broker's process has exited unexpectedly; the controller has fenced it"
         ),
-        Ok(false) => tracing::info!(
-            broker = id,
-            "a broker's process has exited; it was already fenced"
-        ),
+        Ok(false) => {
+            tracing::info!(broker = id, "a broker's process has exited; it was already fenced")
+        }
         Err(refusal) => {
             tracing::warn!(broker = id, %refusal, "failed to report a broker's exit to the controller");
         }

@@ -18,10 +18,7 @@ pub(super) fn unknown_outcome() -> Refusal {
 }
 
 pub(super) fn not_controller() -> Refusal {
-    Refusal::new(
-        ErrorCode::NotController,
-        "This node is not the active controller",
-    )
+    Refusal::new(ErrorCode::NotController, "This node is not the active controller")
 }
 
 pub(super) fn overloaded() -> Refusal {
@@ -56,20 +53,17 @@ pub(super) fn decide(
     voters: Voters<'_>,
 ) -> Result<Outcome, Refusal> {
     Ok(match command {
-        Command::CreateTopics {
-            topics,
-            validate_only,
-        } => Outcome::Created(decisions.create_topics(draft, topics, validate_only)),
+        Command::CreateTopics { topics, validate_only } => {
+            Outcome::Created(decisions.create_topics(draft, topics, validate_only))
+        }
         Command::DeleteTopics { topics } => Outcome::Topics(decisions.delete_topics(draft, topics)),
-        Command::CreatePartitions {
-            topics,
-            validate_only,
-        } => Outcome::Topics(decisions.create_partitions(draft, topics, validate_only)),
+        Command::CreatePartitions { topics, validate_only } => {
+            Outcome::Topics(decisions.create_partitions(draft, topics, validate_only))
+        }
         Command::AlterConfigs(request) => Outcome::Configs(decisions.alter_configs(draft, request)),
-        Command::AlterQuotas {
-            alterations,
-            validate_only,
-        } => Outcome::Quotas(Decisions::alter_quotas(draft, alterations, validate_only)),
+        Command::AlterQuotas { alterations, validate_only } => {
+            Outcome::Quotas(Decisions::alter_quotas(draft, alterations, validate_only))
+        }
         Command::AlterScram(changes) => {
             let alter = |change| Decisions::alter_scram(draft, change);
             Outcome::Scram(changes.into_iter().map(alter).collect())
@@ -103,29 +97,20 @@ pub(super) fn decide(
             }
             Outcome::Done
         }
-        Command::ElectLeaders {
-            election,
-            partitions,
-        } => Outcome::Elections(decisions.elect_leaders(draft, election, partitions)),
-        Command::Reassign {
-            partitions,
-            allow_replication_factor_change: may_change,
-        } => Outcome::Reassignments(decisions.alter_reassignments(draft, &partitions, may_change)),
+        Command::ElectLeaders { election, partitions } => {
+            Outcome::Elections(decisions.elect_leaders(draft, election, partitions))
+        }
+        Command::Reassign { partitions, allow_replication_factor_change: may_change } => {
+            Outcome::Reassignments(decisions.alter_reassignments(draft, &partitions, may_change))
+        }
         Command::Balance(requests) => {
             let step = |request| decisions.balancer_step(draft, request);
             Outcome::Reassignments(requests.iter().map(step).collect())
         }
-        Command::AllocateProducerIds {
-            broker_id,
-            broker_epoch,
-        } => {
+        Command::AllocateProducerIds { broker_id, broker_epoch } => {
             Outcome::ProducerIds(decisions.allocate_producer_ids(draft, broker_id, broker_epoch)?)
         }
-        Command::SetRemoteWriter {
-            topic_id,
-            writer,
-            stored_epoch,
-        } => {
+        Command::SetRemoteWriter { topic_id, writer, stored_epoch } => {
             Decisions::set_remote_writer(draft, topic_id, writer, stored_epoch)?;
             Outcome::Done
         }
@@ -137,10 +122,7 @@ pub(super) fn decide(
             Decisions::register_controller(draft, id, features, &voters.all())?;
             Outcome::Done
         }
-        Command::UpdateFeatures {
-            updates,
-            validate_only,
-        } => {
+        Command::UpdateFeatures { updates, validate_only } => {
             decisions.update_features(draft, &updates, &voters.others(), validate_only)?;
             Outcome::Done
         }

@@ -45,10 +45,7 @@ pub struct ControllerHandle {
 impl ControllerHandle {
     /// Creates a handle that uses the controller in `slot` while this node leads the quorum, and `link` otherwise.
     pub fn new(slot: Slot<ControllerMsg>, link: ControllerLink) -> Self {
-        Self {
-            client: ControllerClient::new(slot, link),
-            elections: Default::default(),
-        }
+        Self { client: ControllerClient::new(slot, link), elections: Default::default() }
     }
 
     /// The elections that this node's controller has decided.
@@ -87,10 +84,7 @@ impl ControllerHandle {
         for topic in &mut topics {
             topic.topic_id = Some(Uuid::from_random(self.client.link.rng.bytes16()));
         }
-        let command = Command::CreateTopics {
-            topics,
-            validate_only,
-        };
+        let command = Command::CreateTopics { topics, validate_only };
         expect!(self, command, Outcome::Created)
     }
 
@@ -111,10 +105,7 @@ impl ControllerHandle {
         topics: Vec<NewPartitions>,
         validate_only: bool,
     ) -> Result<Vec<TopicResult>, Refusal> {
-        let command = Command::CreatePartitions {
-            topics,
-            validate_only,
-        };
+        let command = Command::CreatePartitions { topics, validate_only };
         expect!(self, command, Outcome::Topics)
     }
 
@@ -135,10 +126,7 @@ impl ControllerHandle {
         alterations: Vec<QuotaAlteration>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
-        let command = Command::AlterQuotas {
-            alterations,
-            validate_only,
-        };
+        let command = Command::AlterQuotas { alterations, validate_only };
         expect!(self, command, Outcome::Quotas)
     }
 
@@ -162,11 +150,7 @@ impl ControllerHandle {
     pub async fn delete_acls(&self, filters: Vec<AclFilter>) -> Result<Vec<Vec<Acl>>, Refusal> {
         let mut limit = SizeLimit::default();
         for filter in &filters {
-            limit.count(
-                [&filter.name, &filter.principal, &filter.host]
-                    .into_iter()
-                    .flatten(),
-            )?;
+            limit.count([&filter.name, &filter.principal, &filter.host].into_iter().flatten())?;
         }
         let change = AclChange::Delete(filters.into_iter().map(PackedFilter::pack).collect());
         let deleted = expect!(self, Command::Acls(change), Outcome::Acls)?.deleted;
@@ -275,10 +259,7 @@ impl ControllerHandle {
         election: Election,
         partitions: Option<Vec<(String, PartitionId)>>,
     ) -> Result<Vec<ElectionResult>, Refusal> {
-        let command = Command::ElectLeaders {
-            election,
-            partitions,
-        };
+        let command = Command::ElectLeaders { election, partitions };
         expect!(self, command, Outcome::Elections)
     }
 
@@ -292,10 +273,7 @@ impl ControllerHandle {
         partitions: Vec<Reassignment>,
         allow_replication_factor_change: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
-        let command = Command::Reassign {
-            partitions,
-            allow_replication_factor_change,
-        };
+        let command = Command::Reassign { partitions, allow_replication_factor_change };
         expect!(self, command, Outcome::Reassignments)
     }
 
@@ -318,26 +296,15 @@ impl ControllerHandle {
     pub async fn allocate_producer_ids(&self) -> Result<ProducerIdBlock, Refusal> {
         let link = &self.client.link;
         let broker_id = link.mesh.node_id();
-        let broker_epoch = link
-            .image
-            .get()
-            .broker(broker_id)
-            .map_or(-1, |own| own.epoch);
-        let command = Command::AllocateProducerIds {
-            broker_id,
-            broker_epoch,
-        };
+        let broker_epoch = link.image.get().broker(broker_id).map_or(-1, |own| own.epoch);
+        let command = Command::AllocateProducerIds { broker_id, broker_epoch };
         expect!(self, command, Outcome::ProducerIds)
     }
 
     /// Returns the lowest producer id that may still be given to a producer.
     pub fn min_producer_id(&self) -> ProducerId {
         let next = self.client.link.image.get().next_producer_id();
-        if next < FIRST_RANGE_START {
-            0
-        } else {
-            FIRST_RANGE_START
-        }
+        if next < FIRST_RANGE_START { 0 } else { FIRST_RANGE_START }
     }
 
     /// Registers the feature levels that this node's controller supports.
@@ -345,10 +312,7 @@ impl ControllerHandle {
         &self,
         features: Vec<odeon_metadata::FeatureRange>,
     ) -> Result<(), Refusal> {
-        let command = Command::RegisterController {
-            id: self.client.link.mesh.node_id(),
-            features,
-        };
+        let command = Command::RegisterController { id: self.client.link.mesh.node_id(), features };
         self.client.deliver(command).await.map(drop)
     }
 
@@ -372,11 +336,7 @@ impl ControllerHandle {
         writer: Uuid,
         stored_epoch: i32,
     ) -> Result<(), Refusal> {
-        let command = Command::SetRemoteWriter {
-            topic_id,
-            writer,
-            stored_epoch,
-        };
+        let command = Command::SetRemoteWriter { topic_id, writer, stored_epoch };
         self.client.deliver(command).await.map(drop)
     }
 
@@ -389,18 +349,12 @@ impl ControllerHandle {
         updates: Vec<FeatureUpdate>,
         validate_only: bool,
     ) -> Result<(), Refusal> {
-        let command = Command::UpdateFeatures {
-            updates,
-            validate_only,
-        };
+        let command = Command::UpdateFeatures { updates, validate_only };
         self.client.deliver(command).await.map(drop)
     }
 }
 
 fn unexpected(outcome: &Outcome) -> Refusal {
-    tracing::error!(
-        ?outcome,
-        "received an unexpected response from the controller"
-    );
+    tracing::error!(?outcome, "received an unexpected response from the controller");
     ErrorCode::UnknownServerError.into()
 }

@@ -82,11 +82,7 @@ pub(super) struct ControllerClient {
 impl ControllerClient {
     pub(super) fn new(slot: Slot<ControllerMsg>, link: ControllerLink) -> Self {
         let retry_timeout = RETRY_TIMEOUT;
-        Self {
-            link,
-            slot,
-            retry_timeout,
-        }
+        Self { link, slot, retry_timeout }
     }
 
     /// Sends a command to the active controller, with retries, and returns its outcome.
@@ -119,11 +115,7 @@ impl ControllerClient {
                 Attempt::NotDone => {}
             }
             if self.link.clock.monotonic().saturating_sub(started) >= retry_timeout {
-                return Err(if unsure {
-                    unknown_outcome()
-                } else {
-                    no_controller()
-                });
+                return Err(if unsure { unknown_outcome() } else { no_controller() });
             }
             tokio::select! {
                 biased;
@@ -155,9 +147,7 @@ impl ControllerClient {
         match leader {
             None => Attempt::NotDone,
             Some(id) if id == self.link.mesh.node_id() => {
-                call_local(&self.slot, command.clone(), deadline)
-                    .await
-                    .into()
+                call_local(&self.slot, command.clone(), deadline).await.into()
             }
             Some(id) => self.attempt_remote(id, command, deadline).await,
         }
@@ -197,10 +187,7 @@ impl ControllerClient {
     async fn until_applied(&self, index: u64) {
         let mut image = self.link.image.clone();
         let applied = image.wait_for(|image| image.position().index >= index);
-        if timeout(&*self.link.clock, APPLY_LIMIT, applied)
-            .await
-            .is_err()
-        {
+        if timeout(&*self.link.clock, APPLY_LIMIT, applied).await.is_err() {
             tracing::warn!(
                 index,
                 "timed out waiting for this node to apply a metadata change; its metadata may be stale"

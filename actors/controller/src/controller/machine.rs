@@ -29,14 +29,7 @@ impl ImageStateMachine {
         let view = View::new(image.clone());
         let watch = view.watch();
         let observer = None;
-        (
-            Self {
-                image,
-                view,
-                observer,
-            },
-            watch,
-        )
+        (Self { image, view, observer }, watch)
     }
 
     /// The same machine with an observer.

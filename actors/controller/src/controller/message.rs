@@ -68,11 +68,7 @@ impl NewTopic {
         if let Some(internal) = internal {
             topic.num_partitions = internal.num_partitions;
             topic.replication_factor = internal.replication_factor;
-            topic.configs = internal
-                .configs
-                .into_iter()
-                .map(|(k, v)| (k, Some(v)))
-                .collect();
+            topic.configs = internal.configs.into_iter().map(|(k, v)| (k, Some(v))).collect();
         }
         topic
     }

@@ -32,9 +32,7 @@ pub fn recovered_image(
             MetadataRecord::RegisterBroker(broker) => {
                 broker.fenced = true;
                 // A lost broker of an older release would prevent the comparison, and an empty log could be elected.
-                broker
-                    .features
-                    .retain(|feature| feature.name != LOG_REPORTS_FEATURE);
+                broker.features.retain(|feature| feature.name != LOG_REPORTS_FEATURE);
                 broker.features.push(BrokerFeature {
                     name: LOG_REPORTS_FEATURE.to_owned(),
                     max_supported_version: 1,
@@ -62,10 +60,7 @@ pub fn recovered_image(
 }
 
 fn remove_leader(partition: &mut PartitionRecord) -> Option<()> {
-    partition
-        .eligible_leader_replicas
-        .get_or_insert_default()
-        .append(&mut partition.isr);
+    partition.eligible_leader_replicas.get_or_insert_default().append(&mut partition.isr);
     if partition.leader != NO_LEADER {
         partition.last_known_elr = Some(vec![partition.leader]);
     }

@@ -153,9 +153,7 @@ impl ControllerSettings {
         let balances = layers.value("auto.leader.rebalance.enable");
         let balances = balances.and_then(|value| value.as_bool()).unwrap_or(true);
         let balance_s = number(&layers, "leader.imbalance.check.interval.seconds", 300).max(1);
-        let delete = layers
-            .value("delete.topic.enable")
-            .and_then(|value| value.as_bool());
+        let delete = layers.value("delete.topic.enable").and_then(|value| value.as_bool());
         Self {
             broker_session_timeout: liveness(&properties).session_timeout,
             election_wait: Duration::from_millis(
@@ -195,10 +193,7 @@ impl fmt::Debug for ControllerSettings {
 }
 
 fn number(layers: &BrokerLayers<'_>, name: &str, otherwise: i64) -> i64 {
-    layers
-        .value(name)
-        .and_then(|value| value.as_i64())
-        .unwrap_or(otherwise)
+    layers.value(name).and_then(|value| value.as_i64()).unwrap_or(otherwise)
 }
 
 /// The records of a decision in progress, and the image with those records applied.
@@ -210,10 +205,7 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn new(image: &MetadataImage) -> Self {
-        Self {
-            image: image.clone(),
-            records: Vec::new(),
-        }
+        Self { image: image.clone(), records: Vec::new() }
     }
 
     pub(super) fn push(&mut self, record: impl Into<MetadataRecord>) {
@@ -234,9 +226,9 @@ impl Draft {
             MetadataRecord::Partition(new) => {
                 self.image.partition_by_id(new.topic_id, new.partition_id)
             }
-            MetadataRecord::PartitionChange(change) => self
-                .image
-                .partition_by_id(change.topic_id, change.partition_id),
+            MetadataRecord::PartitionChange(change) => {
+                self.image.partition_by_id(change.topic_id, change.partition_id)
+            }
             _ => None,
         };
         partition.is_none_or(|one| !one.has_leader() || one.isr.contains(&one.leader))
@@ -290,8 +282,7 @@ impl Decisions {
     pub(super) fn backdate_session(&mut self, predecessor: NodeId, heard: Duration, now: Now) {
         let least = self.settings.broker_session_timeout / 2;
         let since = heard.max(now.monotonic.saturating_sub(least));
-        self.sessions
-            .was_heard(predecessor, since.min(now.monotonic));
+        self.sessions.was_heard(predecessor, since.min(now.monotonic));
     }
 
     /// Calls `work` with the cluster-wide dynamic defaults layered over this node's static properties.
@@ -311,10 +302,7 @@ impl Decisions {
             return Some(value);
         }
         self.with_layers(image, |layers| {
-            let synonym = def
-                .synonyms
-                .first()
-                .and_then(|synonym| layers.value(synonym.name));
+            let synonym = def.synonyms.first().and_then(|synonym| layers.value(synonym.name));
             synonym.or_else(|| def.default_text().and_then(|text| validate(def, text).ok()))
         })
     }

@@ -38,10 +38,8 @@ struct Cluster {
 
 impl Cluster {
     fn with_properties(properties: &[(&str, &str)]) -> Self {
-        let properties: ConfigMap = properties
-            .iter()
-            .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
-            .collect();
+        let properties: ConfigMap =
+            properties.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         Self::with_settings(ControllerSettings::new(Arc::new(properties)))
     }
 
@@ -50,16 +48,9 @@ impl Cluster {
         for record in Decisions::activate(&settings, &image) {
             assert_eq!(image.apply(&record), Effect::Applied);
         }
-        let now = Now {
-            monotonic: Duration::from_secs(100),
-            committed_index: 1,
-        };
+        let now = Now { monotonic: Duration::from_secs(100), committed_index: 1 };
         let decisions = Decisions::new(settings, &image, Rng::from_seed(7), now);
-        Self {
-            image,
-            decisions,
-            now,
-        }
+        Self { image, decisions, now }
     }
 
     /// `count` live brokers, numbered from 1.
@@ -115,8 +106,7 @@ impl Cluster {
     }
 
     fn create(&mut self, topic: NewTopic) -> TopicCreation {
-        self.decide(|d, draft, _| d.create_topics(draft, vec![topic], false))
-            .remove(0)
+        self.decide(|d, draft, _| d.create_topics(draft, vec![topic], false)).remove(0)
     }
 
     /// A topic of one partition on the given brokers.
@@ -142,27 +132,15 @@ impl Cluster {
         operations: Vec<ConfigOperation>,
         replace_all: bool,
     ) -> ConfigResult {
-        let resources = vec![ConfigAlteration {
-            resource,
-            operations,
-        }];
-        let request = AlterConfigs {
-            resources,
-            replace_all,
-            validate_only: false,
-        };
-        self.decide(|d, draft, _| d.alter_configs(draft, request))
-            .remove(0)
+        let resources = vec![ConfigAlteration { resource, operations }];
+        let request = AlterConfigs { resources, replace_all, validate_only: false };
+        self.decide(|d, draft, _| d.alter_configs(draft, request)).remove(0)
     }
 
     /// (leader, leader epoch, ISR) of partition 0.
     fn partition(&self, topic: &str) -> (NodeId, i32, Vec<NodeId>) {
         let partition = self.image.partition(topic, 0).unwrap();
-        (
-            partition.leader,
-            partition.leader_epoch,
-            partition.isr.clone(),
-        )
+        (partition.leader, partition.leader_epoch, partition.isr.clone())
     }
 }
 

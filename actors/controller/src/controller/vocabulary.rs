@@ -229,44 +229,26 @@ impl Command {
     /// Removes and returns the second half of the command's elements, or `None` if the command cannot be split.
     pub(super) fn split(&mut self) -> Option<Self> {
         match self {
-            Self::CreateTopics {
-                topics,
-                validate_only,
-            } => {
+            Self::CreateTopics { topics, validate_only } => {
                 let (topics, validate_only) = (halve(topics)?, *validate_only);
-                Some(Self::CreateTopics {
-                    topics,
-                    validate_only,
-                })
+                Some(Self::CreateTopics { topics, validate_only })
             }
             Self::DeleteTopics { topics } => {
                 let topics = halve(topics)?;
                 Some(Self::DeleteTopics { topics })
             }
-            Self::CreatePartitions {
-                topics,
-                validate_only,
-            } => {
+            Self::CreatePartitions { topics, validate_only } => {
                 let (topics, validate_only) = (halve(topics)?, *validate_only);
-                Some(Self::CreatePartitions {
-                    topics,
-                    validate_only,
-                })
+                Some(Self::CreatePartitions { topics, validate_only })
             }
             Self::AlterScram(changes) => Some(Self::AlterScram(halve(changes)?)),
             Self::AlterConfigs(request) => Some(Self::AlterConfigs(AlterConfigs {
                 resources: halve(&mut request.resources)?,
                 ..*request
             })),
-            Self::AlterQuotas {
-                alterations,
-                validate_only,
-            } => {
+            Self::AlterQuotas { alterations, validate_only } => {
                 let (alterations, validate_only) = (halve(alterations)?, *validate_only);
-                Some(Self::AlterQuotas {
-                    alterations,
-                    validate_only,
-                })
+                Some(Self::AlterQuotas { alterations, validate_only })
             }
             Self::AlterPartition(request) => Some(Self::AlterPartition(AlterPartition {
                 partitions: halve(&mut request.partitions)?,
@@ -277,26 +259,14 @@ impl Command {
                 logs: Vec::new(),
                 ..*request
             })),
-            Self::ElectLeaders {
-                election,
-                partitions,
-            } => {
+            Self::ElectLeaders { election, partitions } => {
                 let (election, partitions) = (*election, halve(partitions.as_mut()?)?);
-                Some(Self::ElectLeaders {
-                    election,
-                    partitions: Some(partitions),
-                })
+                Some(Self::ElectLeaders { election, partitions: Some(partitions) })
             }
-            Self::Reassign {
-                partitions,
-                allow_replication_factor_change,
-            } => {
+            Self::Reassign { partitions, allow_replication_factor_change } => {
                 let allow_replication_factor_change = *allow_replication_factor_change;
                 let partitions = halve(partitions)?;
-                Some(Self::Reassign {
-                    partitions,
-                    allow_replication_factor_change,
-                })
+                Some(Self::Reassign { partitions, allow_replication_factor_change })
             }
             _ => None,
         }
@@ -316,10 +286,7 @@ impl Outcome {
             (Self::Quotas(first), Self::Quotas(second))
             | (Self::Reassignments(first), Self::Reassignments(second)) => first.extend(second),
             (Self::Done, Self::Done) => {}
-            _ => debug_assert!(
-                false,
-                "the halves of a command have different outcome types"
-            ),
+            _ => debug_assert!(false, "the halves of a command have different outcome types"),
         }
     }
 }

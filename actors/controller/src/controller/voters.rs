@@ -24,9 +24,7 @@ pub(super) fn register(arguments: &ControllerArguments) -> Option<TaskGuard<()>>
     features.extend(crate::balancer_mode::feature(&arguments.config.properties));
     Some(TaskGuard::spawn(async move {
         let is_missing = |image: &MetadataImage| {
-            !image
-                .controllers()
-                .any(|one| one.id == id && one.features == features)
+            !image.controllers().any(|one| one.id == id && one.features == features)
         };
         while image.wait_for(is_missing).await.is_ok() {
             if let Err(refusal) = controller.register_controller(features.clone()).await {

@@ -34,11 +34,7 @@ pub fn listen_options(statics: &ConfigMap) -> ListenOptions {
 /// How long a write may take before its disk counts as hung (`odeon.log.dir.io.timeout.ms`). Zero means no limit.
 pub fn io_timeout(statics: &ConfigMap) -> Duration {
     let value = BrokerLayers::of_statics(statics).value("odeon.log.dir.io.timeout.ms");
-    Duration::from_millis(
-        value
-            .and_then(|value| value.as_i64())
-            .map_or(0, i64::unsigned_abs),
-    )
+    Duration::from_millis(value.and_then(|value| value.as_i64()).map_or(0, i64::unsigned_abs))
 }
 
 /// The shortest election timeout of the metadata quorum (`controller.quorum.election.timeout.ms`).
@@ -77,25 +73,13 @@ pub fn values_in_force(statics: &ConfigMap) -> Vec<(&'static str, String)> {
     let election = "controller.quorum.election.timeout.ms";
     let queued = "queued.max.request.bytes";
     vec![
-        (
-            "broker.heartbeat.interval.ms",
-            millis(liveness.heartbeat_interval),
-        ),
-        (
-            "broker.session.timeout.ms",
-            millis(liveness.session_timeout),
-        ),
+        ("broker.heartbeat.interval.ms", millis(liveness.heartbeat_interval)),
+        ("broker.session.timeout.ms", millis(liveness.session_timeout)),
         (election, millis(election_timeout(number(election)))),
-        (
-            "odeon.queued.max.response.bytes",
-            response_bytes(statics).to_string(),
-        ),
+        ("odeon.queued.max.response.bytes", response_bytes(statics).to_string()),
         (queued, request_bytes(number(queued)).to_string()),
         ("socket.listen.backlog.size", listen.backlog.to_string()),
-        (
-            "socket.receive.buffer.bytes",
-            size(listen.receive_buffer_bytes),
-        ),
+        ("socket.receive.buffer.bytes", size(listen.receive_buffer_bytes)),
         ("socket.send.buffer.bytes", size(listen.send_buffer_bytes)),
     ]
 }

@@ -28,10 +28,8 @@ pub fn usable_memory_bytes() -> u64 {
 /// The files that have a cgroup's limits, each with the text before the number.
 const CGROUP_V2: [(&str, &str); 2] = [("memory.max", ""), ("memory.high", "")];
 /// Only `memory.stat` has the limit of an ancestor that a container cannot see, such as that of an ECS task.
-const CGROUP_V1: [(&str, &str); 2] = [
-    ("memory.limit_in_bytes", ""),
-    ("memory.stat", "hierarchical_memory_limit "),
-];
+const CGROUP_V1: [(&str, &str); 2] =
+    [("memory.limit_in_bytes", ""), ("memory.stat", "hierarchical_memory_limit ")];
 
 /// A missing file sets no limit, and neither does `max` or `unlimited`.
 fn smallest_limit(read: &dyn Fn(&Path) -> Option<String>) -> u64 {
@@ -78,11 +76,7 @@ mod tests {
             ("/sys/fs/cgroup/memory.max", "6000\n", 6000),
             ("/sys/fs/cgroup/pod/node/memory.high", "5000\n", 5000),
             ("/sys/fs/cgroup/memory/memory.limit_in_bytes", "50\n", 50),
-            (
-                "/sys/fs/cgroup/memory/memory.stat",
-                "rss 1\nhierarchical_memory_limit 45\n",
-                45,
-            ),
+            ("/sys/fs/cgroup/memory/memory.stat", "rss 1\nhierarchical_memory_limit 45\n", 45),
             ("/proc/self/limits", "Max data size  40  unlimited", 40),
         ] {
             files.push((path, text));

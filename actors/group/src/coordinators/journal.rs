@@ -31,12 +31,7 @@ pub(crate) struct Journal {
 
 impl Journal {
     pub(crate) fn new(log: Arc<dyn CoordinatorLog>) -> Self {
-        Self {
-            log,
-            ledger: Ledger::default(),
-            flush_is_due: false,
-            appending: None,
-        }
+        Self { log, ledger: Ledger::default(), flush_is_due: false, appending: None }
     }
 
     /// Keeps what a decision writes, and what is to be done once they are committed. `flush` is called
@@ -75,10 +70,7 @@ impl Journal {
         let batches = encode_batches(&batch.records, wall_ms, max_batch_bytes)?;
         let appending = self.log.append(batches);
         self.appending = Some(TaskGuard::spawn(async move {
-            done(Appended {
-                ticket: batch.ticket,
-                result: appending.await,
-            });
+            done(Appended { ticket: batch.ticket, result: appending.await });
         }));
         Ok(())
     }
@@ -107,8 +99,6 @@ fn release(releases: Option<Vec<Release>>) {
 
 impl fmt::Debug for Journal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Journal")
-            .field("ledger", &self.ledger)
-            .finish_non_exhaustive()
+        f.debug_struct("Journal").field("ledger", &self.ledger).finish_non_exhaustive()
     }
 }

@@ -61,10 +61,7 @@ impl CoordinatorLog for LeaderLog {
             if from < end {
                 let read = view.reader.read(from, CHUNK_BYTES, end, true);
                 let read = read.map_err(|error| CoordinatorLogError::Failed(error.to_string()))?;
-                return Ok(LogChunk {
-                    batches: read.records,
-                    next: Some(read.next_offset),
-                });
+                return Ok(LogChunk { batches: read.records, next: Some(read.next_offset) });
             }
             // Nothing may be served from a log whose end is not committed.
             loop {

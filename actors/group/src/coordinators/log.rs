@@ -144,9 +144,7 @@ pub(crate) async fn replay(
             }
         }
         if chunk.next.is_some() && chunk.next <= from {
-            return Err(CoordinatorLogError::Failed(
-                "reading the log made no progress".to_owned(),
-            ));
+            return Err(CoordinatorLogError::Failed("reading the log made no progress".to_owned()));
         }
         from = chunk.next;
         if from.is_none() {

@@ -21,11 +21,7 @@ pub enum TransactionVersion {
 impl TransactionVersion {
     /// What a level of the feature `transaction.version` means.
     pub const fn of_level(level: i16) -> Self {
-        if level >= 2 {
-            Self::EpochBump
-        } else {
-            Self::Classic
-        }
+        if level >= 2 { Self::EpochBump } else { Self::Classic }
     }
 
     /// The level as Kafka's records and requests have it.

@@ -33,10 +33,7 @@ pub(crate) struct MemoryLog {
 
 impl MemoryLog {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self {
-            inner: Mutex::default(),
-            readable: watch::Sender::new(true),
-        })
+        Arc::new(Self { inner: Mutex::default(), readable: watch::Sender::new(true) })
     }
 
     fn inner(&self) -> std::sync::MutexGuard<'_, Inner> {
@@ -95,11 +92,7 @@ impl CoordinatorLog for MemoryLog {
         if let Some(error) = self.inner().fail_next.take() {
             return Box::pin(ready(Err(error)));
         }
-        let last = batches
-            .into_iter()
-            .map(|batch| self.write(batch.to_vec()))
-            .last()
-            .unwrap();
+        let last = batches.into_iter().map(|batch| self.write(batch.to_vec())).last().unwrap();
         let mut inner = self.inner();
         if !inner.hold {
             return Box::pin(ready(Ok(last)));
@@ -121,21 +114,10 @@ impl CoordinatorLog for MemoryLog {
         let mut readable = self.readable.subscribe();
         let inner = self.inner();
         let next_of = |batch: &Bytes| BatchHeader::parse(batch).unwrap().next_offset();
-        let batches = inner
-            .batches
-            .iter()
-            .find(|batch| next_of(batch) > from)
-            .cloned()
-            .unwrap_or_default();
-        let next = if batches.is_empty() {
-            None
-        } else {
-            Some(next_of(&batches))
-        };
-        let chunk = LogChunk {
-            batches,
-            next: next.filter(|next| *next < inner.end),
-        };
+        let batches =
+            inner.batches.iter().find(|batch| next_of(batch) > from).cloned().unwrap_or_default();
+        let next = if batches.is_empty() { None } else { Some(next_of(&batches)) };
+        let chunk = LogChunk { batches, next: next.filter(|next| *next < inner.end) };
         Box::pin(async move {
             let _ = readable.wait_for(|readable| *readable).await;
             Ok(chunk)

@@ -9,15 +9,11 @@ use odeon_model::PartitionId;
 /// `GroupCoordinatorService.partitionFor` and `TransactionStateManager.partitionFor`; the smallest
 /// hash, which has no positive twin, counts as 0. A count of 0 or less gives 0.
 pub fn coordinator_for(name: &str, partition_count: i32) -> PartitionId {
-    let hash = name.encode_utf16().fold(0i32, |hash, unit| {
-        hash.wrapping_mul(31).wrapping_add(i32::from(unit))
-    });
+    let hash = name
+        .encode_utf16()
+        .fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     let positive = hash.checked_abs().unwrap_or(0);
-    if partition_count <= 0 {
-        0
-    } else {
-        positive % partition_count
-    }
+    if partition_count <= 0 { 0 } else { positive % partition_count }
 }
 
 #[cfg(test)]

@@ -30,10 +30,7 @@ pub(crate) fn record_bytes<K: Record, V: Message>(
     version: i16,
 ) -> Result<CoordinatorRecord, EncodeError> {
     let value = value.map(|value| versioned(version, value, version));
-    Ok(CoordinatorRecord {
-        key: versioned(K::API_KEY, key, 0)?,
-        value: value.transpose()?,
-    })
+    Ok(CoordinatorRecord { key: versioned(K::API_KEY, key, 0)?, value: value.transpose()? })
 }
 
 /// A message's bytes, behind a number that says its kind or version.
@@ -59,9 +56,6 @@ pub(crate) fn read_value<V: Message>(bytes: &Bytes, newest: i16) -> Result<V, De
 pub(crate) fn split_prefix(bytes: &Bytes) -> Result<(i16, Bytes), DecodeError> {
     let mut rest = bytes.clone();
     let remaining = rest.len();
-    let prefix = rest.try_get_i16().map_err(|_| DecodeError::Truncated {
-        wanted: 2,
-        remaining,
-    })?;
+    let prefix = rest.try_get_i16().map_err(|_| DecodeError::Truncated { wanted: 2, remaining })?;
     Ok((prefix, rest))
 }

@@ -33,12 +33,7 @@ pub(crate) struct Running<H: Coordinator> {
 impl<H: Coordinator> Running<H> {
     /// None yet; those to come are children of `supervisor`.
     pub(crate) fn new(kind: &'static str, supervisor: SupervisorHandle, config: H::Config) -> Self {
-        Self {
-            kind,
-            handles: DashMap::new(),
-            supervisor,
-            config: RwLock::new(config),
-        }
+        Self { kind, handles: DashMap::new(), supervisor, config: RwLock::new(config) }
     }
 
     /// The settings that all of them obey.
@@ -69,9 +64,7 @@ impl<H: Coordinator> Running<H> {
     /// All of them, by partition.
     pub(crate) fn all(&self) -> Vec<(PartitionId, H)> {
         let entries = self.handles.iter();
-        let mut all: Vec<_> = entries
-            .map(|entry| (*entry.key(), entry.value().clone()))
-            .collect();
+        let mut all: Vec<_> = entries.map(|entry| (*entry.key(), entry.value().clone())).collect();
         all.sort_by_key(|(partition, _)| *partition);
         all
     }

@@ -47,11 +47,7 @@ impl Alarm {
         ring: impl FnOnce() + Send + 'static,
     ) {
         let Some(at_ms) = at_ms else { return };
-        if self
-            .set
-            .as_ref()
-            .is_some_and(|(set_ms, _)| *set_ms <= at_ms)
-        {
+        if self.set.as_ref().is_some_and(|(set_ms, _)| *set_ms <= at_ms) {
             return;
         }
         let delay_ms = at_ms.saturating_sub(Now::of(clock).monotonic_ms);

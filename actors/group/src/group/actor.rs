@@ -69,11 +69,8 @@ impl Actor for GroupCoordinator {
         myself: ActorRef<GroupMessage>,
         arguments: GroupArguments,
     ) -> Result<CoordinatorState, ActorProcessingErr> {
-        let reading = log::load(
-            arguments.partition,
-            arguments.log.clone(),
-            arguments.config.clone(),
-        );
+        let reading =
+            log::load(arguments.partition, arguments.log.clone(), arguments.config.clone());
         let loaded = |loaded| GroupMessage(Command::Loaded(loaded));
         Ok(CoordinatorState {
             journal: Journal::new(arguments.log.clone()),
@@ -96,10 +93,9 @@ impl Actor for GroupCoordinator {
         let done = match command {
             Command::Loaded(loaded) => state.loaded(&myself, loaded),
             Command::Flush => state.append(&myself),
-            Command::Committed(appended) => state
-                .journal
-                .committed(appended)
-                .and_then(|()| state.append(&myself)),
+            Command::Committed(appended) => {
+                state.journal.committed(appended).and_then(|()| state.append(&myself))
+            }
             Command::Wake => {
                 state.alarm.clear();
                 if state.arguments.log.accepts() {
@@ -169,9 +165,7 @@ impl CoordinatorState {
                 let _ = port.send(page.ok_or(ErrorCode::CoordinatorLoadInProgress));
             }
             Command::TopicsDeleted(topics) => {
-                self.decide(myself, |groups, now, fx| {
-                    groups.topics_deleted(now, &topics, fx)
-                });
+                self.decide(myself, |groups, now, fx| groups.topics_deleted(now, &topics, fx));
             }
             Command::Configure(config) => {
                 self.arguments.config.clone_from(&config);
@@ -201,9 +195,7 @@ impl CoordinatorState {
         let token = self.token();
         self.joins.insert(token, port);
         let unique = Uuid::from_random(self.arguments.rng.bytes16());
-        self.decide(myself, |groups, now, fx| {
-            groups.join(now, request, unique, token, fx)
-        });
+        self.decide(myself, |groups, now, fx| groups.join(now, request, unique, token, fx));
     }
 
     fn sync(
@@ -214,9 +206,7 @@ impl CoordinatorState {
     ) {
         let token = self.token();
         self.syncs.insert(token, port);
-        self.decide(myself, |groups, now, fx| {
-            groups.sync(now, request, token, fx)
-        });
+        self.decide(myself, |groups, now, fx| groups.sync(now, request, token, fx));
     }
 
     fn token(&mut self) -> Token {
@@ -256,13 +246,7 @@ impl CoordinatorState {
         effects: Effects,
         reply: Option<Release>,
     ) {
-        let Effects {
-            records,
-            producer,
-            marker,
-            joins,
-            syncs,
-        } = effects;
+        let Effects { records, producer, marker, joins, syncs } = effects;
         let records = records.into_iter().map(|record| match producer {
             None => Entry::Record(record),
             Some(producer) => Entry::InTransaction(producer, record),
@@ -288,18 +272,14 @@ impl CoordinatorState {
     fn append(&mut self, myself: &ActorRef<GroupMessage>) -> Result<(), CoordinatorLogError> {
         let (wall_ms, myself) = (self.now().wall_ms, myself.clone());
         let max_batch_bytes = self.arguments.config.max_batch_bytes;
-        self.journal
-            .append(wall_ms, max_batch_bytes, move |appended| {
-                let _ = myself.cast(GroupMessage(Command::Committed(appended)));
-            })
+        self.journal.append(wall_ms, max_batch_bytes, move |appended| {
+            let _ = myself.cast(GroupMessage(Command::Committed(appended)));
+        })
     }
 
     /// Sets the alarm to the next deadline.
     fn sleep_until_next(&mut self, myself: &ActorRef<GroupMessage>) {
-        let next_ms = self
-            .groups
-            .as_ref()
-            .and_then(|groups| groups.next_deadline_ms());
+        let next_ms = self.groups.as_ref().and_then(|groups| groups.next_deadline_ms());
         self.wake_at(myself, next_ms);
     }
 

@@ -140,11 +140,7 @@ impl ClassicGroup {
             protocol: self.protocol.clone(),
             leader: self.leader.as_deref().map(str::to_owned),
             current_state_timestamp: self.state_timestamp_ms.unwrap_or(-1),
-            members: self
-                .members
-                .iter()
-                .map(|(id, member)| member.value(id, protocol))
-                .collect(),
+            members: self.members.iter().map(|(id, member)| member.value(id, protocol)).collect(),
             ..GroupMetadataValue::default()
         }
     }
@@ -178,10 +174,7 @@ impl ClassicGroup {
     }
 
     fn timer(&self, kind: TimerKind) -> TimerKey {
-        TimerKey {
-            group: self.id.clone(),
-            kind,
-        }
+        TimerKey { group: self.id.clone(), kind }
     }
 
     pub(crate) fn id(&self) -> &Arc<str> {
@@ -203,9 +196,7 @@ impl ClassicGroup {
         let ids = self.members.keys().chain(self.pending.keys());
         let protocols = self.members.values().flat_map(|member| &member.protocols);
         let sizes = protocols.map(|(name, metadata)| 2 * (name.len() + metadata.len()));
-        ids.map(|id| MEMBER_BYTES + 2 * id.len())
-            .chain(sizes)
-            .sum::<usize>() as u64
+        ids.map(|id| MEMBER_BYTES + 2 * id.len()).chain(sizes).sum::<usize>() as u64
     }
 
     pub(crate) fn generation(&self) -> i32 {
@@ -281,11 +272,7 @@ impl ClassicGroup {
             state: self.state,
             protocol_type: self.protocol_type().to_owned(),
             protocol: protocol.unwrap_or_default().to_owned(),
-            members: self
-                .members
-                .iter()
-                .map(|(id, m)| describe_member(id, m, protocol))
-                .collect(),
+            members: self.members.iter().map(|(id, m)| describe_member(id, m, protocol)).collect(),
         }
     }
 }
@@ -297,11 +284,7 @@ fn describe_member(id: &str, member: &Member, protocol: Option<&str>) -> Describ
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
         metadata: member.metadata(protocol),
-        assignment: if protocol.is_some() {
-            member.assignment.clone()
-        } else {
-            Default::default()
-        },
+        assignment: if protocol.is_some() { member.assignment.clone() } else { Default::default() },
     }
 }
 

@@ -63,10 +63,7 @@ pub(super) enum Command {
     /// Any other request.
     Decide(Decision),
     /// A page of the groups whose ids follow this one, for metrics.
-    Progress(
-        Option<Arc<str>>,
-        RpcReplyPort<Result<Vec<GroupProgress>, ErrorCode>>,
-    ),
+    Progress(Option<Arc<str>>, RpcReplyPort<Result<Vec<GroupProgress>, ErrorCode>>),
     /// The names of deleted topics.
     TopicsDeleted(Vec<String>),
     /// The settings changed.

@@ -151,23 +151,14 @@ impl ConsumerGroup {
     #[cfg(test)]
     pub(crate) fn kept(&self) -> String {
         let patterns = self.protocol.patterns.iter();
-        let patterns: Vec<_> = patterns
-            .map(|(pattern, known)| (pattern, &known.topics))
-            .collect();
+        let patterns: Vec<_> = patterns.map(|(pattern, known)| (pattern, &known.topics)).collect();
         format!("{} {patterns:?}", self.stored())
     }
 
     /// The names of all topics that the group reads.
     fn subscribed(&self) -> BTreeSet<&str> {
-        let named = self
-            .members
-            .values()
-            .flat_map(|member| &member.subscription.topics);
-        let matched = self
-            .protocol
-            .patterns
-            .values()
-            .flat_map(|resolved| &resolved.topics);
+        let named = self.members.values().flat_map(|member| &member.subscription.topics);
+        let matched = self.protocol.patterns.values().flat_map(|resolved| &resolved.topics);
         named.chain(matched).map(String::as_str).collect()
     }
 }
@@ -190,14 +181,8 @@ impl ManagedGroup for ConsumerGroup {
     }
 
     fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.members
-            .values()
-            .any(|member| member.subscription.topics.contains(topic))
-            || self
-                .protocol
-                .patterns
-                .values()
-                .any(|resolved| resolved.topics.contains(topic))
+        self.members.values().any(|member| member.subscription.topics.contains(topic))
+            || self.protocol.patterns.values().any(|resolved| resolved.topics.contains(topic))
     }
 
     fn loaded(&mut self, turn: &mut Turn<'_>) {
@@ -211,9 +196,8 @@ impl ManagedGroup for ConsumerGroup {
 
     fn dissolve(&mut self, turn: &mut Turn<'_>) {
         let patterns = self.protocol.patterns.keys();
-        let mut tombstones: Vec<_> = patterns
-            .map(|pattern| ConsumerRecord::Pattern(pattern.clone(), None))
-            .collect();
+        let mut tombstones: Vec<_> =
+            patterns.map(|pattern| ConsumerRecord::Pattern(pattern.clone(), None)).collect();
         tombstones.extend([
             ConsumerRecord::TargetEpoch(None),
             ConsumerRecord::PartitionMetadata,

@@ -13,18 +13,10 @@ use super::record::{GroupRecord, decode};
 pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<String>, DecodeError> {
     let text = match decode(key, value)? {
         None => return Ok(None),
-        Some(GroupRecord::Offset {
-            group,
-            topic,
-            partition,
-            value: None,
-        }) => format!("group={group} {topic}-{partition}: offset deleted"),
-        Some(GroupRecord::Offset {
-            group,
-            topic,
-            partition,
-            value: Some(committed),
-        }) => format!(
+        Some(GroupRecord::Offset { group, topic, partition, value: None }) => {
+            format!("group={group} {topic}-{partition}: offset deleted")
+        }
+        Some(GroupRecord::Offset { group, topic, partition, value: Some(committed) }) => format!(
             "group={group} {topic}-{partition}: offset={} leaderEpoch={} committed={} metadata={:?}",
             committed.offset,
             committed.leader_epoch,
@@ -34,10 +26,7 @@ pub fn describe_record(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Stri
         Some(GroupRecord::Group { group, value: None }) => {
             format!("group={group}: group deleted")
         }
-        Some(GroupRecord::Group {
-            group,
-            value: Some(value),
-        }) => {
+        Some(GroupRecord::Group { group, value: Some(value) }) => {
             let members = value.members.iter().map(|member| &*member.member_id);
             format!(
                 "group={group}: generation={} type={} protocol={} leader={} members=[{}]",
@@ -85,10 +74,7 @@ fn describe_consumer(record: &ConsumerRecord) -> String {
             Some(value) => {
                 let topics = value.assigned_partitions.iter();
                 let count: usize = topics.map(|topic| topic.partitions.len()).sum();
-                format!(
-                    "member={id} has {count} partitions, epoch={}",
-                    value.member_epoch
-                )
+                format!("member={id} has {count} partitions, epoch={}", value.member_epoch)
             }
             None => format!("member={id} assignment deleted"),
         },

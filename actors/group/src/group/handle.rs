@@ -31,11 +31,7 @@ pub struct GroupHandle {
 
 impl GroupHandle {
     pub(super) fn new(partition: PartitionId, slot: Slot<GroupMessage>, limit: Duration) -> Self {
-        Self {
-            partition,
-            slot,
-            limit,
-        }
+        Self { partition, slot, limit }
     }
 
     /// The partition of `__consumer_offsets` that stores this coordinator's groups.
@@ -61,9 +57,7 @@ impl GroupHandle {
 
     /// Renews the session of a member that uses the classic protocol.
     pub async fn heartbeat(&self, request: HeartbeatRequest) -> ErrorCode {
-        self.ask(|port| Command::Heartbeat(request, port))
-            .await
-            .unwrap_or_else(|error| error)
+        self.ask(|port| Command::Heartbeat(request, port)).await.unwrap_or_else(|error| error)
     }
 
     /// ConsumerGroupHeartbeat.
@@ -75,8 +69,7 @@ impl GroupHandle {
         request: ConsumerHeartbeatRequest,
     ) -> Result<ConsumerHeartbeatReply, ErrorCode> {
         let request = Box::new(request);
-        self.ask(|port| Command::ConsumerHeartbeat(request, port))
-            .await?
+        self.ask(|port| Command::ConsumerHeartbeat(request, port)).await?
     }
 
     /// LeaveGroup.
@@ -84,10 +77,7 @@ impl GroupHandle {
     /// # Errors
     /// An error that applies to the whole request.
     pub async fn leave(&self, request: LeaveRequest) -> Result<Vec<LeftMember>, ErrorCode> {
-        self.decide(true, move |groups, now, effects| {
-            groups.leave(now, request, effects)
-        })
-        .await
+        self.decide(true, move |groups, now, effects| groups.leave(now, request, effects)).await
     }
 
     /// OffsetCommit.
@@ -95,10 +85,7 @@ impl GroupHandle {
     /// # Errors
     /// An error that applies to all partitions. Versions before 9 report `GROUP_ID_NOT_FOUND` as `ILLEGAL_GENERATION`.
     pub async fn commit(&self, request: CommitRequest) -> Result<Vec<TopicErrors>, ErrorCode> {
-        self.decide(true, move |groups, now, effects| {
-            groups.commit(now, request, effects)
-        })
-        .await
+        self.decide(true, move |groups, now, effects| groups.commit(now, request, effects)).await
     }
 
     /// Returns a verification guard if the producer's transaction is not open here yet. The caller must then verify the
@@ -110,8 +97,7 @@ impl GroupHandle {
         &self,
         producer: Producer,
     ) -> Result<Option<OffsetsGuard>, ErrorCode> {
-        self.read(move |groups| groups.begin_offsets(producer))
-            .await
+        self.read(move |groups| groups.begin_offsets(producer)).await
     }
 
     /// TxnOffsetCommit. The offsets take effect when the producer's transaction commits.
@@ -137,10 +123,8 @@ impl GroupHandle {
     /// # Errors
     /// `TRANSACTION_COORDINATOR_FENCED`, `INVALID_PRODUCER_EPOCH`.
     pub(crate) async fn end_transaction(&self, marker: Marker) -> Result<(), ErrorCode> {
-        self.decide(true, move |groups, now, effects| {
-            groups.end_transaction(now, &marker, effects)
-        })
-        .await
+        self.decide(true, move |groups, now, effects| groups.end_transaction(now, &marker, effects))
+            .await
     }
 
     /// OffsetFetch, for one group.
@@ -159,10 +143,8 @@ impl GroupHandle {
         &self,
         request: OffsetDeleteRequest,
     ) -> Result<Vec<TopicErrors>, ErrorCode> {
-        self.decide(true, move |groups, now, effects| {
-            groups.delete_offsets(now, &request, effects)
-        })
-        .await
+        self.decide(true, move |groups, now, effects| groups.delete_offsets(now, &request, effects))
+            .await
     }
 
     /// DescribeGroups, for one group. The description includes the group's error code.
@@ -170,8 +152,7 @@ impl GroupHandle {
     /// # Errors
     /// The coordinator is unavailable.
     pub async fn describe(&self, group_id: String) -> Result<DescribedGroup, ErrorCode> {
-        self.read(move |groups| Ok(groups.describe(&group_id)))
-            .await
+        self.read(move |groups| Ok(groups.describe(&group_id))).await
     }
 
     /// ConsumerGroupDescribe, for one group. The description includes the group's error code.
@@ -182,8 +163,7 @@ impl GroupHandle {
         &self,
         group_id: String,
     ) -> Result<DescribedConsumerGroup, ErrorCode> {
-        self.read(move |groups| Ok(groups.describe_consumer(&group_id)))
-            .await
+        self.read(move |groups| Ok(groups.describe_consumer(&group_id))).await
     }
 
     /// ListGroups, for the groups of this coordinator.
@@ -202,10 +182,8 @@ impl GroupHandle {
         &self,
         group_ids: Vec<String>,
     ) -> Result<Vec<(String, ErrorCode)>, ErrorCode> {
-        self.decide(true, move |groups, now, effects| {
-            Ok(groups.delete(now, &group_ids, effects))
-        })
-        .await
+        self.decide(true, move |groups, now, effects| Ok(groups.delete(now, &group_ids, effects)))
+            .await
     }
 
     /// Returns all groups with their offsets, or `None` if the coordinator is loading or does not respond. It reads a
@@ -236,8 +214,7 @@ impl GroupHandle {
         must_write: bool,
         decide: impl FnOnce(&mut Groups, Now, &mut Effects) -> Result<T, ErrorCode> + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        self.ask(|port| Command::Decide(Decision::new(must_write, port, decide)))
-            .await?
+        self.ask(|port| Command::Decide(Decision::new(must_write, port, decide))).await?
     }
 
     /// Like [`Self::decide`], for a request that changes nothing.

@@ -18,18 +18,9 @@ pub(crate) async fn load(
     log: Arc<dyn CoordinatorLog>,
     config: GroupConfig,
 ) -> Result<Groups, CoordinatorLogError> {
-    let mut replayed = Replay {
-        partition,
-        groups: Groups::new(config),
-        ..Replay::default()
-    };
+    let mut replayed = Replay { partition, groups: Groups::new(config), ..Replay::default() };
     replay(&*log, |header, batch| replayed.batch(header, batch)).await?;
-    let Replay {
-        groups,
-        records,
-        skipped,
-        ..
-    } = replayed;
+    let Replay { groups, records, skipped, .. } = replayed;
     if skipped > 0 {
         tracing::warn!(
             partition,
@@ -79,8 +70,7 @@ impl Replay {
         };
         // The log does not say which. What was guarded before it was read is refused anyway.
         let version = TransactionVersion::Classic;
-        self.groups
-            .apply_marker(now_ms, producer, commit, coordinator_epoch, version);
+        self.groups.apply_marker(now_ms, producer, commit, coordinator_epoch, version);
     }
 
     /// A record that is not what its key says is left out, as one of an unknown kind is: the
@@ -89,9 +79,7 @@ impl Replay {
         self.records += 1;
         let applied = match within {
             None => self.groups.apply(key, value, now_ms),
-            Some(producer) => self
-                .groups
-                .apply_in_transaction(key, value, now_ms, producer),
+            Some(producer) => self.groups.apply_in_transaction(key, value, now_ms, producer),
         };
         match applied {
             Ok(true) => {}

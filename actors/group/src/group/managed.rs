@@ -49,10 +49,7 @@ pub(crate) fn append(
     encoded: Result<CoordinatorRecord, EncodeError>,
 ) -> Result<(), ErrorCode> {
     let max_bytes = turn.config.max_record_bytes();
-    let Some(record) = encoded
-        .ok()
-        .filter(|record| record.size_bytes() <= max_bytes)
-    else {
+    let Some(record) = encoded.ok().filter(|record| record.size_bytes() <= max_bytes) else {
         tracing::error!(
             group,
             "cannot store a group record: it exceeds the maximum batch size of __consumer_offsets"

@@ -113,9 +113,7 @@ const MAX_PROTOCOLS: usize = 100;
 /// too long.
 pub(crate) fn tidy(request: &mut JoinRequest) -> bool {
     let mut seen = std::collections::HashSet::new();
-    request
-        .protocols
-        .retain(|(name, _)| seen.insert(name.clone()));
+    request.protocols.retain(|(name, _)| seen.insert(name.clone()));
     if request.protocols.len() > MAX_PROTOCOLS {
         return false;
     }

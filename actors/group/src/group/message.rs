@@ -122,12 +122,7 @@ pub struct SyncReply {
 impl SyncReply {
     /// Creates an error reply.
     pub fn refused(error: ErrorCode) -> Self {
-        Self {
-            error,
-            protocol_type: None,
-            protocol: None,
-            assignment: Bytes::new(),
-        }
+        Self { error, protocol_type: None, protocol: None, assignment: Bytes::new() }
     }
 }
 

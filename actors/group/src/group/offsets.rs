@@ -73,8 +73,7 @@ impl Offsets {
                 partitions.insert(partition, value);
             }
             (Some(value), None) => {
-                self.topics
-                    .insert(topic.into(), BTreeMap::from([(partition, value)]));
+                self.topics.insert(topic.into(), BTreeMap::from([(partition, value)]));
             }
             (None, Some(partitions)) => {
                 partitions.remove(&partition);
@@ -94,20 +93,13 @@ impl Offsets {
 
     /// The partitions of one topic that have offsets.
     pub(crate) fn partitions(&self, topic: &str) -> Vec<PartitionId> {
-        self.topics
-            .get(topic)
-            .into_iter()
-            .flat_map(BTreeMap::keys)
-            .copied()
-            .collect()
+        self.topics.get(topic).into_iter().flat_map(BTreeMap::keys).copied().collect()
     }
 
     /// Every offset.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, PartitionId, &CommittedOffset)> {
         self.topics.iter().flat_map(|(topic, partitions)| {
-            partitions
-                .iter()
-                .map(move |(partition, value)| (topic, *partition, value))
+            partitions.iter().map(move |(partition, value)| (topic, *partition, value))
         })
     }
 }

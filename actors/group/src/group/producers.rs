@@ -59,10 +59,7 @@ impl Producers {
         match self.known.get(&producer.id) {
             Some(known) if producer.epoch < known.epoch => Err(ErrorCode::InvalidProducerEpoch),
             Some(known) if known.has_open(producer) => Ok(None),
-            _ => Ok(Some(OffsetsGuard {
-                loaded_ms: self.loaded_ms,
-                markers: self.markers,
-            })),
+            _ => Ok(Some(OffsetsGuard { loaded_ms: self.loaded_ms, markers: self.markers })),
         }
     }
 
@@ -134,8 +131,7 @@ impl Producers {
     /// Forgets who was silent for long.
     pub(crate) fn expire(&mut self, now_ms: i64) {
         let since_ms = now_ms.saturating_sub(REMEMBERED_MS);
-        self.known
-            .retain(|_, known| !known.groups.is_empty() || known.last_ms > since_ms);
+        self.known.retain(|_, known| !known.groups.is_empty() || known.last_ms > since_ms);
     }
 
     fn known_mut(&mut self, producer: Producer, now_ms: i64) -> &mut Known {
@@ -177,8 +173,7 @@ impl Undecided {
 
     /// Whether some open transaction has an offset for the partition.
     pub(crate) fn has(&self, topic: &str, partition: PartitionId) -> bool {
-        self.partitions()
-            .any(|(of, index)| (&**of, *index) == (topic, partition))
+        self.partitions().any(|(of, index)| (&**of, *index) == (topic, partition))
     }
 
     pub(crate) fn set(

@@ -242,9 +242,7 @@ impl<P: Protocol> ReconciledGroup<P> {
             "computed a new target assignment for the group"
         );
         records.push(P::target_epoch_record(self.epoch, turn.now.wall_ms));
-        records
-            .into_iter()
-            .try_for_each(|record| self.write(turn, record))
+        records.into_iter().try_for_each(|record| self.write(turn, record))
     }
 
     /// The time until a member's next heartbeat. It is short while the member waits for partitions.
@@ -264,10 +262,7 @@ impl<P: Protocol> ReconciledGroup<P> {
             "Empty"
         } else if self.epoch > self.target_epoch {
             "Assigning"
-        } else if self
-            .members
-            .values()
-            .all(|member| member.current.is_stable_in(self.target_epoch))
+        } else if self.members.values().all(|member| member.current.is_stable_in(self.target_epoch))
         {
             "Stable"
         } else {

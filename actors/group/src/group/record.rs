@@ -79,11 +79,7 @@ pub(crate) fn offset_record(
     partition: i32,
     value: Option<&CommittedOffset>,
 ) -> Result<CoordinatorRecord, EncodeError> {
-    let key = OffsetCommitKey {
-        group: group.to_owned(),
-        topic: topic.to_owned(),
-        partition,
-    };
+    let key = OffsetCommitKey { group: group.to_owned(), topic: topic.to_owned(), partition };
     let version = match value.and_then(|value| value.expire_timestamp_ms) {
         Some(_) => EXPIRING_OFFSET_VALUE_VERSION,
         None => OFFSET_VALUE_VERSION,
@@ -105,9 +101,7 @@ pub(crate) fn group_record(
     group: &str,
     value: Option<&GroupMetadataValue>,
 ) -> Result<CoordinatorRecord, EncodeError> {
-    let key = GroupMetadataKey {
-        group: group.to_owned(),
-    };
+    let key = GroupMetadataKey { group: group.to_owned() };
     record_bytes(&key, value, GROUP_VALUE_VERSION)
 }
 
@@ -131,13 +125,8 @@ pub(crate) fn decode(
         }
         GroupMetadataKey::API_KEY => {
             let key = GroupMetadataKey::decode(&mut Decoder::new(key), 0)?;
-            let value = value
-                .map(|bytes| read_value(bytes, NEWEST_VALUE_VERSION))
-                .transpose()?;
-            GroupRecord::Group {
-                group: key.group,
-                value,
-            }
+            let value = value.map(|bytes| read_value(bytes, NEWEST_VALUE_VERSION)).transpose()?;
+            GroupRecord::Group { group: key.group, value }
         }
         kind => {
             if let Some((group, record)) = ShareRecord::decode(kind, key.clone(), value)? {
@@ -263,10 +252,7 @@ mod tests {
         let wanted = "00030008636f6e73756d657200000004000572616e676500016d0000000000000005\
                       0000000100016d00016900016300022f680000ea60000027100000000201020000000103";
         assert_eq!(record.value, Some(from_hex(wanted)));
-        assert_eq!(
-            group_record("grp", None).unwrap().key,
-            from_hex("00020003677270")
-        );
+        assert_eq!(group_record("grp", None).unwrap().key, from_hex("00020003677270"));
     }
 
     #[test]
@@ -278,30 +264,17 @@ mod tests {
         assert_eq!(&value[2..16], b"\0\0\0\0\0\0\0\x2a\0\0\0\x07\x02m");
         let decoded = decode(&record.key, record.value.as_ref()).unwrap().unwrap();
         let (group, topic) = ("g".to_owned(), "t".to_owned());
-        let wanted = GroupRecord::Offset {
-            group,
-            topic,
-            partition: 3,
-            value: Some(committed()),
-        };
+        let wanted = GroupRecord::Offset { group, topic, partition: 3, value: Some(committed()) };
         assert_eq!(decoded, wanted);
     }
 
     #[test]
     fn an_offset_with_its_own_expiry_is_written_in_version_1() {
-        let value = CommittedOffset {
-            expire_timestamp_ms: Some(9),
-            ..committed()
-        };
+        let value = CommittedOffset { expire_timestamp_ms: Some(9), ..committed() };
         let record = offset_record("g", "t", 3, Some(&value)).unwrap();
         assert_eq!(&record.value.as_ref().unwrap()[..2], b"\0\x01");
         let decoded = decode(&record.key, record.value.as_ref()).unwrap().unwrap();
-        let GroupRecord::Offset {
-            value: Some(read), ..
-        } = decoded
-        else {
-            panic!("{decoded:?}")
-        };
+        let GroupRecord::Offset { value: Some(read), .. } = decoded else { panic!("{decoded:?}") };
         assert_eq!(read.expire_timestamp_ms, Some(9));
     }
 
@@ -325,21 +298,12 @@ mod tests {
         assert_eq!(&record.key[..], b"\0\x02\0\x01g");
         assert_eq!(&record.value.as_ref().unwrap()[..2], b"\0\x03");
         let decoded = decode(&record.key, record.value.as_ref()).unwrap();
-        assert_eq!(
-            decoded,
-            Some(GroupRecord::Group {
-                group: "g".to_owned(),
-                value: Some(value)
-            })
-        );
+        assert_eq!(decoded, Some(GroupRecord::Group { group: "g".to_owned(), value: Some(value) }));
     }
 
     #[test]
     fn unknown_records_are_skipped_and_malformed_ones_are_rejected() {
-        assert_eq!(
-            decode(&Bytes::from_static(b"\0\x09\0\x01g"), None),
-            Ok(None)
-        );
+        assert_eq!(decode(&Bytes::from_static(b"\0\x09\0\x01g"), None), Ok(None));
         assert!(decode(&Bytes::from_static(b"\0"), None).is_err());
         assert!(decode(&Bytes::from_static(b"\0\x01\0\x09g"), None).is_err());
         let key = group_record("g", None).unwrap().key;

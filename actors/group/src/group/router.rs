@@ -57,9 +57,7 @@ impl GroupRouter {
         image: &MetadataImage,
         group_id: &str,
     ) -> Result<GroupHandle, ErrorCode> {
-        let topic = image
-            .topic(OFFSETS_TOPIC)
-            .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let topic = image.topic(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let partition = coordinator_for(group_id, topic.partition_count());
         self.running.get(partition).ok_or(ErrorCode::NotCoordinator)
     }

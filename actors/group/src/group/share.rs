@@ -83,12 +83,7 @@ pub(crate) struct ShareGroup {
 
 impl ShareGroup {
     pub(crate) fn new(id: Arc<str>) -> Self {
-        Self {
-            id,
-            epoch: 1,
-            target_epoch: 1,
-            ..Self::default()
-        }
+        Self { id, epoch: 1, target_epoch: 1, ..Self::default() }
     }
 
     /// Appends a record and applies it. If the record is too large, nothing changes.
@@ -154,11 +149,7 @@ impl ManagedGroup for ShareGroup {
     }
 
     fn state(&self) -> &'static str {
-        if self.members.is_empty() {
-            "Empty"
-        } else {
-            "Stable"
-        }
+        if self.members.is_empty() { "Empty" } else { "Stable" }
     }
 
     fn member_count(&self) -> usize {
@@ -183,9 +174,7 @@ impl ManagedGroup for ShareGroup {
     fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
         if let TimerKind::Session(id) = &key.kind
             && let Some(member) = self.members.get_mut(id)
-            && turn
-                .timers
-                .is_over(&mut member.session, turn.now.monotonic_ms, key)
+            && turn.timers.is_over(&mut member.session, turn.now.monotonic_ms, key)
         {
             self.remove_member(turn, id, "session expired");
         }

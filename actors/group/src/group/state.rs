@@ -122,22 +122,14 @@ impl Groups {
 
     fn apply_record(&mut self, record: GroupRecord, written_ms: i64) {
         match record {
-            GroupRecord::Offset {
-                group,
-                topic,
-                partition,
-                value,
-            } => {
+            GroupRecord::Offset { group, topic, partition, value } => {
                 if value.is_some() || self.groups.contains_key(group.as_str()) {
                     let group = self.get_or_create(&group);
                     group.set_offset(&topic, partition, value);
                 }
                 self.forget_if_gone(&group);
             }
-            GroupRecord::Group {
-                group,
-                value: Some(value),
-            } => {
+            GroupRecord::Group { group, value: Some(value) } => {
                 let group = self.get_or_create(&group);
                 let id = group.classic.id().clone();
                 group.classic = ClassicGroup::load(id, value);
@@ -154,10 +146,7 @@ impl Groups {
                 self.apply_streams(&group, record, written_ms)
             }
             GroupRecord::Share { group, record } => self.apply_share(&group, record),
-            GroupRecord::Consumer {
-                group: id,
-                record: ConsumerRecord::Epoch(None),
-            } => {
+            GroupRecord::Consumer { group: id, record: ConsumerRecord::Epoch(None) } => {
                 if let Some(known) = self.groups.get_mut(id.as_str()) {
                     known.consumer = None;
                 }
@@ -207,11 +196,7 @@ impl Groups {
 
     /// Returns when [`Groups::tick`] is next due, in monotonic ms.
     pub fn next_deadline_ms(&self) -> Option<i64> {
-        self.timers
-            .next_ms()
-            .into_iter()
-            .chain(self.next_expiry_ms)
-            .min()
+        self.timers.next_ms().into_iter().chain(self.next_expiry_ms).min()
     }
 
     /// Handles expired timers and offsets.
@@ -221,10 +206,7 @@ impl Groups {
                 group.timer_is_due(turn, &key);
             });
         }
-        if self
-            .next_expiry_ms
-            .is_some_and(|at_ms| at_ms <= now.monotonic_ms)
-        {
+        if self.next_expiry_ms.is_some_and(|at_ms| at_ms <= now.monotonic_ms) {
             self.expire_offsets(now, effects);
         }
     }
@@ -240,9 +222,7 @@ impl Groups {
         effects: &mut Effects,
     ) {
         if let Err(error) = self.admit_join(&mut request) {
-            effects
-                .joins
-                .push((token, JoinReply::refused(error, request.member_id)));
+            effects.joins.push((token, JoinReply::refused(error, request.member_id)));
             return;
         }
         let id = request.group_id.clone();
@@ -274,11 +254,7 @@ impl Groups {
         // Larger metadata would not fit in a record.
         let metadata = request.protocols.iter().map(|(_, metadata)| metadata.len());
         let fits = metadata.sum::<usize>() <= self.config.max_record_bytes();
-        if fits && member::tidy(request) {
-            Ok(())
-        } else {
-            Err(ErrorCode::InvalidRequest)
-        }
+        if fits && member::tidy(request) { Ok(()) } else { Err(ErrorCode::InvalidRequest) }
     }
 
     /// SyncGroup. The reply for `token` may appear in the effects of a later call.
@@ -333,9 +309,8 @@ impl Groups {
         check_group_id(&request.group_id)?;
         let LeaveRequest { group_id, members } = request;
         if self.groups.contains_key(group_id.as_str()) {
-            let left = self.with_group(&group_id, now, effects, |group, turn| {
-                group.leave(turn, members)
-            });
+            let left =
+                self.with_group(&group_id, now, effects, |group, turn| group.leave(turn, members));
             return Ok(left.unwrap_or_default());
         }
         let error = ErrorCode::UnknownMemberId;
@@ -365,9 +340,7 @@ impl Groups {
                 },
             );
         }
-        self.groups
-            .get_mut(id)
-            .expect("a missing group was inserted above")
+        self.groups.get_mut(id).expect("a missing group was inserted above")
     }
 
     fn turn<'a>(
@@ -427,9 +400,5 @@ fn check_group_id(group_id: &str) -> Result<(), ErrorCode> {
 
 /// Rejects a group id that is too long for the log. Offsets may be committed under the empty id.
 fn check_group_id_length(group_id: &str) -> Result<(), ErrorCode> {
-    if group_id.len() > GROUP_ID_MAX_BYTES {
-        Err(ErrorCode::InvalidGroupId)
-    } else {
-        Ok(())
-    }
+    if group_id.len() > GROUP_ID_MAX_BYTES { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
 }

@@ -131,9 +131,7 @@ impl Protocol for Streams {
             StreamsRecord::Target(id, value) => {
                 if let (None, Some(member)) = (&value, group.members.get(id.as_str())) {
                     let (streams, process) = (&mut group.protocol, &member.subscription.process_id);
-                    streams
-                        .local_state
-                        .left(process, &member.target, streams.layout.task_count());
+                    streams.local_state.left(process, &member.target, streams.layout.task_count());
                 }
                 group.set_target(&id, value.map(record::read_target))
             }
@@ -154,12 +152,8 @@ impl Protocol for Streams {
         (role, subtopology): &TaskKey,
         index: PartitionId,
     ) -> bool {
-        let process = |id: &str| {
-            group
-                .members
-                .get(id)
-                .map(|member| &member.subscription.process_id)
-        };
+        let process =
+            |id: &str| group.members.get(id).map(|member| &member.subscription.process_id);
         Role::ALL.into_iter().all(|other| {
             let is_exclusive = (*role, other) == (Role::Active, Role::Active);
             let mut owners = group.owners.of((other, subtopology.clone()), index).iter();

@@ -87,11 +87,8 @@ impl Actor for TransactionCoordinator {
         myself: ActorRef<TransactionMessage>,
         arguments: TransactionArguments,
     ) -> Result<CoordinatorState, ActorProcessingErr> {
-        let reading = log::load(
-            arguments.partition,
-            arguments.log.clone(),
-            arguments.config.clone(),
-        );
+        let reading =
+            log::load(arguments.partition, arguments.log.clone(), arguments.config.clone());
         let loaded = |loaded| TransactionMessage(Command::Loaded(loaded));
         Ok(CoordinatorState {
             journal: Journal::new(arguments.log.clone()),
@@ -154,9 +151,7 @@ impl CoordinatorState {
             }
             Command::Configure(config) => {
                 self.arguments.config.clone_from(&config);
-                self.decide(myself, None, |transactions, _| {
-                    transactions.reconfigure(config)
-                });
+                self.decide(myself, None, |transactions, _| transactions.reconfigure(config));
             }
             command => self.serve(myself, command),
         }
@@ -298,10 +293,9 @@ impl CoordinatorState {
     fn append(&mut self, myself: &ActorRef<TransactionMessage>) -> Result<(), CoordinatorLogError> {
         let (wall_ms, myself) = (self.now().wall_ms, myself.clone());
         let max_batch_bytes = self.arguments.config.max_batch_bytes;
-        self.journal
-            .append(wall_ms, max_batch_bytes, move |appended| {
-                let _ = myself.cast(TransactionMessage(Command::Committed(appended)));
-            })
+        self.journal.append(wall_ms, max_batch_bytes, move |appended| {
+            let _ = myself.cast(TransactionMessage(Command::Committed(appended)));
+        })
     }
 
     fn write_markers(&mut self, myself: &ActorRef<TransactionMessage>, ending: Ending) {

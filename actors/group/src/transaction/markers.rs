@@ -61,15 +61,10 @@ impl MarkerWriter {
     /// Writes markers for coordinators on other nodes.
     pub fn serve(&self) {
         let writer = self.clone();
-        odeon_mesh::serve(
-            &*self.mesh,
-            SERVICE,
-            MAX_MESSAGE_BYTES,
-            move |_, marker: Marker| {
-                let writer = writer.clone();
-                async move { Ok(writer.write_here(&marker).await) }
-            },
-        );
+        odeon_mesh::serve(&*self.mesh, SERVICE, MAX_MESSAGE_BYTES, move |_, marker: Marker| {
+            let writer = writer.clone();
+            async move { Ok(writer.write_here(&marker).await) }
+        });
     }
 
     /// Writes a marker to partitions that are led here; what became of each, in their order.
@@ -112,9 +107,7 @@ impl MarkerWriter {
         let batch = control_batch(marker.record(), id, epoch, self.clock.now_ms())
             .map_err(|_| ErrorCode::UnknownServerError)?;
         let transaction_version = i8::try_from(marker.version.level()).unwrap_or(0);
-        let origin = Origin::Marker {
-            transaction_version,
-        };
+        let origin = Origin::Marker { transaction_version };
         let appended = route.leader.append(batch, Acks::All, origin).await;
         let appended = appended.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         appended.map(|_| ()).map_err(|error| error.code)
@@ -131,10 +124,7 @@ impl MarkerWriter {
                 return;
             };
             let id = &ending.transactional_id;
-            stall.fail(
-                format_args!("transactional id {id:.200} in {partition}"),
-                code.name(),
-            );
+            stall.fail(format_args!("transactional id {id:.200} in {partition}"), code.name());
             left = failed.into_iter().map(|(partition, _)| partition).collect();
             self.clock.sleep(backoff.next_delay()).await;
         }
@@ -168,15 +158,10 @@ impl MarkerWriter {
                 commit: ending.commit,
                 coordinator_epoch,
                 version: ending.version,
-                partitions: chunk
-                    .iter()
-                    .map(|one| (one.topic.clone(), one.partition))
-                    .collect(),
+                partitions: chunk.iter().map(|one| (one.topic.clone(), one.partition)).collect(),
             };
             let codes = self.write_at(leader, &marker).await;
-            let codes = codes
-                .into_iter()
-                .chain(std::iter::repeat(ErrorCode::NetworkException));
+            let codes = codes.into_iter().chain(std::iter::repeat(ErrorCode::NetworkException));
             let results = chunk.iter().cloned().zip(codes);
             Vec::from_iter(results.filter(|(one, code)| !is_done(ending, one, *code)))
         });

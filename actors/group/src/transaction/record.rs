@@ -26,9 +26,7 @@ const VALUE_VERSION: i16 = 1;
 /// The bytes of a record that says how an id stands, or that it is forgotten; none if a name is
 /// longer than the format allows.
 pub(super) fn encode(id: &str, transaction: Option<&Transaction>) -> Option<CoordinatorRecord> {
-    let key = TransactionLogKey {
-        transactional_id: id.to_owned(),
-    };
+    let key = TransactionLogKey { transactional_id: id.to_owned() };
     let value = transaction.map(value_of);
     record_bytes(&key, value.as_ref(), VALUE_VERSION).ok()
 }

@@ -107,9 +107,7 @@ impl TransactionRouter {
                 Err(ErrorCode::CoordinatorNotAvailable)
             });
         let missing = missing?.into_iter();
-        Ok(missing
-            .map(|(topic, partition)| TopicPartition::new(topic, partition))
-            .collect())
+        Ok(missing.map(|(topic, partition)| TopicPartition::new(topic, partition)).collect())
     }
 
     /// AddPartitionsToTxn with a coordinator of this node.
@@ -123,17 +121,13 @@ impl TransactionRouter {
         if partitions.any(|(topic, partition)| image.partition(topic, *partition).is_none()) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
-        self.coordinator(&request.transactional_id)?
-            .add(request)
-            .await
+        self.coordinator(&request.transactional_id)?.add(request).await
     }
 
     /// The partition that a transactional id lives in, and who leads it.
     fn place(&self, id: &str) -> Result<(PartitionId, NodeId), ErrorCode> {
         let image = self.image().get();
-        let topic = image
-            .topic(TRANSACTIONS_TOPIC)
-            .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+        let topic = image.topic(TRANSACTIONS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
         let partition = coordinator_for(id, topic.partition_count());
         let leader = topic.partition(partition).map(|found| found.leader);
         Ok((partition, leader.unwrap_or(NO_LEADER)))

@@ -91,11 +91,7 @@ pub struct Transactions {
 impl Transactions {
     /// Creates a state without transactional ids.
     pub fn new(config: TransactionConfig) -> Self {
-        Self {
-            charge: config.limit.charge(),
-            config,
-            ..Self::default()
-        }
+        Self { charge: config.limit.charge(), config, ..Self::default() }
     }
 
     /// Applies changed settings.
@@ -282,9 +278,7 @@ impl Transactions {
         if id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        self.ids
-            .get_mut(id)
-            .ok_or(ErrorCode::InvalidProducerIdMapping)
+        self.ids.get_mut(id).ok_or(ErrorCode::InvalidProducerIdMapping)
     }
 
     fn abort_overdue(&mut self, turn: &mut Turn<'_>) {
@@ -301,15 +295,10 @@ impl Transactions {
 
     /// Deletes expired ids. Returns whether the round reached its limit, so that more may remain.
     fn delete_expired(&mut self, turn: &mut Turn<'_>) -> bool {
-        let since_ms = turn
-            .now
-            .wall_ms
-            .saturating_sub(self.config.id_expiration_ms);
+        let since_ms = turn.now.wall_ms.saturating_sub(self.config.id_expiration_ms);
         let expired = self.ids.iter().filter(|(_, one)| one.is_unused(since_ms));
-        let expired: Vec<Arc<str>> = expired
-            .map(|(id, _)| id.clone())
-            .take(EXPIRED_AT_ONCE)
-            .collect();
+        let expired: Vec<Arc<str>> =
+            expired.map(|(id, _)| id.clone()).take(EXPIRED_AT_ONCE).collect();
         for id in &expired {
             // Encoding cannot fail, because the same key was written before.
             turn.effects.records.extend(record::encode(id, None));

@@ -32,11 +32,7 @@ impl Surroundings for ClusterSurroundings {
     }
 
     fn producer_id(&self) -> Pending<Result<ProducerId, ErrorCode>> {
-        let Self {
-            producer_ids,
-            controller,
-            ..
-        } = self.clone();
+        let Self { producer_ids, controller, .. } = self.clone();
         Box::pin(async move { producer_ids.next(&controller).await })
     }
 

@@ -10,10 +10,7 @@ use super::*;
 type Pending = Pin<Box<dyn Future<Output = Permit>>>;
 
 fn poll(future: &mut Pending) -> Option<Permit> {
-    match future
-        .as_mut()
-        .poll(&mut Context::from_waker(Waker::noop()))
-    {
+    match future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(permit) => Some(permit),
         Poll::Pending => None,
     }
@@ -47,10 +44,7 @@ fn a_small_request_does_not_overtake_a_large_one() {
     assert!(poll(&mut small).is_none());
     assert!(budget.try_acquire(1).is_none());
     drop(held);
-    assert!(
-        poll(&mut small).is_some(),
-        "2 of 10 are left beside the large one"
-    );
+    assert!(poll(&mut small).is_some(), "2 of 10 are left beside the large one");
     assert!(poll(&mut large).is_some());
 }
 
@@ -76,11 +70,7 @@ fn a_child_is_bounded_by_itself_and_by_its_parent() {
     let of_a = a.try_acquire(8).unwrap();
     assert!(a.try_acquire(1).is_none());
     assert!(b.try_acquire(3).is_none());
-    assert_eq!(
-        b.available_bytes(),
-        8,
-        "a refusal by the parent leaves the child as it was"
-    );
+    assert_eq!(b.available_bytes(), 8, "a refusal by the parent leaves the child as it was");
     let of_b = b.try_acquire(2).unwrap();
     drop((of_a, of_b));
     assert_eq!(node.available_bytes(), 10);

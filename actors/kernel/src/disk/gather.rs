@@ -73,20 +73,14 @@ impl Held {
 impl GatheringDisk {
     /// Wraps `disk`. Syncs are not deferred at first.
     pub fn new(disk: SharedDisk) -> Self {
-        Self {
-            disk,
-            held: Arc::default(),
-        }
+        Self { disk, held: Arc::default() }
     }
 
     /// Defers syncs until [`GatheringDisk::settle`]. `tree` must cover everything that is synced in between, and must
     /// have been opened before that data was written. Without a `tree`, each deferred sync is performed individually.
     pub fn hold(&self, tree: Option<&dyn DiskTree>) {
         let mut owed = locks::lock(&self.held.owed);
-        *owed = Owed {
-            tree: tree.is_some(),
-            ..Owed::default()
-        };
+        *owed = Owed { tree: tree.is_some(), ..Owed::default() };
         self.held.on.store(true, Ordering::Release);
     }
 

@@ -51,11 +51,7 @@ impl MemoryDisk {
     /// An empty disk that stores at most `capacity_bytes`. Further writes fail as on a full disk. `clock` provides
     /// modification times.
     pub fn new(clock: SharedClock, capacity_bytes: u64) -> Self {
-        Self {
-            clock,
-            room: Arc::new(Room::new(capacity_bytes)),
-            names: Arc::default(),
-        }
+        Self { clock, room: Arc::new(Room::new(capacity_bytes)), names: Arc::default() }
     }
 
     fn names(&self) -> MutexGuard<'_, Names> {
@@ -65,9 +61,7 @@ impl MemoryDisk {
 
 impl fmt::Debug for MemoryDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("MemoryDisk")
-            .field("room", &self.room)
-            .finish_non_exhaustive()
+        f.debug_struct("MemoryDisk").field("room", &self.room).finish_non_exhaustive()
     }
 }
 
@@ -180,10 +174,7 @@ impl Disk for MemoryDisk {
         }
         let held: Vec<PathBuf> = names.below(from).map(|(path, _)| path.clone()).collect();
         for path in held {
-            let Some((rest, entry)) = path
-                .strip_prefix(from)
-                .ok()
-                .zip(names.entries.remove(&path))
+            let Some((rest, entry)) = path.strip_prefix(from).ok().zip(names.entries.remove(&path))
             else {
                 continue;
             };
@@ -235,10 +226,7 @@ impl Disk for MemoryDisk {
         if !names.locks.insert(path.to_owned()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(Box::new(MemoryLock {
-            disk: self.clone(),
-            path: path.to_owned(),
-        }))
+        Ok(Box::new(MemoryLock { disk: self.clone(), path: path.to_owned() }))
     }
 }
 
@@ -281,9 +269,7 @@ impl MemoryFile {
 impl fmt::Debug for MemoryFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let size_bytes = self.look(Content::size_bytes);
-        f.debug_struct("MemoryFile")
-            .field("size_bytes", &size_bytes)
-            .finish_non_exhaustive()
+        f.debug_struct("MemoryFile").field("size_bytes", &size_bytes).finish_non_exhaustive()
     }
 }
 

@@ -24,10 +24,7 @@ const FILE_FRACTION: u64 = 2048;
 
 /// Returns whether an operation failed for lack of blocks, inodes or quota (`ENOSPC` or `EDQUOT`).
 pub fn is_out_of_space(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// Returns content for a file that a file system can neither compress nor share with another file.

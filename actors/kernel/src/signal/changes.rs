@@ -52,12 +52,7 @@ impl ChangeQueue {
             token,
             serial,
         }));
-        Subscription {
-            signal: signal.clone(),
-            slot,
-            queue: Arc::clone(&self.shared),
-            serial,
-        }
+        Subscription { signal: signal.clone(), slot, queue: Arc::clone(&self.shared), serial }
     }
 
     /// Takes the queued tokens, oldest first.

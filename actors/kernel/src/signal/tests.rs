@@ -4,9 +4,7 @@ use std::time::Duration;
 use super::*;
 
 async fn is_woken(waiter: &mut Waiter) -> bool {
-    tokio::time::timeout(Duration::from_millis(1), waiter.wait())
-        .await
-        .is_ok()
+    tokio::time::timeout(Duration::from_millis(1), waiter.wait()).await.is_ok()
 }
 
 #[tokio::test]
@@ -28,9 +26,7 @@ async fn any_of_several_signals_wakes_the_waiter_and_rings_coalesce() {
 async fn all_waiters_of_one_signal_are_woken() {
     let signal = Signal::new();
     let mut waiters: Vec<_> = (0..5).map(|_| Waiter::new()).collect();
-    waiters
-        .iter_mut()
-        .for_each(|waiter| waiter.register(&signal));
+    waiters.iter_mut().for_each(|waiter| waiter.register(&signal));
     signal.notify();
     for waiter in &mut waiters {
         assert!(is_woken(waiter).await);

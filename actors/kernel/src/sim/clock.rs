@@ -36,15 +36,8 @@ impl SimClock {
     /// A clock whose monotonic time is 0 and whose wall clock shows `wall_ms`.
     pub fn new(wall_ms: i64) -> Self {
         let timers = BTreeMap::new();
-        let state = State {
-            now: Duration::ZERO,
-            wall_offset_ms: wall_ms,
-            next_timer: 0,
-            timers,
-        };
-        Self {
-            state: Arc::new(Mutex::new(state)),
-        }
+        let state = State { now: Duration::ZERO, wall_offset_ms: wall_ms, next_timer: 0, timers };
+        Self { state: Arc::new(Mutex::new(state)) }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -76,11 +69,7 @@ impl SimClock {
 
     /// When the next timer fires, in monotonic time.
     pub fn next_timer(&self) -> Option<Duration> {
-        self.lock()
-            .timers
-            .keys()
-            .next()
-            .map(|(deadline, _)| *deadline)
+        self.lock().timers.keys().next().map(|(deadline, _)| *deadline)
     }
 
     /// Shifts the wall clock against monotonic time, as an operator or NTP does.
@@ -142,10 +131,7 @@ impl Clock for SimClock {
         let mut state = self.lock();
         let key = (state.now.saturating_add(duration), state.next_timer);
         state.next_timer += 1;
-        Box::pin(Sleep {
-            clock: self.clone(),
-            key,
-        })
+        Box::pin(Sleep { clock: self.clone(), key })
     }
 }
 

@@ -80,13 +80,7 @@ impl DiskFault {
     /// Makes the next `op` on any path fail once, with `ErrorKind::Other`.
     pub fn next(op: DiskOp) -> Self {
         let error = io::ErrorKind::Other;
-        Self {
-            op,
-            path_contains: String::new(),
-            skip: 0,
-            times: 1,
-            error,
-        }
+        Self { op, path_contains: String::new(), skip: 0, times: 1, error }
     }
 }
 
@@ -150,24 +144,14 @@ impl SimDisk {
             hook: None,
             counts: HashMap::new(),
         };
-        Self {
-            shared: Arc::new(Shared {
-                clock,
-                state: Mutex::new(state),
-            }),
-        }
+        Self { shared: Arc::new(Shared { clock, state: Mutex::new(state) }) }
     }
 
     /// An independent copy with the same content and unsynced changes, to test several power losses on one state.
     #[must_use]
     pub fn fork(&self) -> Self {
         let state = Mutex::new(self.shared.lock().clone());
-        Self {
-            shared: Arc::new(Shared {
-                clock: Arc::clone(&self.shared.clock),
-                state,
-            }),
-        }
+        Self { shared: Arc::new(Shared { clock: Arc::clone(&self.shared.clock), state }) }
     }
 
     /// Simulates a power loss. A random part of the unsynced changes survives. Open files and locks become invalid.
@@ -246,11 +230,7 @@ impl SimDisk {
     pub fn corrupt(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
         let mut state = self.shared.lock();
         let inode = state.tree.find(path)?;
-        state
-            .tree
-            .file(inode)?
-            .content
-            .corrupt(to_usize(offset)?, mask);
+        state.tree.file(inode)?.content.corrupt(to_usize(offset)?, mask);
         Ok(())
     }
 
@@ -369,10 +349,7 @@ impl Disk for SimDisk {
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         self.shared.begin(DiskOp::ReadDir, path)?;
         let entries = self.shared.lock().tree.list(path)?;
-        Ok(entries
-            .into_iter()
-            .map(|(name, is_dir)| DirEntry { name, is_dir })
-            .collect())
+        Ok(entries.into_iter().map(|(name, is_dir)| DirEntry { name, is_dir }).collect())
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -397,9 +374,7 @@ impl Disk for SimDisk {
             return Ok(());
         }
         let State { tree, ignored, .. } = &mut *state;
-        let renames = ignored
-            .iter()
-            .filter(|ignored| ignored.what == IgnoredSync::Renames);
+        let renames = ignored.iter().filter(|ignored| ignored.what == IgnoredSync::Renames);
         let filters: Vec<_> = renames.map(|ignored| &*ignored.of).collect();
         tree.sync_dir(path, &|name| filters.iter().any(|of| of(&path.join(name))))
     }
@@ -425,10 +400,6 @@ impl Disk for SimDisk {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let (shared, epoch) = (Arc::clone(&self.shared), state.epoch);
-        Ok(Box::new(SimLock {
-            shared,
-            inode,
-            epoch,
-        }))
+        Ok(Box::new(SimLock { shared, inode, epoch }))
     }
 }

@@ -26,10 +26,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    let ambient = Ambient {
-        clock: Arc::new(clock.clone()) as SharedClock,
-        rng: Arc::clone(rng),
-    };
+    let ambient = Ambient { clock: Arc::new(clock.clone()) as SharedClock, rng: Arc::clone(rng) };
     let _entered = ambient.enter();
     let timers = clock.clone();
     let runtime = tokio::runtime::Builder::new_current_thread()

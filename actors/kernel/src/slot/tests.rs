@@ -39,10 +39,7 @@ impl Actor for Echo {
     }
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "an actor without a supervisor is enough here"
-)]
+#[expect(clippy::disallowed_methods, reason = "an actor without a supervisor is enough here")]
 async fn echo() -> ActorRef<Ask> {
     Actor::spawn(None, Echo, ()).await.unwrap().0
 }
@@ -58,10 +55,7 @@ const SHORT: Duration = Duration::from_millis(20);
 #[tokio::test]
 async fn a_slot_reaches_whoever_is_alive() {
     let (slot, _time) = slot();
-    assert_eq!(
-        slot.call(|reply| Ask::Echo(1, reply), SHORT).await,
-        Err(SlotError::Unavailable)
-    );
+    assert_eq!(slot.call(|reply| Ask::Echo(1, reply), SHORT).await, Err(SlotError::Unavailable));
     let first = echo().await;
     slot.publish(first.clone());
     assert_eq!(slot.call(|reply| Ask::Echo(1, reply), SHORT).await, Ok(1));
@@ -76,10 +70,7 @@ async fn a_call_tells_a_dropped_reply_from_a_late_one() {
     let (slot, _time) = slot();
     slot.publish(echo().await);
     assert_eq!(slot.call(Ask::Forget, SHORT).await, Err(SlotError::NoReply));
-    assert_eq!(
-        slot.call(Ask::Keep, SHORT).await,
-        Err(SlotError::DeadlineExceeded)
-    );
+    assert_eq!(slot.call(Ask::Keep, SHORT).await, Err(SlotError::DeadlineExceeded));
 }
 
 #[tokio::test]

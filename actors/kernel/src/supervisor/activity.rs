@@ -82,10 +82,7 @@ impl MessageCounter {
     }
 
     pub(super) fn new_child(&self) -> ChildCounter {
-        ChildCounter(Self(Arc::new(Counts {
-            parent: Some(self.clone()),
-            ..Counts::default()
-        })))
+        ChildCounter(Self(Arc::new(Counts { parent: Some(self.clone()), ..Counts::default() })))
     }
 
     /// Runs a future in which [`MessageCounter::current`] is this counter.
@@ -119,11 +116,7 @@ pub fn spawn_counted<A: Actor>(
 ) -> impl Future<Output = Result<(ActorRef<A::Msg>, JoinHandle<()>), SpawnErr>> + Send + 'static {
     let messages = MessageCounter::current();
     let scope = messages.clone();
-    let counted = Counted {
-        actor,
-        messages,
-        host: None,
-    };
+    let counted = Counted { actor, messages, host: None };
     STARTING.scope(scope, Actor::spawn_linked(None, counted, arguments, parent))
 }
 

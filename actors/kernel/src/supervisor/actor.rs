@@ -41,15 +41,8 @@ impl Supervisor {
         children: Vec<ChildSpec>,
     ) -> Result<RootSupervisor, StartError> {
         let exit = Arc::new(OnceLock::new());
-        let arguments = Arguments {
-            options,
-            children,
-            exit: Arc::clone(&exit),
-        };
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "the root of the tree has no supervisor"
-        )]
+        let arguments = Arguments { options, children, exit: Arc::clone(&exit) };
+        #[expect(clippy::disallowed_methods, reason = "the root of the tree has no supervisor")]
         let (actor, task) = Actor::spawn(None, SupervisorActor, arguments).await?;
         handle.publish(actor.clone());
         Ok(RootSupervisor::new(handle, actor.get_cell(), task, exit))
@@ -67,11 +60,7 @@ impl Supervisor {
         let spec = ChildSpec::new(name, restart, move |parent| {
             let handle = handle.clone();
             let (options, children) = (options.clone(), children());
-            let arguments = Arguments {
-                options,
-                children,
-                exit: Arc::default(),
-            };
+            let arguments = Arguments { options, children, exit: Arc::default() };
             async move {
                 let (actor, task) =
                     Actor::spawn_linked(None, SupervisorActor, arguments, parent).await?;
@@ -99,35 +88,17 @@ pub(crate) type Added = RpcReplyPort<Result<ActorCell, AddChildError>>;
 
 pub(crate) enum Msg {
     /// Add and start a child.
-    Add {
-        spec: Box<ChildSpec>,
-        reply: Option<Added>,
-    },
+    Add { spec: Box<ChildSpec>, reply: Option<Added> },
     /// Stop and remove a child. Replies, after it has ended, whether it existed.
-    Remove {
-        name: Arc<str>,
-        reply: RpcReplyPort<bool>,
-    },
+    Remove { name: Arc<str>, reply: RpcReplyPort<bool> },
     /// Restart a child now. Replies whether it exists.
-    Restart {
-        name: Arc<str>,
-        reply: RpcReplyPort<bool>,
-    },
+    Restart { name: Arc<str>, reply: RpcReplyPort<bool> },
     /// List up to `limit` children in start order, with the total number of children.
-    Children {
-        limit: usize,
-        reply: RpcReplyPort<(Vec<ChildInfo>, usize)>,
-    },
+    Children { limit: usize, reply: RpcReplyPort<(Vec<ChildInfo>, usize)> },
     /// Take a snapshot of this subtree, with up to `limit` children of each supervisor.
-    Tree {
-        limit: usize,
-        reply: RpcReplyPort<ActorSnapshot>,
-    },
+    Tree { limit: usize, reply: RpcReplyPort<ActorSnapshot> },
     /// Kill the actor at a path of names below this supervisor. Replies whether it exists.
-    Kill {
-        path: Vec<Arc<str>>,
-        reply: RpcReplyPort<bool>,
-    },
+    Kill { path: Vec<Arc<str>>, reply: RpcReplyPort<bool> },
     /// The task of a start has ended.
     StartDone { key: Key, attempt: u64 },
     /// The task that stopped a child has ended.
@@ -159,11 +130,7 @@ impl Actor for SupervisorActor {
         myself: ActorRef<SupervisorMsg>,
         arguments: Arguments,
     ) -> Result<Shell, ActorProcessingErr> {
-        let Arguments {
-            options,
-            children,
-            exit,
-        } = arguments;
+        let Arguments { options, children, exit } = arguments;
         let mut shell = Shell::new(options, myself, exit);
         match shell.start_all(children).await {
             Ok(()) => Ok(shell),

@@ -43,9 +43,7 @@ pub struct SupervisorHandle {
 impl SupervisorHandle {
     /// A handle to a supervisor that will be started with it.
     pub fn new(clock: SharedClock) -> Self {
-        Self {
-            slot: Slot::new(clock),
-        }
+        Self { slot: Slot::new(clock) }
     }
 
     pub(crate) fn publish(&self, actor: ActorRef<SupervisorMsg>) {
@@ -64,16 +62,8 @@ impl SupervisorHandle {
     /// See [`AddChildError`]. The child is kept only if the error has `retrying` set.
     pub async fn add_child(&self, spec: ChildSpec) -> Result<ActorCell, AddChildError> {
         let spec = Box::new(spec);
-        let build = |reply| {
-            SupervisorMsg(Msg::Add {
-                spec,
-                reply: Some(reply),
-            })
-        };
-        self.slot
-            .call_unbounded(build)
-            .await
-            .map_err(|_| AddChildError::Unavailable)?
+        let build = |reply| SupervisorMsg(Msg::Add { spec, reply: Some(reply) });
+        self.slot.call_unbounded(build).await.map_err(|_| AddChildError::Unavailable)?
     }
 
     /// Adds a child without waiting. A rejection or a failed start is logged.
@@ -81,10 +71,7 @@ impl SupervisorHandle {
     /// # Errors
     /// [`SlotError::Unavailable`] when the supervisor is not running.
     pub fn add_child_later(&self, spec: ChildSpec) -> Result<(), SlotError> {
-        self.slot.cast(SupervisorMsg(Msg::Add {
-            spec: Box::new(spec),
-            reply: None,
-        }))
+        self.slot.cast(SupervisorMsg(Msg::Add { spec: Box::new(spec), reply: None }))
     }
 
     /// Stops and removes a child, and waits until it has ended. Returns whether it existed. Dropping the future does
@@ -94,9 +81,7 @@ impl SupervisorHandle {
     /// [`SlotError::Unavailable`] or [`SlotError::NoReply`] when the supervisor is not running.
     pub async fn remove_child(&self, name: &str) -> Result<bool, SlotError> {
         let name = Arc::from(name);
-        self.slot
-            .call_unbounded(|reply| SupervisorMsg(Msg::Remove { name, reply }))
-            .await
+        self.slot.call_unbounded(|reply| SupervisorMsg(Msg::Remove { name, reply })).await
     }
 
     /// Restarts a child, even one that has reached its restart limit. Returns whether it exists, without waiting for
@@ -106,9 +91,7 @@ impl SupervisorHandle {
     /// [`SlotError::Unavailable`] or [`SlotError::NoReply`] when the supervisor is not running.
     pub async fn restart_child(&self, name: &str) -> Result<bool, SlotError> {
         let name = Arc::from(name);
-        self.slot
-            .call_unbounded(|reply| SupervisorMsg(Msg::Restart { name, reply }))
-            .await
+        self.slot.call_unbounded(|reply| SupervisorMsg(Msg::Restart { name, reply })).await
     }
 
     /// Returns up to `limit` children in start order, and the total number of children.
@@ -116,9 +99,7 @@ impl SupervisorHandle {
     /// # Errors
     /// [`SlotError::Unavailable`] or [`SlotError::NoReply`] when the supervisor is not running.
     pub async fn which_children(&self, limit: usize) -> Result<(Vec<ChildInfo>, usize), SlotError> {
-        self.slot
-            .call_unbounded(|reply| SupervisorMsg(Msg::Children { limit, reply }))
-            .await
+        self.slot.call_unbounded(|reply| SupervisorMsg(Msg::Children { limit, reply })).await
     }
 
     /// Returns this supervisor's subtree, with up to `limit` children of each supervisor. A nested supervisor that does
@@ -143,9 +124,7 @@ impl SupervisorHandle {
         limit: usize,
         deadline: Duration,
     ) -> Result<ActorSnapshot, SlotError> {
-        self.slot
-            .call(|reply| SupervisorMsg(Msg::Tree { limit, reply }), deadline)
-            .await
+        self.slot.call(|reply| SupervisorMsg(Msg::Tree { limit, reply }), deadline).await
     }
 
     /// Kills the actor at a path of names below this supervisor, such as `Roles/BrokerActor`, without a clean stop, to
@@ -155,9 +134,7 @@ impl SupervisorHandle {
     /// See [`SlotError`].
     pub async fn kill(&self, path: &str, deadline: Duration) -> Result<bool, SlotError> {
         let path = path.split('/').map(Arc::from).collect();
-        self.slot
-            .call(|reply| SupervisorMsg(Msg::Kill { path, reply }), deadline)
-            .await
+        self.slot.call(|reply| SupervisorMsg(Msg::Kill { path, reply }), deadline).await
     }
 
     /// Requests that the supervisor stop its children and itself. Does not wait.
@@ -193,12 +170,7 @@ impl RootSupervisor {
         task: JoinHandle<()>,
         exit: Arc<OnceLock<RootExit>>,
     ) -> Self {
-        Self {
-            handle,
-            cell: actor,
-            task,
-            exit,
-        }
+        Self { handle, cell: actor, task, exit }
     }
 
     /// The supervisor's handle.

@@ -83,11 +83,7 @@ impl Hosted {
 fn list_children(actor: &ActorCell, parent: &mut ActorSnapshot, left: &mut usize, depth: usize) {
     let mut children = actor.get_children();
     children.sort_by_key(ActorCell::get_id);
-    let listed = if depth == 0 {
-        0
-    } else {
-        children.len().min(*left)
-    };
+    let listed = if depth == 0 { 0 } else { children.len().min(*left) };
     *left -= listed;
     parent.omitted = children.len() - listed;
     for child in children.iter().take(listed) {
@@ -99,11 +95,7 @@ fn list_children(actor: &ActorCell, parent: &mut ActorSnapshot, left: &mut usize
 }
 
 fn name_of(actor: &ActorCell) -> Arc<str> {
-    shortened(
-        &actor
-            .get_name()
-            .unwrap_or_else(|| format!("actor {}", actor.get_id())),
-    )
+    shortened(&actor.get_name().unwrap_or_else(|| format!("actor {}", actor.get_id())))
 }
 
 fn shortened(text: &str) -> Arc<str> {
@@ -139,11 +131,7 @@ pub async fn spawn_hosted<A: Actor>(
     let (monitor, _) = Actor::spawn_linked(None, Monitor(counter.clone()), on_exit, host).await?;
     let guard = HostedGuard(monitor.get_cell());
     let host = Some(counter.clone());
-    let counted = Counted {
-        actor,
-        messages,
-        host,
-    };
+    let counted = Counted { actor, messages, host };
     let (actor, _) = Actor::spawn_linked(None, counted, arguments, monitor.get_cell()).await?;
     counter.hosted().actor = Some(actor.get_cell());
     Ok((actor, guard))

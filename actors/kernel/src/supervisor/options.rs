@@ -30,10 +30,7 @@ pub struct Intensity {
 
 impl Default for Intensity {
     fn default() -> Self {
-        Self {
-            max_restarts: 3,
-            window: Duration::from_secs(5),
-        }
+        Self { max_restarts: 3, window: Duration::from_secs(5) }
     }
 }
 
@@ -93,10 +90,7 @@ impl SupervisorOptions {
     /// Allows `max_restarts` within `window`.
     #[must_use]
     pub fn intensity(mut self, max_restarts: u32, window: Duration) -> Self {
-        self.intensity = Intensity {
-            max_restarts,
-            window,
-        };
+        self.intensity = Intensity { max_restarts, window };
         self
     }
 

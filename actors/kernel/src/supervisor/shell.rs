@@ -130,9 +130,7 @@ impl Shell {
     }
 
     fn insert(&mut self, spec: ChildSpec, dynamic: bool, added: Option<Added>) -> Option<Key> {
-        let key = self
-            .machine
-            .add(&spec.name, spec.restart, spec.backoff, dynamic)?;
+        let key = self.machine.add(&spec.name, spec.restart, spec.backoff, dynamic)?;
         let entry = Entry {
             start: spec.start,
             start_timeout: spec.start_timeout,
@@ -196,10 +194,7 @@ impl Shell {
     }
 
     pub(crate) async fn start_done(&mut self, key: Key, attempt: u64) {
-        let Some(entry) = self
-            .entries
-            .get_mut(&key)
-            .filter(|entry| entry.attempt == attempt)
+        let Some(entry) = self.entries.get_mut(&key).filter(|entry| entry.attempt == attempt)
         else {
             return;
         };
@@ -207,11 +202,7 @@ impl Shell {
         let Some(mut task) = entry.starting.take() else {
             return;
         };
-        match task
-            .join()
-            .await
-            .unwrap_or_else(|| Err("the start was aborted".to_owned()))
-        {
+        match task.join().await.unwrap_or_else(|| Err("the start was aborted".to_owned())) {
             Ok(child) => {
                 let id = self.install(key, child);
                 let now = self.now();
@@ -238,8 +229,7 @@ impl Shell {
         count(&self.options.counters.starts);
         let id = child.cell.get_id();
         let is_ours = |cell: &ActorCell| {
-            cell.try_get_supervisor()
-                .is_some_and(|own| own.get_id() == self.myself.get_id())
+            cell.try_get_supervisor().is_some_and(|own| own.get_id() == self.myself.get_id())
         };
         if !is_ours(&child.cell) {
             child.cell.link(self.myself.get_cell());
@@ -279,11 +269,7 @@ impl Shell {
         self.machine.start_failed(key, why, now);
         self.count_restart(key, restarts);
         let retrying = self.machine.child(key).is_some();
-        if let Some(reply) = self
-            .entries
-            .get_mut(&key)
-            .and_then(|entry| entry.added.take())
-        {
+        if let Some(reply) = self.entries.get_mut(&key).and_then(|entry| entry.added.take()) {
             let reason = why.to_owned();
             drop(reply.send(Err(AddChildError::StartFailed { reason, retrying })));
         }
@@ -291,11 +277,7 @@ impl Shell {
     }
 
     fn count_restart(&self, key: Key, before: u64) {
-        if self
-            .machine
-            .child(key)
-            .is_some_and(|record| record.restarts > before)
-        {
+        if self.machine.child(key).is_some_and(|record| record.restarts > before) {
             count(&self.options.counters.restarts);
             self.counter.count_restart();
         }
@@ -334,10 +316,7 @@ impl Shell {
 
     pub(crate) fn check_alive(&mut self, key: Key, id: ActorId) {
         if self.by_actor.get(&id) == Some(&key) {
-            self.exited(
-                id,
-                Exit::Failure("stopped without notifying its supervisor".to_owned()),
-            );
+            self.exited(id, Exit::Failure("stopped without notifying its supervisor".to_owned()));
         }
     }
 

@@ -52,19 +52,13 @@ pub struct Child {
 
 impl<M> From<(ActorRef<M>, JoinHandle<()>)> for Child {
     fn from((actor, task): (ActorRef<M>, JoinHandle<()>)) -> Self {
-        Self {
-            cell: actor.get_cell(),
-            task: Some(task),
-        }
+        Self { cell: actor.get_cell(), task: Some(task) }
     }
 }
 
 impl<M> From<ActorRef<M>> for Child {
     fn from(actor: ActorRef<M>) -> Self {
-        Self {
-            cell: actor.get_cell(),
-            task: None,
-        }
+        Self { cell: actor.get_cell(), task: None }
     }
 }
 
@@ -86,9 +80,9 @@ impl StartFn {
     /// Returns the future of the next start; `None` if a single-use function was already called.
     pub(crate) fn next(&mut self, parent: ActorCell) -> Option<Started> {
         match self {
-            Self::Once(start) => start
-                .take()
-                .map(|start| -> Started { Box::pin(async { start(parent).await }) }),
+            Self::Once(start) => {
+                start.take().map(|start| -> Started { Box::pin(async { start(parent).await }) })
+            }
             Self::Many(start) => {
                 let start = Arc::clone(start);
                 Some(Box::pin(async move { start(parent).await }))
@@ -160,14 +154,7 @@ impl ChildSpec {
 
     fn build(name: Arc<str>, restart: Restart, start: StartFn) -> Self {
         let shutdown = Shutdown::After(Duration::from_secs(5));
-        Self {
-            name,
-            restart,
-            shutdown,
-            start_timeout: None,
-            backoff: None,
-            start,
-        }
+        Self { name, restart, shutdown, start_timeout: None, backoff: None, start }
     }
 
     /// Sets how the child is stopped.

@@ -219,8 +219,7 @@ impl Machine {
             child.status = Status::Pausing;
             child.delay_token += 1;
             let delay = backoff.starting_at(child.restarts_in_row);
-            self.effects
-                .push(Effect::Delay(key, child.delay_token, delay));
+            self.effects.push(Effect::Delay(key, child.delay_token, delay));
         } else {
             child.status = Status::Down;
             if self.too_many_restarts(now) {
@@ -237,16 +236,9 @@ impl Machine {
     }
 
     fn too_many_restarts(&mut self, now: Duration) -> bool {
-        let Intensity {
-            max_restarts,
-            window,
-        } = self.intensity;
+        let Intensity { max_restarts, window } = self.intensity;
         self.restarts.push_back(now);
-        while self
-            .restarts
-            .front()
-            .is_some_and(|at| now.saturating_sub(*at) > window)
-        {
+        while self.restarts.front().is_some_and(|at| now.saturating_sub(*at) > window) {
             self.restarts.pop_front();
         }
         self.restarts.len() > max_restarts as usize
@@ -257,14 +249,8 @@ impl Machine {
             return;
         }
         self.escalated = true;
-        let name = self
-            .children
-            .get(&key)
-            .map_or("a child", |child| &child.name);
-        let Intensity {
-            max_restarts,
-            window,
-        } = self.intensity;
+        let name = self.children.get(&key).map_or("a child", |child| &child.name);
+        let Intensity { max_restarts, window } = self.intensity;
         self.effects.push(Effect::Escalate(format!(
             "more than {max_restarts} restarts in {window:?}; the last was of '{name}': {why}"
         )));

@@ -54,10 +54,7 @@ impl Actor for Puppet {
 
     async fn pre_start(&self, _: ActorRef<Do>, (): ()) -> Result<PuppetState, ActorProcessingErr> {
         self.log.lock().unwrap().push(format!("+{}", self.name));
-        Ok(PuppetState {
-            name: self.name,
-            log: self.log.clone(),
-        })
+        Ok(PuppetState { name: self.name, log: self.log.clone() })
     }
 
     async fn handle(
@@ -103,12 +100,7 @@ impl Stage {
         let clock = SimClock::default();
         let time = clock.run_by_itself();
         let clock = Arc::new(clock);
-        Self {
-            clock,
-            log: Log::default(),
-            slots: Mutex::default(),
-            _time: time,
-        }
+        Self { clock, log: Log::default(), slots: Mutex::default(), _time: time }
     }
 
     fn options(&self) -> SupervisorOptions {
@@ -117,12 +109,7 @@ impl Stage {
 
     fn slot(&self, name: &'static str) -> Slot<Do> {
         let new = || Slot::new(self.clock.clone());
-        self.slots
-            .lock()
-            .unwrap()
-            .entry(name)
-            .or_insert_with(new)
-            .clone()
+        self.slots.lock().unwrap().entry(name).or_insert_with(new).clone()
     }
 
     fn puppet(&self, name: &'static str, restart: Restart) -> ChildSpec {
@@ -133,15 +120,7 @@ impl Stage {
         let (log, starts) = (self.log.clone(), AtomicU32::new(0));
         ChildSpec::actor(name, restart, &self.slot(name), move || {
             let incarnation = starts.fetch_add(1, Ordering::Relaxed);
-            (
-                Puppet {
-                    name,
-                    log: log.clone(),
-                    incarnation,
-                    slow_stop,
-                },
-                (),
-            )
+            (Puppet { name, log: log.clone(), incarnation, slow_stop }, ())
         })
     }
 
@@ -167,10 +146,7 @@ impl Stage {
 
 async fn child(root: &RootSupervisor, name: &str) -> ChildInfo {
     let (children, _) = root.handle().which_children(100).await.unwrap();
-    children
-        .into_iter()
-        .find(|child| &*child.name == name)
-        .unwrap()
+    children.into_iter().find(|child| &*child.name == name).unwrap()
 }
 
 /// Waits until a child is in this state.

@@ -19,10 +19,7 @@ async fn a_change_is_seen_once_and_the_last_one_also_after_the_sender_is_gone() 
     assert_eq!(receiver.changed().await, Err(RecvError));
     assert_eq!(*receiver.borrow(), 4);
     assert!(receiver.wait_for(|value| *value == 5).await.is_err());
-    assert_eq!(
-        receiver.wait_for(|value| *value == 4).await.as_deref(),
-        Ok(&4)
-    );
+    assert_eq!(receiver.wait_for(|value| *value == 4).await.as_deref(), Ok(&4));
 }
 
 #[tokio::test]

@@ -80,10 +80,9 @@ pub struct ManagerConfig {
 fn named_cluster(disk: &SharedDisk, dirs: &[PathBuf]) -> Result<Option<String>> {
     for dir in dirs {
         match MetaProperties::read(disk, dir) {
-            Ok(Some(MetaProperties {
-                cluster_id: Some(cluster_id),
-                ..
-            })) => return Ok(Some(cluster_id)),
+            Ok(Some(MetaProperties { cluster_id: Some(cluster_id), .. })) => {
+                return Ok(Some(cluster_id));
+            }
             // `open_dir` takes it offline.
             Ok(_) | Err(LogError::Io { .. }) => {}
             Err(error) => return Err(error),
@@ -204,11 +203,7 @@ impl LogManager {
 
     fn check_any_online(&self) -> Result<()> {
         let any = self.dirs.iter().any(|dir| !dir.state.is_offline());
-        if any {
-            Ok(())
-        } else {
-            Err(LogError::NoDirectory)
-        }
+        if any { Ok(()) } else { Err(LogError::NoDirectory) }
     }
 
     /// The cluster that the directories belong to; `None` until they belong to one.
@@ -220,11 +215,7 @@ impl LogManager {
     pub fn previous_broker_epoch(&self) -> i64 {
         let mut epochs = self.dirs.iter().map(|dir| dir.previous_epoch);
         let first = epochs.next().unwrap_or(-1);
-        if epochs.all(|epoch| epoch == first) {
-            first
-        } else {
-            -1
-        }
+        if epochs.all(|epoch| epoch == first) { first } else { -1 }
     }
 
     /// Durably writes the cluster id to the directories that have none. One with an I/O error goes offline. Blocks.
@@ -256,11 +247,7 @@ impl LogManager {
 
     fn place(&self, path: PathBuf) -> Place {
         let (disk, cache) = (self.disk.clone(), self.cache.clone());
-        Place {
-            disk,
-            cache,
-            folder: Folder::new(path),
-        }
+        Place { disk, cache, folder: Folder::new(path) }
     }
 
     fn assemble(
@@ -322,8 +309,7 @@ impl LogManager {
 
     /// Returns whether [`LogManager::fill_reserves`] has something to do. Does no I/O.
     pub fn lacks_reserve(&self) -> bool {
-        self.directories()
-            .any(|dir| !dir.is_offline() && !dir.reserve.is_complete())
+        self.directories().any(|dir| !dir.is_offline() && !dir.reserve.is_complete())
     }
 
     /// Sets aside the space that checkpoints, retention and recovery use on a full disk. Blocks.

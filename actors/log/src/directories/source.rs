@@ -121,12 +121,10 @@ impl LogSource {
             return Ok(SourceLock { _lock: None });
         }
         match disk.lock(&path) {
-            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => Err(LogError::Locked {
-                dir: self.root().to_owned(),
-            }),
-            other => Ok(SourceLock {
-                _lock: Some(other.at("locking", &path)?),
-            }),
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                Err(LogError::Locked { dir: self.root().to_owned() })
+            }
+            other => Ok(SourceLock { _lock: Some(other.at("locking", &path)?) }),
         }
     }
 
@@ -137,11 +135,7 @@ impl LogSource {
     /// the recovery point. Also for batches older than format 2. `JournalNotReplayed`; `Io`.
     pub fn check(&self, disk: &SharedDisk, progress: &mut dyn FnMut(u64)) -> Result<SourceReport> {
         // A stray was synced when it was set aside.
-        let name = self
-            .folder
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy();
+        let name = self.folder.file_name().unwrap_or_default().to_string_lossy();
         if parse_dir_name(&name).is_some() && has_journal(disk, self.root()) {
             let dir = self.root().to_owned();
             return Err(LogError::JournalNotReplayed { dir });
@@ -151,14 +145,9 @@ impl LogSource {
         let mut end = segments.first().map_or(0, |(base, _)| *base);
         report.log_start = self.log_start.unwrap_or(end).max(end);
         for (at, (base, path)) in segments.iter().enumerate() {
-            let corrupt = |detail: String| LogError::Corrupt {
-                path: path.clone(),
-                detail,
-            };
+            let corrupt = |detail: String| LogError::Corrupt { path: path.clone(), detail };
             if *base < end {
-                return Err(corrupt(format!(
-                    "the previous segment ends at offset {end}"
-                )));
+                return Err(corrupt(format!("the previous segment ends at offset {end}")));
             }
             let file = disk.open(path, OpenMode::Read).at("opening", path)?;
             let len = file.len().at("reading the size of", path)?;
@@ -205,12 +194,8 @@ impl LogSource {
         let Some(text) = checkpoint::read_text(disk, &path)?.filter(|text| !text.is_empty()) else {
             return Ok(None);
         };
-        let epochs = crate::format::epoch_cache::EpochCache::parse(&text).map_err(|bad| {
-            LogError::Corrupt {
-                path,
-                detail: bad.to_string(),
-            }
-        })?;
+        let epochs = crate::format::epoch_cache::EpochCache::parse(&text)
+            .map_err(|bad| LogError::Corrupt { path, detail: bad.to_string() })?;
         Ok(epochs.latest().map(|entry| entry.epoch))
     }
 }
@@ -232,8 +217,6 @@ fn segments(disk: &SharedDisk, folder: &Path) -> Result<Vec<(Offset, PathBuf)>> 
 /// Whether a file is imported. Indexes are rebuilt from the batches.
 pub(crate) fn is_taken_over(name: &str) -> bool {
     let plain = name.strip_suffix(SWAP).unwrap_or(name);
-    [LOG, SNAPSHOT, TXN_INDEX]
-        .iter()
-        .any(|suffix| parse_offset(plain, suffix).is_some())
+    [LOG, SNAPSHOT, TXN_INDEX].iter().any(|suffix| parse_offset(plain, suffix).is_some())
         || name == checkpoint::LEADER_EPOCHS
 }

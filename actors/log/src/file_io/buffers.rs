@@ -13,10 +13,7 @@ const LARGEST_BYTES: usize = 1 << 20;
 /// Kept for reads to come, in all.
 const IDLE_BYTES: usize = 8 << 20;
 
-static IDLE: Mutex<Idle> = Mutex::new(Idle {
-    buffers: Vec::new(),
-    bytes: 0,
-});
+static IDLE: Mutex<Idle> = Mutex::new(Idle { buffers: Vec::new(), bytes: 0 });
 
 #[derive(Debug)]
 struct Idle {
@@ -36,10 +33,7 @@ impl Buffer {
     /// Of this length.
     pub fn of(len: usize) -> Self {
         if !(SMALLEST_BYTES..=LARGEST_BYTES).contains(&len) {
-            return Self {
-                bytes: vec![0; len],
-                len,
-            };
+            return Self { bytes: vec![0; len], len };
         }
         let size = len.next_power_of_two();
         let bytes = lock(&IDLE).take(size).unwrap_or_else(|| vec![0; size]);
@@ -99,10 +93,7 @@ impl Drop for Buffer {
 
 impl Idle {
     fn take(&mut self, size: usize) -> Option<Vec<u8>> {
-        let at = self
-            .buffers
-            .iter()
-            .rposition(|buffer| buffer.len() == size)?;
+        let at = self.buffers.iter().rposition(|buffer| buffer.len() == size)?;
         let buffer = self.buffers.remove(at);
         self.bytes -= buffer.len();
         Some(buffer)
@@ -124,13 +115,7 @@ mod tests {
 
     #[test]
     fn a_buffer_used_again_shows_only_what_was_read_into_it() {
-        for len in [
-            1,
-            SMALLEST_BYTES,
-            SMALLEST_BYTES + 1,
-            LARGEST_BYTES,
-            LARGEST_BYTES + 1,
-        ] {
+        for len in [1, SMALLEST_BYTES, SMALLEST_BYTES + 1, LARGEST_BYTES, LARGEST_BYTES + 1] {
             let mut first = Buffer::of(len);
             assert_eq!(first.as_ref().len(), len);
             first.as_mut().fill(1);
@@ -158,10 +143,7 @@ mod tests {
 
     #[test]
     fn idle_buffers_have_a_bound_and_serve_their_own_size_only() {
-        let mut idle = Idle {
-            buffers: Vec::new(),
-            bytes: 0,
-        };
+        let mut idle = Idle { buffers: Vec::new(), bytes: 0 };
         idle.put(vec![0; SMALLEST_BYTES]);
         for _ in 0..100 {
             idle.put(vec![0; LARGEST_BYTES]);

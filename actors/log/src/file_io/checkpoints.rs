@@ -19,13 +19,7 @@ use crate::format::checkpoint::{
 };
 use crate::format::summary::{SUMMARIES, Summaries, Summary};
 
-const ALL: [&str; 5] = [
-    RECOVERY_POINT,
-    LOG_START,
-    HIGH_WATERMARK,
-    CLEANED_TO,
-    LOST_RECORDS,
-];
+const ALL: [&str; 5] = [RECOVERY_POINT, LOG_START, HIGH_WATERMARK, CLEANED_TO, LOST_RECORDS];
 
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
@@ -97,10 +91,7 @@ impl Checkpoints {
         let kept = old.iter().filter(|(partition, _)| keep(partition));
         new.extend(kept.map(|(partition, summary)| (partition.clone(), summary.clone())));
         if *old != new {
-            let lines = || {
-                new.iter()
-                    .map(|(partition, summary)| summary.render(partition))
-            };
+            let lines = || new.iter().map(|(partition, summary)| summary.render(partition));
             let write = || checkpoint::write_lines(&self.disk, &self.dir.join(SUMMARIES), lines());
             self.reserve.retry(LogError::is_out_of_room, write)?;
             *old = new;
@@ -210,9 +201,7 @@ impl Checkpoints {
             if self.get(name, partition).is_some() {
                 self.update(name, |table| {
                     let there = table.iter().filter(|(known, _)| is_there(known));
-                    there
-                        .map(|(known, offset)| (known.clone(), *offset))
-                        .collect()
+                    there.map(|(known, offset)| (known.clone(), *offset)).collect()
                 })?;
             }
         }

@@ -162,10 +162,8 @@ impl DirState {
     /// are left. Blocks.
     pub fn write_oldest_tails(&self) -> bool {
         if !self.is_offline()
-            && let Err(error) = self
-                .tails
-                .release(MAX_TAILS / 4)
-                .at("writing a segment in", &self.path)
+            && let Err(error) =
+                self.tails.release(MAX_TAILS / 4).at("writing a segment in", &self.path)
         {
             self.judge(&error);
         }
@@ -197,11 +195,7 @@ impl DirState {
 
     /// Returns why the directory is offline, or `None` if it is online.
     pub fn offline_reason(&self) -> Option<String> {
-        if self.offline.load(Ordering::Acquire) {
-            lock(&self.reason).clone()
-        } else {
-            None
-        }
+        if self.offline.load(Ordering::Acquire) { lock(&self.reason).clone() } else { None }
     }
 
     /// Whether it failed. It stays offline until the process restarts.
@@ -226,10 +220,7 @@ impl DirState {
     pub(crate) fn check(&self) -> Result<()> {
         match self.offline_reason() {
             None => Ok(()),
-            Some(reason) => Err(LogError::Offline {
-                dir: self.path.clone(),
-                reason,
-            }),
+            Some(reason) => Err(LogError::Offline { dir: self.path.clone(), reason }),
         }
     }
 

@@ -22,10 +22,7 @@ pub(crate) struct Room {
 impl Room {
     /// Returns the limit for committed offsets and transaction state.
     pub(crate) fn for_internal_topics() -> Self {
-        Self {
-            is_internal: true,
-            ..Self::default()
-        }
+        Self { is_internal: true, ..Self::default() }
     }
 
     /// Takes `bytes` for records; `space` asks for the bytes free and in all.
@@ -50,11 +47,7 @@ impl Room {
         // Others may ask at the same time, so nobody counts on all of it.
         let known = KNOWN_BYTES.min(left / 4);
         // Records use up the space that internal topics have counted on, so these check again before the headroom ends.
-        let known = if self.is_internal {
-            known.min(kept / 4)
-        } else {
-            known
-        };
+        let known = if self.is_internal { known.min(kept / 4) } else { known };
         self.known_bytes.store(known, Ordering::Relaxed);
         Ok(())
     }

@@ -29,9 +29,7 @@ pub(crate) struct Folder {
 
 impl Folder {
     pub(crate) fn new(path: PathBuf) -> Arc<Self> {
-        Arc::new(Self {
-            path: RwLock::new(path),
-        })
+        Arc::new(Self { path: RwLock::new(path) })
     }
 
     pub(crate) fn path(&self) -> PathBuf {
@@ -169,10 +167,7 @@ impl FileSlot {
         let Some(tail) = self.tail.get().cloned() else {
             return Ok(false);
         };
-        let file = TailedFile {
-            file: self.open_file(OpenMode::ReadWrite)?,
-            tail,
-        };
+        let file = TailedFile { file: self.open_file(OpenMode::ReadWrite)?, tail };
         let deferred = file.defer(slices, position, tails, || self.cache.tails.try_acquire(1));
         deferred.or_else(|error| Err(error).at("writing", &self.path()))
     }
@@ -315,8 +310,7 @@ pub(crate) fn rewrite(disk: &SharedDisk, path: &Path) -> Result<Option<Arc<dyn D
 /// Replaces a file's content in place, which needs no free space unless the file grows.
 pub(crate) fn overwrite(file: &dyn DiskFile, path: &Path, bytes: &[u8]) -> Result<()> {
     if !bytes.is_empty() {
-        file.write_all_at(&[IoSlice::new(bytes)], 0)
-            .at("writing", path)?;
+        file.write_all_at(&[IoSlice::new(bytes)], 0).at("writing", path)?;
     }
     let len = bytes.len() as u64;
     if file.len().at("reading the size of", path)? > len {
@@ -369,9 +363,8 @@ mod tests {
         let disk: SharedDisk = Arc::new(RealDisk);
         let cache = FileCache::new(8);
         let folder = Folder::new(dir.path().to_owned());
-        let slots: Vec<_> = (0..40)
-            .map(|i| FileSlot::new(&folder, format!("f{i}"), &disk, &cache))
-            .collect();
+        let slots: Vec<_> =
+            (0..40).map(|i| FileSlot::new(&folder, format!("f{i}"), &disk, &cache)).collect();
         for slot in &slots {
             slot.create().unwrap();
         }

@@ -59,10 +59,7 @@ impl<E: Entry> IndexFile<E> {
 
     /// An index that has no file before its first entry.
     pub(crate) fn optional(slot: Arc<FileSlot>) -> Self {
-        Self {
-            is_optional: true,
-            ..Self::new(slot)
-        }
+        Self { is_optional: true, ..Self::new(slot) }
     }
 
     /// Whether there is no file, and none is needed.
@@ -82,12 +79,7 @@ impl<E: Entry> IndexFile<E> {
             let file = self.slot.create()?;
             dirty = empty(&*file, &self.slot.path())?;
         }
-        *state = State {
-            stored: Some(0),
-            pending: Vec::new(),
-            rebuilding: false,
-            dirty,
-        };
+        *state = State { stored: Some(0), pending: Vec::new(), rebuilding: false, dirty };
         Ok(())
     }
 
@@ -103,11 +95,7 @@ impl<E: Entry> IndexFile<E> {
         if let Some(last) = read(&self.state).pending.last() {
             return Ok(Some(*last));
         }
-        if stored == 0 {
-            Ok(None)
-        } else {
-            self.read_one(&*self.slot.get()?, stored - 1).map(Some)
-        }
+        if stored == 0 { Ok(None) } else { self.read_one(&*self.slot.get()?, stored - 1).map(Some) }
     }
 
     /// Adds an entry; the caller keeps the order.
@@ -178,11 +166,7 @@ impl<E: Entry> IndexFile<E> {
     /// The last entry for which `holds` is true; it must be true for a prefix of the entries.
     pub(crate) fn last_where(&self, holds: impl Fn(&E) -> bool) -> Result<Option<E>> {
         let count = self.count_where(&holds)?;
-        if count == 0 {
-            Ok(None)
-        } else {
-            self.get(count - 1)
-        }
+        if count == 0 { Ok(None) } else { self.get(count - 1) }
     }
 
     /// Drops all entries behind the prefix for which `keep` is true.
@@ -245,14 +229,9 @@ impl<E: Entry> IndexFile<E> {
         }
         let (file, path) = (self.slot.get()?, self.slot.path());
         let len = file.len().at("reading the size of", &path)?;
-        let corrupt = |detail: String| LogError::Corrupt {
-            path: path.clone(),
-            detail,
-        };
+        let corrupt = |detail: String| LogError::Corrupt { path: path.clone(), detail };
         if len % E::SIZE as u64 != 0 {
-            return Err(corrupt(format!(
-                "{len} bytes are not a whole number of entries"
-            )));
+            return Err(corrupt(format!("{len} bytes are not a whole number of entries")));
         }
         match self.last()? {
             Some(last) if !makes_sense(&last) => {
@@ -294,11 +273,7 @@ impl<E: Entry> IndexFile<E> {
         let (mut low, mut high) = (0, stored);
         while high - low > BLOCK {
             let middle = low + (high - low) / 2;
-            if holds(&self.read_one(&*file, middle)?) {
-                low = middle + 1
-            } else {
-                high = middle
-            }
+            if holds(&self.read_one(&*file, middle)?) { low = middle + 1 } else { high = middle }
         }
         let entries = self.read_block(&*file, low, high)?;
         Ok(low + entries.partition_point(holds) as u64)
@@ -332,22 +307,15 @@ impl<E: Entry> IndexFile<E> {
     fn read_one(&self, file: &dyn DiskFile, index: u64) -> Result<E> {
         let mut bytes = [0; 40];
         let bytes = bytes.get_mut(..E::SIZE).unwrap_or_default();
-        let read = file
-            .read_at(bytes, index * E::SIZE as u64)
-            .at("reading", &self.slot.path())?;
-        if read < E::SIZE {
-            Err(self.short())
-        } else {
-            Ok(E::decode(bytes))
-        }
+        let read = file.read_at(bytes, index * E::SIZE as u64).at("reading", &self.slot.path())?;
+        if read < E::SIZE { Err(self.short()) } else { Ok(E::decode(bytes)) }
     }
 
     fn read_block(&self, file: &dyn DiskFile, from: u64, to: u64) -> Result<Vec<E>> {
         let wanted = usize::try_from(to - from).unwrap_or(0) * E::SIZE;
         let mut bytes = vec![0; wanted];
-        let read = file
-            .read_at(&mut bytes, from * E::SIZE as u64)
-            .at("reading", &self.slot.path())?;
+        let read =
+            file.read_at(&mut bytes, from * E::SIZE as u64).at("reading", &self.slot.path())?;
         if read < wanted {
             return Err(self.short());
         }

@@ -202,8 +202,7 @@ impl Journal {
     pub(crate) fn logs(&self) -> Vec<(TopicPartition, Offset)> {
         let queue = lock(&self.queue);
         let ends = queue.logs.iter();
-        ends.map(|(partition, last)| (partition.clone(), last.end_offset))
-            .collect()
+        ends.map(|(partition, last)| (partition.clone(), last.end_offset)).collect()
     }
 
     /// Durably invalidates all entries that were submitted for `partition`, including those that are still queued.

@@ -48,20 +48,12 @@ pub(crate) fn copy_tail(disk: &SharedDisk, path: &Path, position: u64, now_ms: i
         }
         target.sync_data()
     };
-    copy()
-        .at("writing", &kept)
-        .or_else(|error| remove_if_there(disk, &kept).and(Err(error)))
+    copy().at("writing", &kept).or_else(|error| remove_if_there(disk, &kept).and(Err(error)))
 }
 
 /// Removes the files of `folder` that were kept before `before_ms`. Returns whether any are left.
 pub(crate) fn expire(disk: &SharedDisk, folder: &Path, before_ms: i64) -> Result<bool> {
-    let kept_ms = |name: &str| {
-        name.strip_suffix(DAMAGED)?
-            .rsplit_once('.')?
-            .1
-            .parse::<i64>()
-            .ok()
-    };
+    let kept_ms = |name: &str| name.strip_suffix(DAMAGED)?.rsplit_once('.')?.1.parse::<i64>().ok();
     let mut has_more = false;
     for entry in disk.read_dir(folder).at("listing", folder)? {
         match kept_ms(&entry.name) {

@@ -34,8 +34,7 @@ struct Buffer {
 impl Buffer {
     fn flush(&mut self) -> io::Result<()> {
         if !self.bytes.is_empty() {
-            self.file
-                .write_all_at(&[IoSlice::new(&self.bytes)], self.position)?;
+            self.file.write_all_at(&[IoSlice::new(&self.bytes)], self.position)?;
             self.bytes.clear();
         }
         Ok(())
@@ -57,9 +56,7 @@ impl Buffer {
 impl Tail {
     /// Writes the tail to its file.
     pub(crate) fn flush(&self) -> io::Result<()> {
-        write(&self.0)
-            .as_mut()
-            .map_or(Ok(()), |buffer| buffer.flush())
+        write(&self.0).as_mut().map_or(Ok(()), |buffer| buffer.flush())
     }
 
     /// Returns a position up to which the file has all that was appended. Does not wait for a write in progress.
@@ -152,17 +149,9 @@ impl TailedFile {
         if len == 0 {
             buffer.position = position;
         }
-        assert_eq!(
-            buffer.position + len as u64,
-            position,
-            "an append must continue the tail"
-        );
-        buffer
-            .bytes
-            .reserve_exact((len + more).next_power_of_two() - len);
-        slices
-            .iter()
-            .for_each(|slice| buffer.bytes.extend_from_slice(slice));
+        assert_eq!(buffer.position + len as u64, position, "an append must continue the tail");
+        buffer.bytes.reserve_exact((len + more).next_power_of_two() - len);
+        slices.iter().for_each(|slice| buffer.bytes.extend_from_slice(slice));
         Ok(true)
     }
 
@@ -173,9 +162,7 @@ impl TailedFile {
 
 impl DiskFile for TailedFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        let copied = read(&self.tail.0)
-            .as_ref()
-            .and_then(|tail| tail.copy_to(buf, offset));
+        let copied = read(&self.tail.0).as_ref().and_then(|tail| tail.copy_to(buf, offset));
         let (before, copied) = copied.unwrap_or((buf.len(), 0));
         let read = self.file.read_at(&mut buf[..before], offset)?;
         Ok(if read == before { read + copied } else { read })

@@ -21,7 +21,6 @@ pub(crate) fn write_topic_id(
     let text = topic_id_text(topic_id);
     let file = disk.open(&path, OpenMode::Create).at("creating", &path)?;
     empty(&*file, &path)?;
-    file.write_all_at(&[IoSlice::new(text.as_bytes())], 0)
-        .at("writing", &path)?;
+    file.write_all_at(&[IoSlice::new(text.as_bytes())], 0).at("writing", &path)?;
     Ok(file)
 }

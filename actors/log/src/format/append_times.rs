@@ -50,20 +50,14 @@ impl AppendTimes {
         }
         self.marks.push(mark);
         while self.marks.len() > MAX_MARKS
-            || self
-                .marks
-                .get(1)
-                .is_some_and(|second| age_ms(second) >= expiration_ms)
+            || self.marks.get(1).is_some_and(|second| age_ms(second) >= expiration_ms)
         {
             self.marks.remove(0);
         }
     }
 
     pub(crate) fn render(&self, partition: &TopicPartition) -> String {
-        let mut line = format!(
-            "{} {} {}",
-            partition.topic, partition.partition, self.topic_id
-        );
+        let mut line = format!("{} {} {}", partition.topic, partition.partition, self.topic_id);
         let render = |mark: &Mark| format!(" {}:{}:{}", mark.end, mark.epoch, mark.time_ms);
         line.extend(self.marks.iter().map(render));
         line
@@ -101,24 +95,14 @@ mod tests {
 
     #[test]
     fn a_growing_log_has_few_marks_that_are_never_early_and_at_most_an_eighth_late() {
-        let mut times = AppendTimes {
-            topic_id: Uuid::ZERO,
-            marks: Vec::new(),
-        };
+        let mut times = AppendTimes { topic_id: Uuid::ZERO, marks: Vec::new() };
         for now in 1..5_000 {
-            let mark = Mark {
-                end: now + 1,
-                epoch: 0,
-                time_ms: now,
-            };
+            let mark = Mark { end: now + 1, epoch: 0, time_ms: now };
             times.add(mark, 800);
             assert!(times.marks.len() <= 12, "{times:?}");
             for appended in (now - 800).max(1)..=now {
                 let time = times.time_of(appended).unwrap();
-                assert!(
-                    (appended..=appended + 100).contains(&time),
-                    "{appended} {times:?}"
-                );
+                assert!((appended..=appended + 100).contains(&time), "{appended} {times:?}");
             }
         }
         assert!(times.time_of(0) <= Some(4_999 - 800));

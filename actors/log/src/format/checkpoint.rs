@@ -56,16 +56,9 @@ pub(crate) fn entries(text: &str) -> Result<Vec<&str>, Malformed> {
     if lines.next().map(str::trim) != Some("0") {
         return Err(Malformed);
     }
-    let count: usize = lines
-        .next()
-        .and_then(|n| n.trim().parse().ok())
-        .ok_or(Malformed)?;
+    let count: usize = lines.next().and_then(|n| n.trim().parse().ok()).ok_or(Malformed)?;
     let entries: Vec<&str> = lines.filter(|line| !line.trim().is_empty()).collect();
-    if entries.len() == count {
-        Ok(entries)
-    } else {
-        Err(Malformed)
-    }
+    if entries.len() == count { Ok(entries) } else { Err(Malformed) }
 }
 
 /// Returns the header and the lines.
@@ -85,17 +78,12 @@ pub(crate) fn read_text(disk: &SharedDisk, path: &Path) -> Result<Option<String>
         opened => opened.at("opening", path)?,
     };
     let len = file.len().at("reading the size of", path)?;
-    let corrupt = |detail: &str| LogError::Corrupt {
-        path: path.into(),
-        detail: detail.into(),
-    };
+    let corrupt = |detail: &str| LogError::Corrupt { path: path.into(), detail: detail.into() };
     if len > MAX_CHECKPOINT_BYTES {
         return Err(corrupt("the file is too large"));
     }
     let bytes = file.read().at("reading", path)?;
-    String::from_utf8(bytes)
-        .map(Some)
-        .map_err(|_| corrupt("not UTF-8"))
+    String::from_utf8(bytes).map(Some).map_err(|_| corrupt("not UTF-8"))
 }
 
 /// Reads offsets by partition. A missing file, or an empty one as Kafka creates it, has no entries.
@@ -115,10 +103,8 @@ pub(crate) fn read_lines<T, C: FromIterator<T> + Default>(
     let Some(text) = read_text(disk, path)?.filter(|text| !text.is_empty()) else {
         return Ok(C::default());
     };
-    parse_lines(&text, parse).map_err(|bad| LogError::Corrupt {
-        path: path.to_owned(),
-        detail: bad.to_string(),
-    })
+    parse_lines(&text, parse)
+        .map_err(|bad| LogError::Corrupt { path: path.to_owned(), detail: bad.to_string() })
 }
 
 fn parse_lines<T, C: FromIterator<T>>(
@@ -127,16 +113,12 @@ fn parse_lines<T, C: FromIterator<T>>(
 ) -> Result<C, Malformed> {
     let mut lines = entries(text)?;
     // Either sign suffices, so that one flipped bit cannot turn the checksum into an entry.
-    let has_checksum = lines
-        .first()
-        .is_some_and(|first| first.starts_with('#') || first.contains(" -1 "));
+    let has_checksum =
+        lines.first().is_some_and(|first| first.starts_with('#') || first.contains(" -1 "));
     if has_checksum && lines.remove(0) != checksum_line(&lines.join("\n")) {
         return Err(Malformed);
     }
-    lines
-        .into_iter()
-        .map(|line| parse(line).ok_or(Malformed))
-        .collect()
+    lines.into_iter().map(|line| parse(line).ok_or(Malformed)).collect()
 }
 
 fn checksum_line(lines: &str) -> String {
@@ -153,9 +135,8 @@ fn parse_offset(line: &str) -> Option<(TopicPartition, Offset)> {
 
 /// Replaces a checkpoint atomically.
 pub(crate) fn write_offsets(disk: &SharedDisk, path: &Path, offsets: &Table) -> Result<()> {
-    let lines = offsets
-        .iter()
-        .map(|(key, offset)| format!("{} {} {offset}", key.topic, key.partition));
+    let lines =
+        offsets.iter().map(|(key, offset)| format!("{} {} {offset}", key.topic, key.partition));
     write_lines(disk, path, lines)
 }
 
@@ -167,8 +148,7 @@ pub(crate) fn write_lines(
 ) -> Result<()> {
     let mut lines: Vec<String> = lines.collect();
     lines.insert(0, checksum_line(&lines.join("\n")));
-    disk.write_atomic(path, render(lines.into_iter()).as_bytes())
-        .at("writing", path)
+    disk.write_atomic(path, render(lines.into_iter()).as_bytes()).at("writing", path)
 }
 
 /// Reads the topic id of a partition directory; `None` if the file is missing.
@@ -177,12 +157,10 @@ pub(crate) fn read_topic_id(disk: &SharedDisk, folder: &Path) -> Result<Option<U
     let Some(text) = read_text(disk, &path)? else {
         return Ok(None);
     };
-    parse_topic_id(&text)
-        .map(Some)
-        .ok_or_else(|| LogError::Corrupt {
-            path,
-            detail: "not a version 0 partition.metadata file".to_owned(),
-        })
+    parse_topic_id(&text).map(Some).ok_or_else(|| LogError::Corrupt {
+        path,
+        detail: "not a version 0 partition.metadata file".to_owned(),
+    })
 }
 
 fn parse_topic_id(text: &str) -> Option<Uuid> {
@@ -193,10 +171,7 @@ fn parse_topic_id(text: &str) -> Option<Uuid> {
     if value("version")? != "0" {
         return None;
     }
-    value("topic_id")?
-        .parse()
-        .ok()
-        .filter(|id: &Uuid| !id.is_zero())
+    value("topic_id")?.parse().ok().filter(|id: &Uuid| !id.is_zero())
 }
 
 /// The content of `partition.metadata` for a topic id.
@@ -240,20 +215,10 @@ mod tests {
 
     #[test]
     fn damaged_texts_are_refused() {
-        for bad in [
-            "x",
-            "0\n1\n",
-            "0\n1\na 0\n",
-            "0\n1\na 0 -1\n",
-            "0\n1\na 0 1 2\n",
-            "1\n0\n",
-        ] {
+        for bad in ["x", "0\n1\n", "0\n1\na 0\n", "0\n1\na 0 -1\n", "0\n1\na 0 1 2\n", "1\n0\n"] {
             assert_eq!(parse_offsets(bad), Err(Malformed), "{bad:?}");
         }
-        assert_eq!(
-            parse_topic_id("version: 1\ntopic_id: p1r7PTP2R3uSNnJnWw7BBQ"),
-            None
-        );
+        assert_eq!(parse_topic_id("version: 1\ntopic_id: p1r7PTP2R3uSNnJnWw7BBQ"), None);
         assert_eq!(parse_topic_id("version: 0\ntopic_id: x"), None);
     }
 }

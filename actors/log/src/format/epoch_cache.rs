@@ -38,10 +38,7 @@ impl EpochCache {
     }
 
     pub(crate) fn render(&self) -> String {
-        let lines = self
-            .entries
-            .iter()
-            .map(|e| format!("{} {}", e.epoch, e.start_offset));
+        let lines = self.entries.iter().map(|e| format!("{} {}", e.epoch, e.start_offset));
         checkpoint::render(lines)
     }
 
@@ -72,10 +69,7 @@ impl EpochCache {
         {
             self.entries.pop();
         }
-        self.entries.push(EpochEntry {
-            epoch,
-            start_offset,
-        });
+        self.entries.push(EpochEntry { epoch, start_offset });
         true
     }
 
@@ -100,10 +94,7 @@ impl EpochCache {
     /// The epoch of the record at `offset`.
     pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
         let count = self.entries.partition_point(|e| e.start_offset <= offset);
-        count
-            .checked_sub(1)
-            .and_then(|at| self.entries.get(at))
-            .map(|e| e.epoch)
+        count.checked_sub(1).and_then(|at| self.entries.get(at)).map(|e| e.epoch)
     }
 
     /// The largest epoch not above `epoch`, and where it ends: the start of the next one, or the log
@@ -181,10 +172,7 @@ mod tests {
     #[test]
     fn a_contradicted_epoch_is_dropped() {
         assert_eq!(cache(&[(1, 0), (2, 10), (3, 10)]).entries().len(), 2);
-        assert_eq!(
-            cache(&[(1, 0), (5, 10), (3, 20)]),
-            cache(&[(1, 0), (3, 20)])
-        );
+        assert_eq!(cache(&[(1, 0), (5, 10), (3, 20)]), cache(&[(1, 0), (3, 20)]));
         assert_eq!(cache(&[(1, 5), (1, 9)]), cache(&[(1, 5)]));
         assert_eq!(cache(&[(1, 5), (3, 9), (1, 9)]), cache(&[(1, 5)]));
         assert_eq!(cache(&[(-1, 5)]), EpochCache::default());

@@ -46,12 +46,7 @@ impl LogHead {
             body.put_i64(entry.start_offset);
         }
         body.put_slice(&self.producers);
-        [
-            &VERSION.to_be_bytes()[..],
-            &crc32c(&body).to_be_bytes()[..],
-            &body[..],
-        ]
-        .concat()
+        [&VERSION.to_be_bytes()[..], &crc32c(&body).to_be_bytes()[..], &body[..]].concat()
     }
 
     /// Returns `None` if the bytes have another version, a wrong checksum or invalid values.

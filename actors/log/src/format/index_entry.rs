@@ -37,10 +37,7 @@ impl Entry for OffsetEntry {
     }
 
     fn decode(bytes: &[u8]) -> Self {
-        Self {
-            relative_offset: be_u32(bytes, 0),
-            position: be_u32(bytes, 4),
-        }
+        Self { relative_offset: be_u32(bytes, 0), position: be_u32(bytes, 4) }
     }
 
     fn is_padding(&self) -> bool {
@@ -51,16 +48,10 @@ impl Entry for OffsetEntry {
 
 /// Four bytes at `at`; zeros when they are not there.
 pub(crate) fn be_u32(bytes: &[u8], at: usize) -> u32 {
-    bytes
-        .get(at..at + 4)
-        .and_then(|b| b.try_into().ok())
-        .map_or(0, u32::from_be_bytes)
+    bytes.get(at..at + 4).and_then(|b| b.try_into().ok()).map_or(0, u32::from_be_bytes)
 }
 
 /// Eight bytes at `at`; zeros when they are not there.
 pub(crate) fn be_i64(bytes: &[u8], at: usize) -> i64 {
-    bytes
-        .get(at..at + 8)
-        .and_then(|b| b.try_into().ok())
-        .map_or(0, i64::from_be_bytes)
+    bytes.get(at..at + 8).and_then(|b| b.try_into().ok()).map_or(0, i64::from_be_bytes)
 }

@@ -73,8 +73,7 @@ pub(crate) fn secret_key() -> TopicPartition {
 impl Header {
     /// Returns the value that the fences must have under [`secret_key`].
     pub(crate) fn secret(self) -> Option<i64> {
-        self.synced_len
-            .map(|_| i64::from(self.salt.wrapping_sub(self.first_sequence as u32)))
+        self.synced_len.map(|_| i64::from(self.salt.wrapping_sub(self.first_sequence as u32)))
     }
 
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
@@ -207,10 +206,7 @@ pub(crate) fn entries(header: Header, file: &Bytes) -> (Vec<Entry>, bool) {
             && (bytes[at + 1] | bytes[at + 2] | bytes[at + 3]) != 0
             && be_u32(bytes, at) as usize <= SEARCH_BYTES
             && (next..next.saturating_add(1 << 32)).contains(&be_i64(bytes, at + FRAME_BYTES));
-        Some((
-            at,
-            is_plausible.then(|| Entry::parse(file.slice(at..), header.salt))??,
-        ))
+        Some((at, is_plausible.then(|| Entry::parse(file.slice(at..), header.salt))??))
     };
     let last = file.len().saturating_sub(FIXED_BYTES);
     while let Some((at, (entry, starts_commit))) =
@@ -226,9 +222,7 @@ pub(crate) fn entries(header: Header, file: &Bytes) -> (Vec<Entry>, bool) {
         entries.push(entry);
     }
     entries.truncate(torn_from.unwrap_or(entries.len()));
-    let is_short = header
-        .synced_len
-        .is_some_and(|len| file.len() < (len as usize).max(position));
+    let is_short = header.synced_len.is_some_and(|len| file.len() < (len as usize).max(position));
     let ends_in_zeros = bytes.get(position..position + FRAME_BYTES) == Some(&[0; FRAME_BYTES]);
     (entries, is_damaged || (is_short && !ends_in_zeros))
 }

@@ -103,10 +103,7 @@ impl MetaProperties {
             return Ok(None);
         };
         let value = |key: &str| {
-            let lines = text
-                .lines()
-                .map(str::trim_start)
-                .filter(|line| !line.starts_with('#'));
+            let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
             lines
                 .filter_map(|line| line.split_once(['=', ':']))
                 .find(|(name, _)| name.trim() == key)
@@ -115,23 +112,14 @@ impl MetaProperties {
         let version = value("version").unwrap_or_default();
         if ![VERSION, VERSION_WITH_JOURNAL].contains(&version.trim_end_matches(TIERED)) {
             let (key, wanted) = ("version", VERSION.to_owned());
-            return Err(LogError::WrongOwner {
-                path,
-                key,
-                found: version,
-                wanted,
-            });
+            return Err(LogError::WrongOwner { path, key, found: version, wanted });
         }
-        let corrupt = |detail: &str| LogError::Corrupt {
-            path: path.clone(),
-            detail: detail.into(),
-        };
+        let corrupt =
+            |detail: &str| LogError::Corrupt { path: path.clone(), detail: detail.into() };
         let cluster_id = value("cluster.id").filter(|id| !id.is_empty());
         let node_id = value("node.id").and_then(|id| id.parse().ok());
         let directory_id = match value("directory.id") {
-            Some(id) => id
-                .parse()
-                .map_err(|_| corrupt("directory.id is not a valid id"))?,
+            Some(id) => id.parse().map_err(|_| corrupt("directory.id is not a valid id"))?,
             None => Uuid::ZERO,
         };
         let meta = Self {
@@ -147,11 +135,7 @@ impl MetaProperties {
     /// # Errors
     /// `Io`.
     pub fn write(&self, disk: &SharedDisk, dir: &Path) -> Result<()> {
-        let suffix = if Self::is_tiered(disk, dir)? {
-            TIERED
-        } else {
-            ""
-        };
+        let suffix = if Self::is_tiered(disk, dir)? { TIERED } else { "" };
         self.write_as(disk, dir, &[version_of(disk, dir), suffix].concat())
     }
 
@@ -163,8 +147,7 @@ impl MetaProperties {
             "version={version}\n{cluster_id}node.id={}\ndirectory.id={}\n",
             self.node_id, self.directory_id
         );
-        disk.write_atomic(&path, text.as_bytes())
-            .at("writing", &path)
+        disk.write_atomic(&path, text.as_bytes()).at("writing", &path)
     }
 
     /// Rejects a directory of another cluster or node.
@@ -176,12 +159,7 @@ impl MetaProperties {
     ) -> Result<()> {
         let wrong = |key, found: &str, wanted: &str| {
             let (path, found, wanted) = (dir.join(META), found.to_owned(), wanted.to_owned());
-            Err(LogError::WrongOwner {
-                path,
-                key,
-                found,
-                wanted,
-            })
+            Err(LogError::WrongOwner { path, key, found, wanted })
         };
         if let (Some(found), Some(wanted)) = (self.cluster_id.as_deref(), cluster_id)
             && found != wanted

@@ -95,10 +95,7 @@ mod tests {
         assert_eq!(parse_offset("00000000000000000042.log.deleted", LOG), None);
         assert_eq!(parse_offset("42.log", LOG), None);
         let partition = TopicPartition::new("a-b.c", 7);
-        assert_eq!(
-            parse_dir_name(&dir_name(&partition)),
-            Some(partition.clone())
-        );
+        assert_eq!(parse_dir_name(&dir_name(&partition)), Some(partition.clone()));
         let deleted = retired_dir_name(&partition, [1; 16], DELETE_DIR);
         assert_eq!(parse_dir_name(&deleted), None);
         let stray = retired_dir_name(&partition, [0xab; 16], STRAY_DIR);

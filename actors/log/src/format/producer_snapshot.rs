@@ -23,37 +23,24 @@ const ENTRY_BYTES: usize = 46;
 pub(crate) fn encode(states: &ProducerStates) -> Vec<u8> {
     let mut entries: Vec<_> = states.iter().collect();
     entries.sort_unstable_by_key(|(id, _)| *id);
-    let rows = entries
-        .iter()
-        .map(|(_, entry)| entry.batches().len().max(1));
+    let rows = entries.iter().map(|(_, entry)| entry.batches().len().max(1));
     let count: usize = rows.sum();
     // One buffer of the exact size, because a single log may have all of the node's producers.
     let mut file = Vec::with_capacity(HEAD_BYTES + count * ENTRY_BYTES);
     file.extend_from_slice(&VERSION.to_be_bytes());
     file.extend_from_slice(&[0; 4]);
     file.extend_from_slice(&(count as u32).to_be_bytes());
-    let none = BatchMeta {
-        last_sequence: NO_SEQUENCE,
-        last_offset: -1,
-        offset_delta: 0,
-        timestamp: -1,
-    };
+    let none =
+        BatchMeta { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1 };
     for (id, entry) in entries {
         let batches = if entry.batches().is_empty() {
-            &[BatchMeta {
-                timestamp: entry.last_timestamp,
-                ..none
-            }]
+            &[BatchMeta { timestamp: entry.last_timestamp, ..none }]
         } else {
             entry.batches()
         };
         for (at, batch) in batches.iter().enumerate() {
             let is_last = at + 1 == batches.len();
-            let timestamp = if is_last {
-                entry.last_timestamp
-            } else {
-                batch.timestamp
-            };
+            let timestamp = if is_last { entry.last_timestamp } else { batch.timestamp };
             file.extend_from_slice(&id.to_be_bytes());
             file.extend_from_slice(&entry.epoch.to_be_bytes());
             file.extend_from_slice(&batch.last_sequence.to_be_bytes());
@@ -73,22 +60,15 @@ pub(crate) fn encode(states: &ProducerStates) -> Vec<u8> {
 
 /// Reads a file's bytes; the error says what is wrong with them.
 pub(crate) fn decode(file: &[u8]) -> Result<ProducerStates, &'static str> {
-    let (head, entries) = file
-        .split_at_checked(HEAD_BYTES)
-        .ok_or("the snapshot is too short")?;
-    let (_, body) = file
-        .split_at_checked(6)
-        .ok_or("the snapshot is too short")?;
+    let (head, entries) = file.split_at_checked(HEAD_BYTES).ok_or("the snapshot is too short")?;
+    let (_, body) = file.split_at_checked(6).ok_or("the snapshot is too short")?;
     if head.get(..2) != Some(&VERSION.to_be_bytes()) {
         return Err("unknown snapshot version");
     }
     if head.get(2..6) != Some(&crc32c(body).to_be_bytes()) {
         return Err("CRC mismatch");
     }
-    let count = head
-        .get(6..10)
-        .and_then(|b| b.try_into().ok())
-        .map_or(0, u32::from_be_bytes);
+    let count = head.get(6..10).and_then(|b| b.try_into().ok()).map_or(0, u32::from_be_bytes);
     if entries.len() as u64 != u64::from(count) * ENTRY_BYTES as u64 {
         return Err("the snapshot's length does not match its entry count");
     }
@@ -102,15 +82,7 @@ pub(crate) fn decode(file: &[u8]) -> Result<ProducerStates, &'static str> {
         let entry: &mut ProducerEntry = states.entry_mut(id);
         entry.raise_epoch(epoch);
         if last_sequence >= 0 && last_offset >= 0 && offset_delta >= 0 {
-            entry.push(
-                epoch,
-                BatchMeta {
-                    last_sequence,
-                    last_offset,
-                    offset_delta,
-                    timestamp,
-                },
-            );
+            entry.push(epoch, BatchMeta { last_sequence, last_offset, offset_delta, timestamp });
         }
         entry.last_timestamp = timestamp;
         entry.coordinator_epoch = coordinator_epoch;
@@ -160,10 +132,7 @@ mod tests {
         ];
         let states = decode(&file).unwrap();
         let entry = states.get(0).unwrap();
-        assert_eq!(
-            (entry.epoch, entry.last_sequence(), entry.last_offset()),
-            (0, 20502, 20502)
-        );
+        assert_eq!((entry.epoch, entry.last_sequence(), entry.last_offset()), (0, 20502, 20502));
         assert_eq!(entry.batches()[0].base_offset(), 20113);
         assert_eq!(encode(&states), file);
     }
@@ -198,10 +167,6 @@ mod tests {
             assert!(decode(&bad).is_err(), "{at}");
             assert!(decode(&file[..at]).is_err(), "{at}");
         }
-        assert!(
-            decode(&encode(&ProducerStates::default()))
-                .unwrap()
-                .is_empty()
-        );
+        assert!(decode(&encode(&ProducerStates::default())).unwrap().is_empty());
     }
 }

@@ -87,16 +87,12 @@ impl Default for ProducerEntry {
 impl ProducerEntry {
     /// The remembered batches, oldest first.
     pub fn batches(&self) -> &[BatchMeta] {
-        self.batches
-            .get(..usize::from(self.count))
-            .unwrap_or_default()
+        self.batches.get(..usize::from(self.count)).unwrap_or_default()
     }
 
     /// The last sequence, or -1.
     pub fn last_sequence(&self) -> i32 {
-        self.batches()
-            .last()
-            .map_or(NO_SEQUENCE, |batch| batch.last_sequence)
+        self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
     /// The last offset, or -1.
@@ -199,10 +195,7 @@ impl ProducerStates {
         let Some(entry) = self.producers.get_mut(&header.producer_id) else {
             return;
         };
-        let imported = entry
-            .batches()
-            .iter()
-            .take_while(|batch| batch.last_offset < imported_to);
+        let imported = entry.batches().iter().take_while(|batch| batch.last_offset < imported_to);
         let is_retried = |batch: &BatchMeta| {
             (batch.last_sequence, batch.timestamp) == (header.last_sequence(), header.max_timestamp)
         };
@@ -247,17 +240,10 @@ impl ProducerStates {
         if entry.epoch == NO_EPOCH {
             return Check::Fresh;
         }
-        let current = if header.producer_epoch == entry.epoch {
-            entry.last_sequence()
-        } else {
-            NO_SEQUENCE
-        };
+        let current =
+            if header.producer_epoch == entry.epoch { entry.last_sequence() } else { NO_SEQUENCE };
         // An epoch without batches starts at 0: after -1 comes 0.
-        if first == wrapping_sequence(current, 1) {
-            Check::Fresh
-        } else {
-            Check::Gap(current)
-        }
+        if first == wrapping_sequence(current, 1) { Check::Fresh } else { Check::Gap(current) }
     }
 
     /// Checks a transaction marker against the state. With `is_bumped`, its epoch must be above that of the transaction
@@ -326,11 +312,7 @@ impl ProducerStates {
             last_offset,
             last_stable_offset: self.first_open_offset().unwrap_or(last_offset + 1),
         });
-        Some(TxnStep::Ended {
-            first_offset,
-            last_offset,
-            aborted,
-        })
+        Some(TxnStep::Ended { first_offset, last_offset, aborted })
     }
 
     /// Removes the producers that have been idle for `expiration_ms` and have no open transaction. Returns their

@@ -41,11 +41,7 @@ impl Provenance {
             return None;
         };
         let imported_to = source.imported_to.max(self.imported_to.min(log_end));
-        Some(Self {
-            removed_to,
-            removal_id,
-            imported_to,
-        })
+        Some(Self { removed_to, removal_id, imported_to })
     }
 }
 
@@ -59,11 +55,7 @@ pub(crate) struct Hold {
 }
 
 pub(crate) fn render(provenance: Provenance, Hold { to, since_ms }: Hold) -> String {
-    let Provenance {
-        removed_to,
-        removal_id,
-        imported_to,
-    } = provenance;
+    let Provenance { removed_to, removal_id, imported_to } = provenance;
     let fields = format!("1 {removed_to} {removal_id} {imported_to} {to} {since_ms} ");
     format!("{fields}{}\n", crc_fast::crc32_iscsi(fields.as_bytes()))
 }
@@ -72,15 +64,8 @@ pub(crate) fn render(provenance: Provenance, Hold { to, since_ms }: Hold) -> Str
 pub(crate) fn parse(text: &str) -> Option<(Provenance, Hold)> {
     let mut fields = text.split(' ').skip(1);
     let mut next = || fields.next()?.parse::<i64>().ok();
-    let provenance = Provenance {
-        removed_to: next()?,
-        removal_id: next()?,
-        imported_to: next()?,
-    };
-    let hold = Hold {
-        to: next()?,
-        since_ms: next()?,
-    };
+    let provenance = Provenance { removed_to: next()?, removal_id: next()?, imported_to: next()? };
+    let hold = Hold { to: next()?, since_ms: next()? };
     (render(provenance, hold) == text).then_some((provenance, hold))
 }
 
@@ -91,15 +76,8 @@ mod tests {
     #[test]
     fn format_6_is_read_and_every_flipped_bit_is_detected() {
         let fixture = "1 120 -7 40 150 1700000000000 49204871\n";
-        let provenance = Provenance {
-            removed_to: 120,
-            removal_id: -7,
-            imported_to: 40,
-        };
-        let hold = Hold {
-            to: 150,
-            since_ms: 1_700_000_000_000,
-        };
+        let provenance = Provenance { removed_to: 120, removal_id: -7, imported_to: 40 };
+        let hold = Hold { to: 150, since_ms: 1_700_000_000_000 };
         assert_eq!(parse(fixture), Some((provenance, hold)));
         for bit in 0..fixture.len() * 8 {
             let mut bytes = fixture.as_bytes().to_vec();

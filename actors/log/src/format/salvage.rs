@@ -82,22 +82,16 @@ impl Salvage<'_> {
         let mut start = 0;
         loop {
             let offsets = found.next_offset..=self.offsets.end - 1;
-            scan(
-                self.file,
-                self.path,
-                start,
-                offsets,
-                |position, header, batch| {
-                    let end = position + batch.len() as u64;
-                    self.check_base_offset(header, found.next_offset, end..len)?;
-                    if position > found.end_position {
-                        found.holes.push(found.next_offset..header.base_offset);
-                    }
-                    visit(position, header, batch)?;
-                    (found.end_position, found.next_offset) = (end, header.next_offset());
-                    Ok(())
-                },
-            )
+            scan(self.file, self.path, start, offsets, |position, header, batch| {
+                let end = position + batch.len() as u64;
+                self.check_base_offset(header, found.next_offset, end..len)?;
+                if position > found.end_position {
+                    found.holes.push(found.next_offset..header.base_offset);
+                }
+                visit(position, header, batch)?;
+                (found.end_position, found.next_offset) = (end, header.next_offset());
+                Ok(())
+            })
             .unless_corrupt()?;
             let invalid = start.max(found.end_position)..len;
             if invalid.is_empty() {
@@ -109,18 +103,12 @@ impl Salvage<'_> {
                 corrected.unwrap_or(u64::from(be_u32(&window, LENGTH_AT)) + LENGTH_FROM as u64);
             let may_be_torn = found.next_offset >= self.synced_end;
             if may_be_torn && self.is_torn(invalid.clone(), size, found.next_offset)? {
-                return Ok(Intact {
-                    tail: Tail::Torn,
-                    ..found
-                });
+                return Ok(Intact { tail: Tail::Torn, ..found });
             }
             match self.next_intact(invalid, size, found.next_offset)? {
                 Some(position) => start = position,
                 None => {
-                    return Ok(Intact {
-                        tail: Tail::Corrupt,
-                        ..found
-                    });
+                    return Ok(Intact { tail: Tail::Corrupt, ..found });
                 }
             }
         }
@@ -166,10 +154,7 @@ impl Salvage<'_> {
         let is_first_correct =
             second_sector - rest.start <= 8 && be_i64(&self.read(rest.clone(), 8)?, 0) == expected;
         let first = (!is_first_correct).then_some(rest.start);
-        for start in first
-            .into_iter()
-            .chain((second_sector..end).step_by(SECTOR_BYTES as usize))
-        {
+        for start in first.into_iter().chain((second_sector..end).step_by(SECTOR_BYTES as usize)) {
             let sector = self.read(start..rest.end, SECTOR_BYTES - start % SECTOR_BYTES)?;
             if sector.iter().all(|byte| *byte == 0) {
                 return Ok(true);

@@ -27,14 +27,7 @@ pub(crate) struct HeaderWalk<'a> {
 impl<'a> HeaderWalk<'a> {
     /// Starts at the batch at `position`; `end` is the end of the last whole batch.
     pub(crate) fn new(file: &'a dyn DiskFile, path: PathBuf, position: u64, end: u64) -> Self {
-        Self {
-            file,
-            path,
-            position,
-            end,
-            buffer: Vec::new(),
-            buffer_at: 0,
-        }
+        Self { file, path, position, end, buffer: Vec::new(), buffer_at: 0 }
     }
 
     /// The next batch's position and header; `None` at the end.
@@ -55,10 +48,7 @@ impl<'a> HeaderWalk<'a> {
 
     /// At least a header's bytes from the position on, if the file has them.
     fn window(&mut self) -> Result<&[u8]> {
-        let at = self
-            .position
-            .checked_sub(self.buffer_at)
-            .and_then(|at| usize::try_from(at).ok());
+        let at = self.position.checked_sub(self.buffer_at).and_then(|at| usize::try_from(at).ok());
         let held = at.filter(|at| at + HEADER_BYTES <= self.buffer.len());
         let start = match held {
             Some(at) => at,
@@ -77,10 +67,7 @@ impl<'a> HeaderWalk<'a> {
 
     fn corrupt(&self, position: u64, detail: &str) -> LogError {
         let detail = format!("at byte {position}: {detail}");
-        LogError::Corrupt {
-            path: self.path.clone(),
-            detail,
-        }
+        LogError::Corrupt { path: self.path.clone(), detail }
     }
 }
 
@@ -108,11 +95,7 @@ pub(crate) fn scan(
     mut visit: impl FnMut(u64, &BatchHeader, &[u8]) -> Result<()>,
 ) -> Result<Scan> {
     let len = file.len().at("reading the size of", path)?;
-    let mut found = Scan {
-        valid_bytes: position,
-        next_offset: *offsets.start(),
-        fault: None,
-    };
+    let mut found = Scan { valid_bytes: position, next_offset: *offsets.start(), fault: None };
     let mut buffer: Vec<u8> = Vec::new();
     let (mut buffer_at, mut wanted) = (position, SCAN_BYTES);
     while found.valid_bytes < len {
@@ -121,11 +104,7 @@ pub(crate) fn scan(
         match check(bytes, found.next_offset, *offsets.end()) {
             Ok(header) => {
                 let size = header.size_bytes();
-                visit(
-                    found.valid_bytes,
-                    &header,
-                    bytes.get(..size).unwrap_or_default(),
-                )?;
+                visit(found.valid_bytes, &header, bytes.get(..size).unwrap_or_default())?;
                 found.valid_bytes += size as u64;
                 found.next_offset = header.next_offset();
             }
@@ -133,9 +112,7 @@ pub(crate) fn scan(
                 wanted = wanted.max(needed);
                 let left = usize::try_from(len - found.valid_bytes).unwrap_or(usize::MAX);
                 buffer.resize(wanted.min(left), 0);
-                let read = file
-                    .read_at(&mut buffer, found.valid_bytes)
-                    .at("reading", path)?;
+                let read = file.read_at(&mut buffer, found.valid_bytes).at("reading", path)?;
                 buffer.truncate(read);
                 buffer_at = found.valid_bytes;
                 if read < needed {
@@ -169,16 +146,11 @@ fn check(bytes: &[u8], min_offset: Offset, max_offset: Offset) -> Result<BatchHe
     }
     let header = BatchHeader::parse(bytes).map_err(|error| Unfit::Bad(error.to_string()))?;
     if header.base_offset < min_offset {
-        let why = format!(
-            "found offset {}, expected at least {min_offset}",
-            header.base_offset
-        );
+        let why = format!("found offset {}, expected at least {min_offset}", header.base_offset);
         return Err(Unfit::Bad(why));
     }
     if header.last_offset_delta < 0 || header.last_offset() > max_offset {
-        return Err(Unfit::Bad(
-            "the batch's offsets are out of range for the segment".to_owned(),
-        ));
+        return Err(Unfit::Bad("the batch's offsets are out of range for the segment".to_owned()));
     }
     let size = header.size_bytes();
     let Some(batch) = bytes.get(..size) else {

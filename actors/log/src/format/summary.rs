@@ -58,28 +58,13 @@ impl Gaps {
 
 impl Summary {
     pub(crate) fn render(&self, partition: &TopicPartition) -> String {
-        let Self {
-            topic_id,
-            epochs,
-            segments,
-            has_producers,
-            ..
-        } = self;
+        let Self { topic_id, epochs, segments, has_producers, .. } = self;
         let (topic, index) = (&partition.topic, partition.partition);
         let damage = self.damage.unwrap_or(-1);
         let mut line =
             format!("{topic} {index} {topic_id} {epochs} {segments} {has_producers} {damage}");
-        line.extend(
-            self.txn_indexes
-                .iter()
-                .map(|(base, crc)| format!(" {base}={crc}")),
-        );
-        line.extend(
-            self.gaps
-                .0
-                .iter()
-                .map(|gap| format!(" {}..{}", gap.start, gap.end)),
-        );
+        line.extend(self.txn_indexes.iter().map(|(base, crc)| format!(" {base}={crc}")));
+        line.extend(self.gaps.0.iter().map(|gap| format!(" {}..{}", gap.start, gap.end)));
         line
     }
 
@@ -97,9 +82,7 @@ impl Summary {
         };
         for word in words {
             if let Some((base, crc)) = word.split_once('=') {
-                summary
-                    .txn_indexes
-                    .insert(base.parse().ok()?, crc.parse().ok()?);
+                summary.txn_indexes.insert(base.parse().ok()?, crc.parse().ok()?);
             } else {
                 summary.gaps.push(parse_range(word)?);
             }

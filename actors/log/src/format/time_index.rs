@@ -21,10 +21,7 @@ impl Entry for TimeEntry {
     }
 
     fn decode(bytes: &[u8]) -> Self {
-        Self {
-            timestamp: be_i64(bytes, 0),
-            relative_offset: be_u32(bytes, 8),
-        }
+        Self { timestamp: be_i64(bytes, 0), relative_offset: be_u32(bytes, 8) }
     }
 
     fn is_padding(&self) -> bool {

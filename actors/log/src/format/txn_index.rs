@@ -58,9 +58,5 @@ pub(crate) enum TxnStep {
     /// It is the first one, at this offset.
     Began(Offset),
     /// It is the marker.
-    Ended {
-        first_offset: Offset,
-        last_offset: Offset,
-        aborted: Option<AbortedTxn>,
-    },
+    Ended { first_offset: Offset, last_offset: Offset, aborted: Option<AbortedTxn> },
 }

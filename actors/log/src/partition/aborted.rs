@@ -17,8 +17,7 @@ impl LogReader {
     /// # Errors
     /// As [`LogReader::read`].
     pub fn aborted(&self, range: Range<Offset>) -> Result<Vec<AbortedTxn>> {
-        self.aborted_from(&range, Source::Disk)
-            .map(Option::unwrap_or_default)
+        self.aborted_from(&range, Source::Disk).map(Option::unwrap_or_default)
     }
 
     /// As [`LogReader::aborted`], but uses the blocking pool unless the entries are in memory. Cancel safe.
@@ -40,19 +39,16 @@ impl LogReader {
     fn aborted_from(&self, range: &Range<Offset>, from: Source) -> Result<Option<Vec<AbortedTxn>>> {
         self.steadily(Some(range.start), |generation| {
             let segments = self.shared.segments();
-            let first = segments
-                .partition_point(|s| s.base_offset <= range.start)
-                .saturating_sub(1);
+            let first =
+                segments.partition_point(|s| s.base_offset <= range.start).saturating_sub(1);
             let mut found = Vec::new();
             for segment in segments.iter().skip(first) {
                 // An odd generation means that the indexes are being rebuilt.
                 if (segment.is_damaged() || !generation.is_multiple_of(2))
                     && self.shared.damage().is_some()
                 {
-                    return Err(segment.corrupt(
-                        0,
-                        "the aborted transactions of a damaged segment are unknown",
-                    ));
+                    return Err(segment
+                        .corrupt(0, "the aborted transactions of a damaged segment are unknown"));
                 }
                 let is_before = |txn: &AbortedTxn| txn.last_offset < range.start;
                 let visit = |txn: &AbortedTxn| {

@@ -66,11 +66,7 @@ impl LogWriter {
         let (start, log_end) = (shared.view.local_start(), shared.view.log_end());
         shared.unstage(core);
         shared.leave_journal(core)?;
-        if shared
-            .segments()
-            .first()
-            .is_some_and(|first| first.base_offset > start)
-        {
+        if shared.segments().first().is_some_and(|first| first.base_offset > start) {
             let head = Segment::create(&shared.place(), start)?;
             head.set_damaged(true);
             shared.change_segments(|segments| segments.insert(0, head));
@@ -78,9 +74,7 @@ impl LogWriter {
         let segments = shared.segments();
         let mut first_changed = None;
         for (at, old) in segments.iter().enumerate() {
-            let end = segments
-                .get(at + 1)
-                .map_or(log_end, |next| next.base_offset);
+            let end = segments.get(at + 1).map_or(log_end, |next| next.base_offset);
             let holds_damage = (old.base_offset..end).contains(&damage)
                 || shared.losses.gaps.allow(damage, old.base_offset);
             if !holds_damage && !old.is_damaged() {
@@ -88,17 +82,14 @@ impl LogWriter {
             }
             first_changed.get_or_insert(old.base_offset);
             let (new, _) = Segment::create_in(&shared.place(), old.base_offset, ".tmp", None)?;
-            let copied = self
-                .copy_intact(old, &new, end)
-                .and_then(|lost| shared.record_losses(&lost));
+            let copied =
+                self.copy_intact(old, &new, end).and_then(|lost| shared.record_losses(&lost));
             copied.or_else(|error| new.remove().and(Err(error)))?;
             shared.turn();
             let replaced = self.replace(old, new, at);
             shared.turn();
             replaced.inspect_err(|error| {
-                shared
-                    .dir()
-                    .fail(&format!("cannot replace a damaged segment: {error}"))
+                shared.dir().fail(&format!("cannot replace a damaged segment: {error}"))
             })?;
         }
         // The sync in flight and the unsynced work stay, because acknowledgements may be waiting for them.
@@ -108,11 +99,8 @@ impl LogWriter {
         let rebuilt = self.rebuild_state(core, first_changed);
         shared.turn();
         let lost_to = self.log().lost_ranges().last().map(|range| range.end);
-        if let Some(first_offset) = core
-            .producers
-            .open_offsets()
-            .min()
-            .filter(|first| Some(*first) < lost_to)
+        if let Some(first_offset) =
+            core.producers.open_offsets().min().filter(|first| Some(*first) < lost_to)
         {
             tracing::error!(
                 partition = %shared.partition,
@@ -131,10 +119,7 @@ impl LogWriter {
         let append = |header: &BatchHeader, body: &[u8]| -> Result<()> {
             // The CRC does not cover the leader epoch, so a wrong one can be corrected.
             let epoch = read(&shared.epochs).epoch_at(header.last_offset());
-            let header = BatchHeader {
-                partition_leader_epoch: epoch.unwrap_or(-1),
-                ..*header
-            };
+            let header = BatchHeader { partition_leader_epoch: epoch.unwrap_or(-1), ..*header };
             let (position, head) = (new.size(), header.to_bytes());
             file.write_all_at(&[IoSlice::new(&head), IoSlice::new(body)], position)
                 .at("writing", &path)?;
@@ -181,17 +166,13 @@ impl LogWriter {
         if !shared.losses.gaps.allow(next, end) {
             lost.push(next..end);
             if restore_markers(next..end, &producer_epochs)? < end {
-                let mark = self.prepare(end_mark(
-                    end.min(old.base_offset.saturating_add(1 << 31)),
-                    -1,
-                ))?;
+                let mark =
+                    self.prepare(end_mark(end.min(old.base_offset.saturating_add(1 << 31)), -1))?;
                 append(mark.header(), mark.body())?;
             }
         }
         lost.retain(|range| !range.is_empty());
-        aborted
-            .iter()
-            .try_for_each(|txn| new.txn_index.push(*txn))?;
+        aborted.iter().try_for_each(|txn| new.txn_index.push(*txn))?;
         new.seal(true)?;
         Ok(lost)
     }
@@ -216,9 +197,7 @@ pub(super) fn end_mark(end: Offset, epoch: LeaderEpoch) -> Result<PreparedBatch,
 }
 
 fn abort_marker(txn: &AbortedTxn, producer_epoch: i16) -> Result<PreparedBatch, RecordsError> {
-    let abort = ControlRecord::Abort {
-        coordinator_epoch: -1,
-    };
+    let abort = ControlRecord::Abort { coordinator_epoch: -1 };
     let mut marker = control_batch(abort, txn.producer_id, producer_epoch, -1)?;
     marker.set_base_offset(txn.last_offset);
     Ok(marker)

@@ -137,10 +137,7 @@ fn decode(bytes: &[u8]) -> Option<Vec<Anchor>> {
     if crc32c(body) != u32::from_be_bytes(*checksum) || body.try_get_u16().ok()? != VERSION {
         return None;
     }
-    let anchor = |mut bytes: &[u8]| Anchor {
-        segment_id: bytes.get_u64(),
-        end: bytes.get_i64(),
-    };
+    let anchor = |mut bytes: &[u8]| Anchor { segment_id: bytes.get_u64(), end: bytes.get_i64() };
     Some(body.chunks_exact(16).map(anchor).collect())
 }
 
@@ -151,10 +148,7 @@ mod tests {
     #[test]
     fn format_10_is_read_and_any_flipped_bit_is_detected() {
         let stored = *b"\0\x01\x01\x02\x03\x04\x05\x06\x07\x08\0\0\0\0\0\0\0\x2a\x95\x60\x0c\x54";
-        let anchors = [Anchor {
-            segment_id: 0x0102_0304_0506_0708,
-            end: 42,
-        }];
+        let anchors = [Anchor { segment_id: 0x0102_0304_0506_0708, end: 42 }];
         assert_eq!(encode(&anchors), stored);
         assert_eq!(decode(&stored).unwrap(), anchors);
         for bit in 0..stored.len() * 8 {

@@ -129,9 +129,7 @@ impl Log {
         let bound = decided.min(on_disk.unwrap_or(0)).min(sound);
         let known = dir.checkpoints.get(CLEANED_TO, self.partition());
         let log = view.log_start()..=view.log_end();
-        let first_dirty = known
-            .filter(|offset| log.contains(offset))
-            .unwrap_or(*log.start());
+        let first_dirty = known.filter(|offset| log.contains(offset)).unwrap_or(*log.start());
         let has_lag = config.min_compaction_lag_ms > 0 || config.max_compaction_lag_ms < i64::MAX;
         let mut closed = Vec::new();
         for Source { segment, size, end } in self.closed_segments() {
@@ -140,12 +138,7 @@ impl Log {
                 let newest_ms = segment.newest_ms(now_ms, config.min_compaction_lag_ms, &config)?;
                 times = (segment.oldest_ms(now_ms)?, newest_ms);
             }
-            closed.push(Closed {
-                end,
-                size_bytes: size,
-                first_ms: times.0,
-                last_ms: times.1,
-            });
+            closed.push(Closed { end, size_bytes: size, first_ms: times.0, last_ms: times.1 });
         }
         // A pass includes the segment that contains the limit, and stops within it.
         let limit = config.compaction_limit(self.partition().partition);
@@ -289,8 +282,7 @@ impl Cleaning {
         (self.at, self.position) = (0, 0);
         self.filter.txns = Transactions::default();
         let known_to = self.filter.known_to;
-        self.sources
-            .retain(|source| source.segment.base_offset < known_to);
+        self.sources.retain(|source| source.segment.base_offset < known_to);
         self.done.offsets = self.first_dirty..known_to;
         self.done.bytes_before = self.sources.iter().map(|source| source.size).sum();
         self.forget_snapshots()?;
@@ -400,12 +392,10 @@ impl Cleaning {
         let config = self.log.config();
         let offsets = segment.index.len()? + next.segment.index.len()?;
         let times = segment.time_index.len()? + next.segment.time_index.len()?;
-        Ok(
-            segment.size() + next.size <= u64::from(config.segment_bytes)
-                && offsets <= config.max_index_entries()
-                && times <= config.max_time_entries()
-                && next.end - segment.base_offset <= i64::from(i32::MAX),
-        )
+        Ok(segment.size() + next.size <= u64::from(config.segment_bytes)
+            && offsets <= config.max_index_entries()
+            && times <= config.max_time_entries()
+            && next.end - segment.base_offset <= i64::from(i32::MAX))
     }
 
     fn finish(&mut self) -> Result<CleaningStep> {

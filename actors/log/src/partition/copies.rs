@@ -47,10 +47,7 @@ impl Shared {
     /// Writes the file durably, without publishing its values. The caller holds the writer's lock.
     pub(crate) fn write_provenance(&self, provenance: Provenance, hold: Hold) -> Result<()> {
         let place = self.place();
-        let (path, text) = (
-            place.folder.join(PROVENANCE),
-            provenance::render(provenance, hold),
-        );
+        let (path, text) = (place.folder.join(PROVENANCE), provenance::render(provenance, hold));
         let write = || place.disk.write_atomic(&path, text.as_bytes());
         self.dir().with_reserve(|| write().at("writing", &path))
     }
@@ -74,10 +71,7 @@ impl Log {
         let place = self.shared.place();
         let path = place.folder.join(PROVENANCE);
         // Older releases compact without writing the file.
-        let cleaned_to = self
-            .directory()
-            .checkpoints
-            .get(CLEANED_TO, self.partition());
+        let cleaned_to = self.directory().checkpoints.get(CLEANED_TO, self.partition());
         let mut removed_to = cleaned_to.unwrap_or(0).min(self.view().log_end());
         // The same at each start, so that a restart does not interrupt a copy.
         let mut removal_id = i128::from_le_bytes(self.directory().id().0) as i64;
@@ -109,10 +103,8 @@ impl Log {
     /// Records that all batches of the log were imported.
     pub(crate) fn mark_imported(&self) -> Result<()> {
         let _core = lock(&self.shared.core);
-        let provenance = Provenance {
-            imported_to: self.view().log_end(),
-            ..self.shared.copies().provenance
-        };
+        let provenance =
+            Provenance { imported_to: self.view().log_end(), ..self.shared.copies().provenance };
         self.shared.save_provenance(provenance, Hold::default())
     }
 
@@ -127,34 +119,20 @@ impl Log {
             return Offset::MAX;
         }
         let copies = self.shared.copies();
-        let moving = copies
-            .moving
-            .upgrade()
-            .filter(|copy| !copy.closed.load(Ordering::Acquire));
+        let moving = copies.moving.upgrade().filter(|copy| !copy.closed.load(Ordering::Acquire));
         let moved_to = moving.map_or(Offset::MAX, |copy| copy.view.log_end());
         let slowest = copies.copied_to.min(moved_to).min(self.view().log_end());
         // Any removal would restart a copy that has not passed the earlier removals.
-        if slowest < copies.provenance.removed_to {
-            0
-        } else {
-            slowest
-        }
+        if slowest < copies.provenance.removed_to { 0 } else { slowest }
     }
 
     /// Returns the provenance that the log needs before it appends batches of `source`, or `None` if it must be
     /// emptied first. Does no I/O.
     pub fn provenance_after(&self, source: Provenance) -> Option<Provenance> {
         let log_end = self.view().log_end();
-        let is_empty = self
-            .shared
-            .segments()
-            .iter()
-            .all(|segment| segment.size() == 0);
+        let is_empty = self.shared.segments().iter().all(|segment| segment.size() == 0);
         let is_empty = is_empty || is_planted(Bug::EarlyTombstoneRemoval);
-        self.shared
-            .copies()
-            .provenance
-            .continued_from(source, log_end, is_empty)
+        self.shared.copies().provenance.continued_from(source, log_end, is_empty)
     }
 }
 
@@ -182,8 +160,7 @@ impl LogWriter {
             return Ok(false);
         };
         if next != self.shared.copies().provenance {
-            self.shared
-                .judge(self.shared.save_provenance(next, Hold::default()))?;
+            self.shared.judge(self.shared.save_provenance(next, Hold::default()))?;
         }
         Ok(true)
     }

@@ -22,11 +22,7 @@ impl AppendRate {
     /// Records an append, and returns whether deferring it is likely to save a write.
     pub(crate) fn note(&mut self, size_bytes: u64, now: Duration) -> bool {
         let continues = now <= self.last_at + MAX_GAP;
-        self.count = if continues {
-            self.count.saturating_add(1)
-        } else {
-            1
-        };
+        self.count = if continues { self.count.saturating_add(1) } else { 1 };
         self.last_at = now;
         self.count > BUSY_APPENDS && size_bytes <= APPEND_BYTES_MAX
     }

@@ -72,8 +72,7 @@ impl Shared {
             bytes: Vec::new(),
         });
         copy.offsets.end = offsets.end;
-        copy.bytes
-            .reserve(slices.iter().map(|slice| slice.len()).sum());
+        copy.bytes.reserve(slices.iter().map(|slice| slice.len()).sum());
         for slice in slices {
             copy.bytes.extend_from_slice(slice);
         }

@@ -22,20 +22,13 @@ pub(crate) struct Undecided {
 
 impl Undecided {
     pub(crate) fn new(open: impl Iterator<Item = Offset>) -> Self {
-        Self {
-            open: open.collect(),
-            unreplicated: BTreeMap::new(),
-        }
+        Self { open: open.collect(), unreplicated: BTreeMap::new() }
     }
 
     pub(crate) fn apply(&mut self, step: TxnStep) {
         match step {
             TxnStep::Began(first_offset) => drop(self.open.insert(first_offset)),
-            TxnStep::Ended {
-                first_offset,
-                last_offset,
-                ..
-            } => {
+            TxnStep::Ended { first_offset, last_offset, .. } => {
                 self.open.remove(&first_offset);
                 self.unreplicated.insert(first_offset, last_offset);
             }
@@ -43,8 +36,7 @@ impl Undecided {
     }
 
     pub(crate) fn replicated(&mut self, high_watermark: Offset) {
-        self.unreplicated
-            .retain(|_, marker| *marker >= high_watermark);
+        self.unreplicated.retain(|_, marker| *marker >= high_watermark);
     }
 
     fn first(&self) -> Option<Offset> {
@@ -63,10 +55,7 @@ pub(crate) struct Unstable {
 
 impl Default for Unstable {
     fn default() -> Self {
-        Self {
-            undecided: Mutex::default(),
-            first: AtomicI64::new(i64::MAX),
-        }
+        Self { undecided: Mutex::default(), first: AtomicI64::new(i64::MAX) }
     }
 }
 

@@ -93,10 +93,7 @@ impl LogView {
     /// If `offset` is after the log end.
     pub fn set_high_watermark(&self, offset: Offset) {
         let end = self.log_end();
-        assert!(
-            offset <= end,
-            "the high watermark {offset} is after the log end {end}"
-        );
+        assert!(offset <= end, "the high watermark {offset} is after the log end {end}");
         let before = self.high_watermark.fetch_max(offset, Ordering::AcqRel);
         self.unstable.replicated(before.max(offset));
     }
@@ -119,28 +116,20 @@ impl Log {
     ) -> Self {
         let view = LogView::default();
         view.log_start.store(recovered.log_start, Ordering::Relaxed);
-        view.durable_log_start
-            .store(recovered.log_start, Ordering::Relaxed);
+        view.durable_log_start.store(recovered.log_start, Ordering::Relaxed);
         let head = recovered.head.as_ref();
-        view.head_end
-            .store(head.map_or(0, |head| head.local_start), Ordering::Relaxed);
+        view.head_end.store(head.map_or(0, |head| head.local_start), Ordering::Relaxed);
         view.tiered_end.store(-1, Ordering::Relaxed);
         view.log_end.store(recovered.log_end, Ordering::Relaxed);
         view.flushed.store(recovered.flushed, Ordering::Relaxed);
-        view.recovery_point
-            .store(recovered.flushed, Ordering::Relaxed);
-        let high_watermark = recovered
-            .high_watermark
-            .clamp(view.local_start(), recovered.log_end);
+        view.recovery_point.store(recovered.flushed, Ordering::Relaxed);
+        let high_watermark = recovered.high_watermark.clamp(view.local_start(), recovered.log_end);
         view.high_watermark.store(high_watermark, Ordering::Relaxed);
         view.unstable.reset(recovered.undecided, recovered.log_end);
         view.unstable.replicated(high_watermark);
-        let seed = partition
-            .topic
-            .bytes()
-            .fold(partition.partition as u64, |seed, byte| {
-                (seed ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3)
-            });
+        let seed = partition.topic.bytes().fold(partition.partition as u64, |seed, byte| {
+            (seed ^ u64::from(byte)).wrapping_mul(0x0100_0000_01B3)
+        });
         let core = Core {
             producers: match is_planted(Bug::ForgottenProducers) {
                 true => Default::default(),
@@ -187,9 +176,7 @@ impl Log {
         if recovered.report.scanned_segments > 0 {
             shared.resume_reserve();
         }
-        Self {
-            shared: Arc::new(shared),
-        }
+        Self { shared: Arc::new(shared) }
     }
 
     /// The log's partition.
@@ -220,9 +207,7 @@ impl Log {
 
     /// Returns a reader, which stays valid across changes of the writer and moves of the log.
     pub fn reader(&self) -> LogReader {
-        LogReader {
-            shared: self.shared.clone(),
-        }
+        LogReader { shared: self.shared.clone() }
     }
 
     /// The current settings.
@@ -251,19 +236,13 @@ impl Log {
     pub fn take_lease(&self, lease: Lease) -> Result<LogWriter> {
         self.shared.check_usable()?;
         if self.shared.core.is_poisoned() {
-            self.shared
-                .dir()
-                .fail(&format!("a writer of {} panicked", self.shared.partition));
+            self.shared.dir().fail(&format!("a writer of {} panicked", self.shared.partition));
             self.shared.check_usable()?;
         }
         let mut core = lock(&self.shared.core);
         if let Some(current) = core.lease.filter(|current| *current >= lease) {
             let partition = self.shared.partition.clone();
-            return Err(LogError::Fenced {
-                partition,
-                held: lease,
-                current,
-            });
+            return Err(LogError::Fenced { partition, held: lease, current });
         }
         core.lease = Some(lease);
         self.shared.unstage(&mut core);
@@ -326,9 +305,7 @@ impl Log {
         crate::partition::sync::sync_all(shared, &shared.dir(), &unsynced)?;
         written?;
         shared.save_epochs()?;
-        segments
-            .iter()
-            .try_for_each(|segment| segment.remove_wrong_index())?;
+        segments.iter().try_for_each(|segment| segment.remove_wrong_index())?;
         core.reserve = Reserve::default();
         segments.iter().for_each(|segment| segment.close());
         shared.view.recovery_point.fetch_max(end, Ordering::AcqRel);

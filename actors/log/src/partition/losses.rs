@@ -144,13 +144,8 @@ impl Log {
     pub(crate) fn summary(&self) -> Option<Summary> {
         let shared = &self.shared;
         let segments = Some(shared.segments()).filter(|segments| !segments.is_empty())?;
-        let has_producers = !shared
-            .core
-            .try_lock()
-            .is_ok_and(|core| core.producers.is_empty());
-        let epochs = lock(&shared.stored_epochs)
-            .as_ref()
-            .map_or(0, EpochCache::checksum);
+        let has_producers = !shared.core.try_lock().is_ok_and(|core| core.producers.is_empty());
+        let epochs = lock(&shared.stored_epochs).as_ref().map_or(0, EpochCache::checksum);
         let txn_indexes = segments
             .iter()
             .map(|segment| (segment.base_offset, segment.txn_checksum().unwrap_or(1)));
@@ -176,10 +171,8 @@ impl Shared {
     pub(crate) fn reset_damage(&self) {
         let segments = self.segments();
         let next = segments.iter().find(|segment| segment.is_damaged());
-        self.damaged_from.store(
-            next.map_or(Offset::MAX, |next| next.base_offset),
-            Ordering::Release,
-        );
+        self.damaged_from
+            .store(next.map_or(Offset::MAX, |next| next.base_offset), Ordering::Release);
     }
 
     /// Returns the end that the log is known to have had, if it has a lost tail.
@@ -235,8 +228,7 @@ impl Shared {
             place.sync_folder()?;
             self.losses.has_recurred.store(false, Ordering::Relaxed);
         } else {
-            self.dir()
-                .with_reserve(|| save_lost_ranges(&place, &ranges))?;
+            self.dir().with_reserve(|| save_lost_ranges(&place, &ranges))?;
         }
         *lock(&self.losses.ranges) = ranges;
         self.dir().new_losses().notify();

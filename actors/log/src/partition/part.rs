@@ -98,9 +98,7 @@ impl LogReader {
             if end < position + PART_BYTES_MIN {
                 return Ok(None);
             }
-            self.shared
-                .positions
-                .put(generation, next_offset, base_offset, end);
+            self.shared.positions.put(generation, next_offset, base_offset, end);
             Ok(Some(LogPart {
                 file,
                 position,
@@ -211,13 +209,8 @@ mod tests {
         let bytes: Vec<u8> = (0..3).flat_map(batch).collect();
         let (all, one) = (bytes.len() as u64, bytes.len() as u64 / 3);
         let mut file = Lukewarm { bytes, warm: 0 };
-        for (warm, batches) in [
-            (all, 3),
-            (all - 1, 2),
-            (one * 2 + 100, 2),
-            (one + 100, 1),
-            (50, 0),
-        ] {
+        for (warm, batches) in [(all, 3), (all - 1, 2), (one * 2 + 100, 2), (one + 100, 1), (50, 0)]
+        {
             file.warm = warm;
             let found = whole_batches(&file, 0..all, 0..3, None).unwrap();
             assert_eq!(found, (one * batches, batches as Offset), "{warm}");

@@ -57,9 +57,7 @@ impl Log {
                 remove_if_there(&place.disk, &place.folder.join(PEER_LOSSES))?;
                 place.sync_folder()?;
             } else {
-                shared
-                    .dir()
-                    .with_reserve(|| save_peer_losses(&place, &peers))?;
+                shared.dir().with_reserve(|| save_peer_losses(&place, &peers))?;
             }
             *lock(&shared.losses.peers) = peers;
             shared.dir().new_losses().notify();

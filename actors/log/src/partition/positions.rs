@@ -30,10 +30,7 @@ impl LogReader {
     /// reads are known.
     pub fn place(&self, offset: Offset) -> Option<LogPlace> {
         let (base_offset, position) = self.shared.positions.get(offset)?;
-        Some(LogPlace {
-            base_offset,
-            position,
-        })
+        Some(LogPlace { base_offset, position })
     }
 }
 
@@ -63,10 +60,7 @@ impl Positions {
     pub(crate) fn get(&self, offset: Offset) -> Option<(Offset, u64)> {
         let state = lock(&self.state);
         let known = state.places.iter();
-        known
-            .filter(|place| place.offset == offset)
-            .map(|p| (p.base_offset, p.position))
-            .next()
+        known.filter(|place| place.offset == offset).map(|p| (p.base_offset, p.position)).next()
     }
 
     /// Remembers a place seen in `generation`; ignored if the log was truncated since.
@@ -79,11 +73,7 @@ impl Positions {
             return;
         }
         let next = state.next;
-        let place = Place {
-            offset,
-            base_offset,
-            position,
-        };
+        let place = Place { offset, base_offset, position };
         match state.places.get_mut(next) {
             Some(oldest) => *oldest = place,
             None => state.places.push(place),
@@ -93,9 +83,6 @@ impl Positions {
 
     /// Forgets everything: the log has been truncated.
     pub(crate) fn clear(&self, generation: u64) {
-        *lock(&self.state) = State {
-            generation,
-            ..State::default()
-        };
+        *lock(&self.state) = State { generation, ..State::default() };
     }
 }

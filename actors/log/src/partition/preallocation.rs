@@ -66,9 +66,7 @@ impl Growth {
     /// Whether so much is reserved in vain; not once it has become busy again.
     fn is_too_slow_for(&self, reserved_bytes: u64) -> bool {
         let fills = |bytes_per_s: u64| bytes_per_s.saturating_mul(FILLED_WITHIN.as_secs());
-        let is_slow = self
-            .bytes_per_s
-            .is_some_and(|pace| fills(pace) < reserved_bytes);
+        let is_slow = self.bytes_per_s.is_some_and(|pace| fills(pace) < reserved_bytes);
         is_slow && self.since_bytes < BUSY_BYTES
     }
 }
@@ -274,8 +272,7 @@ impl LogWriter {
             return Ok(());
         };
         let trimmed = active.log.get().and_then(|file| {
-            file.set_len(active.size())
-                .at("trimming", &active.log.path())?;
+            file.set_len(active.size()).at("trimming", &active.log.path())?;
             active.index.flush()?;
             active.time_index.flush()?;
             active.txn_index.flush()

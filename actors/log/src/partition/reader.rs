@@ -78,14 +78,8 @@ impl LogReader {
         upper_bound: Offset,
         min_one_batch: bool,
     ) -> Result<LogRead> {
-        let wanted = Wanted {
-            offset,
-            max_bytes,
-            upper: upper_bound,
-            min_one_batch,
-        };
-        self.read_from(wanted, Source::Disk)
-            .map(Option::unwrap_or_default)
+        let wanted = Wanted { offset, max_bytes, upper: upper_bound, min_one_batch };
+        self.read_from(wanted, Source::Disk).map(Option::unwrap_or_default)
     }
 
     /// As [`LogReader::read`], but returns `None` instead of waiting for the disk: if the position of `offset` needs an
@@ -100,12 +94,7 @@ impl LogReader {
         upper_bound: Offset,
         min_one_batch: bool,
     ) -> Result<Option<LogRead>> {
-        let wanted = Wanted {
-            offset,
-            max_bytes,
-            upper: upper_bound,
-            min_one_batch,
-        };
+        let wanted = Wanted { offset, max_bytes, upper: upper_bound, min_one_batch };
         self.read_from(wanted, Source::Memory)
     }
 
@@ -132,21 +121,13 @@ impl LogReader {
     pub(super) fn read_from(&self, wanted: Wanted, from: Source) -> Result<Option<LogRead>> {
         let offset = wanted.offset;
         let attempt = |generation| {
-            let wanted = Wanted {
-                upper: wanted.upper.min(self.view().log_end()),
-                ..wanted
-            };
-            let nothing = LogRead {
-                next_offset: offset,
-                ..LogRead::default()
-            };
+            let wanted = Wanted { upper: wanted.upper.min(self.view().log_end()), ..wanted };
+            let nothing = LogRead { next_offset: offset, ..LogRead::default() };
             if offset >= wanted.upper {
                 return Ok(Some(nothing));
             }
             let segments = self.shared.segments();
-            let first = segments
-                .partition_point(|s| s.base_offset <= offset)
-                .saturating_sub(1);
+            let first = segments.partition_point(|s| s.base_offset <= offset).saturating_sub(1);
             let mut end = offset;
             for segment in segments.iter().skip(first) {
                 if segment.base_offset > end && self.is_missing(end..segment.base_offset) {
@@ -194,12 +175,7 @@ impl LogReader {
         from: Source,
         generation: u64,
     ) -> Result<Option<LogRead>> {
-        let Wanted {
-            offset,
-            max_bytes,
-            upper,
-            min_one_batch,
-        } = wanted;
+        let Wanted { offset, max_bytes, upper, min_one_batch } = wanted;
         let left = usize::try_from(segment.size() - position).unwrap_or(usize::MAX);
         let verifies = from == Source::Scrub || self.must_verify(segment, position);
         // Verification also looks at the batch after the last one.
@@ -226,10 +202,7 @@ impl LogReader {
         };
         let first = BatchHeader::parse(buffer.as_ref())
             .map_err(|error| segment.corrupt(position, error))?;
-        let mut found = LogRead {
-            next_offset: offset,
-            ..LogRead::default()
-        };
+        let mut found = LogRead { next_offset: offset, ..LogRead::default() };
         // The CRC does not cover the base offset.
         let beyond = first.last_offset() >= self.view().log_end();
         if first.base_offset < segment.base_offset || first.last_offset() < offset || beyond {
@@ -255,10 +228,7 @@ impl LogReader {
         }
         let mut end = 0;
         let bytes = buffer.as_ref();
-        while let Some(header) = bytes
-            .get(end..)
-            .and_then(|rest| BatchHeader::parse(rest).ok())
-        {
+        while let Some(header) = bytes.get(end..).and_then(|rest| BatchHeader::parse(rest).ok()) {
             let next = end + header.size_bytes();
             let falls = end > 0 && header.base_offset < found.next_offset;
             if falls || next > bytes.len() || header.last_offset() >= upper {
@@ -331,12 +301,7 @@ impl LogReader {
             return self.check_local(offset);
         }
         let partition = self.shared.partition.clone();
-        Err(LogError::OffsetOutOfRange {
-            partition,
-            offset,
-            log_start,
-            log_end,
-        })
+        Err(LogError::OffsetOutOfRange { partition, offset, log_start, log_end })
     }
 
     /// Returns a copy of the producer state, for DescribeProducers. Waits for a write in progress.
@@ -362,19 +327,13 @@ impl LogReader {
 
     /// The size of all local segments, in bytes.
     pub fn size_bytes(&self) -> u64 {
-        self.shared
-            .segments()
-            .iter()
-            .map(|segment| segment.size())
-            .sum()
+        self.shared.segments().iter().map(|segment| segment.size()).sum()
     }
 
     /// All segments, oldest first.
     pub fn segments(&self) -> Vec<SegmentInfo> {
-        let info = |s: &Arc<Segment>| SegmentInfo {
-            base_offset: s.base_offset,
-            size_bytes: s.size(),
-        };
+        let info =
+            |s: &Arc<Segment>| SegmentInfo { base_offset: s.base_offset, size_bytes: s.size() };
         self.shared.segments().iter().map(info).collect()
     }
 }

@@ -116,20 +116,13 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Resul
         recovery_point,
         segments: open_segments(place, &names)?,
         new_epochs: EpochRuns::default(),
-        gaps: known
-            .summary
-            .map(|summary| summary.gaps.clone())
-            .unwrap_or_default(),
+        gaps: known.summary.map(|summary| summary.gaps.clone()).unwrap_or_default(),
         damage: None,
         report: RecoveryReport::default(),
         remake_txns_from: None,
         is_compacted: false,
     };
-    let clean_end = known
-        .clean
-        .then(|| loaded.clean_end())
-        .transpose()?
-        .flatten();
+    let clean_end = known.clean.then(|| loaded.clean_end()).transpose()?.flatten();
     let clean = clean_end.is_some();
     loaded.recovery_point = recovery_point.max(clean_end.unwrap_or(0));
     loaded.check_synced(clean)?;
@@ -158,13 +151,9 @@ pub(crate) fn load(place: &Place, config: &LogConfig, known: Known<'_>) -> Resul
         || known.summary.is_some_and(|summary| summary.has_producers);
     let rebuilt = match clean && !has_producers && remake_from.is_none() {
         true => Rebuilt::default(),
-        false => rebuild_producers(
-            place,
-            &loaded.segments,
-            log_start..log_end,
-            trusted,
-            remake_from,
-        )?,
+        false => {
+            rebuild_producers(place, &loaded.segments, log_start..log_end, trusted, remake_from)?
+        }
     };
     let damaged = loaded.segments.iter().find(|segment| segment.is_damaged());
     let damage = loaded.damage.or(damaged.map(|segment| segment.base_offset));
@@ -214,8 +203,7 @@ struct Loading<'a> {
 impl Loading<'_> {
     /// Returns the offset that the log is known to have reached durably.
     fn synced_end(&self) -> Offset {
-        self.recovery_point
-            .max(self.known.journaled_end.unwrap_or(0))
+        self.recovery_point.max(self.known.journaled_end.unwrap_or(0))
     }
 
     fn note_damage(&mut self, offset: Offset) {
@@ -227,15 +215,11 @@ impl Loading<'_> {
         // Retention saves the epochs before it removes a segment. The checkpoint of the start may lag after a crash.
         let first_epoch = stored.entries().first().map(|epoch| epoch.start_offset);
         let saved = self.known.log_start;
-        let is_verified = self
-            .known
-            .summary
-            .is_some_and(|summary| summary.epochs == stored.checksum());
+        let is_verified =
+            self.known.summary.is_some_and(|summary| summary.epochs == stored.checksum());
         if let Some(head) = &self.head {
-            let has_epochs = head
-                .epochs
-                .first()
-                .is_some_and(|first| first.start_offset <= head.log_start);
+            let has_epochs =
+                head.epochs.first().is_some_and(|first| first.start_offset <= head.log_start);
             let start = saved.max(first_epoch.filter(|_| is_verified && has_epochs));
             return Ok((start.unwrap_or(0).max(head.log_start), Offset::MAX));
         }
@@ -301,11 +285,7 @@ impl Loading<'_> {
         let has_quarantine =
             self.report.cut_bytes > 0 || self.names.iter().any(|name| name.ends_with(DAMAGED));
         Ok(Losses {
-            tail: self
-                .report
-                .lost_synced
-                .then(|| self.synced_end().max(log_end))
-                .into(),
+            tail: self.report.lost_synced.then(|| self.synced_end().max(log_end)).into(),
             ranges: ranges.into(),
             peers: peers.into(),
             has_recurred: false.into(),
@@ -338,11 +318,7 @@ fn open_segments(place: &Place, names: &BTreeSet<String>) -> Result<Vec<Arc<Segm
     for name in names {
         if let Some(base_offset) = parse_offset(name, LOG) {
             let segment = Segment::open(place, base_offset, 0);
-            let len = segment
-                .log
-                .get()?
-                .len()
-                .at("reading the size of", &segment.log.path())?;
+            let len = segment.log.get()?.len().at("reading the size of", &segment.log.path())?;
             segment.inherit(len);
             segments.push(segment);
         } else if let Some(offset) = offset_of(&format!("{name}{SWAP}"), SWAP)

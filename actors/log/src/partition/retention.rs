@@ -96,10 +96,7 @@ impl LogWriter {
     ) -> Result<Retained> {
         let shared = &*self.shared;
         shared.save_anchors()?;
-        let mut done = Retained {
-            log_start: shared.view.log_start(),
-            ..Retained::default()
-        };
+        let mut done = Retained { log_start: shared.view.log_start(), ..Retained::default() };
         let Some((kept, removed)) = oldest.split_last() else {
             return Ok(done);
         };
@@ -113,10 +110,7 @@ impl LogWriter {
         };
         let core = self.core()?;
         let writing = lock(&shared.head.writing);
-        if !shared
-            .segments()
-            .iter()
-            .any(|segment| Arc::ptr_eq(segment, kept))
+        if !shared.segments().iter().any(|segment| Arc::ptr_eq(segment, kept))
             || next < shared.view.head_end.load(Ordering::Acquire)
         {
             // The log was truncated, compacted or moved meanwhile. The next call starts again.
@@ -198,8 +192,7 @@ impl LogWriter {
         }
         let bytes = producer_snapshot::encode(&producers);
         let mut work = core.all_unsynced();
-        work.snapshots
-            .push(shared.place().save_snapshot(end, &bytes)?);
+        work.snapshots.push(shared.place().save_snapshot(end, &bytes)?);
         core.last_snapshot = Some(end);
         self.sync_now(work)
     }
@@ -236,9 +229,7 @@ impl LogWriter {
             core.deletions.extract_if(.., is_due).collect()
         };
         // Without the lock, because removing large files is slow on a busy disk.
-        let removed = due
-            .iter()
-            .try_for_each(|deletion| deletion.segment.remove());
+        let removed = due.iter().try_for_each(|deletion| deletion.segment.remove());
         self.shared.judge(removed)?;
         Ok(due.len())
     }
@@ -288,12 +279,7 @@ impl LogWriter {
     /// # Errors
     /// `Fenced`, `Closed`, `Offline`.
     pub fn next_deletion(&self) -> Result<Option<Duration>> {
-        Ok(self
-            .core()?
-            .deletions
-            .iter()
-            .map(|deletion| deletion.due)
-            .min())
+        Ok(self.core()?.deletions.iter().map(|deletion| deletion.due).min())
     }
 }
 
@@ -347,9 +333,7 @@ fn count_due(shared: &Shared, now_ms: i64, high_watermark: Offset) -> Result<usi
     let limit = u64::try_from(limit_bytes).ok();
     let mut excess = limit.map_or(0, |limit| size.saturating_sub(limit));
     for (count, segment) in segments.iter().enumerate() {
-        let end = segments
-            .get(count + 1)
-            .map_or(log_end, |next| next.base_offset);
+        let end = segments.get(count + 1).map_or(log_end, |next| next.base_offset);
         let is_active = count + 1 == segments.len();
         if end > bound || (is_active && segment.size() == 0) {
             return Ok(count);

@@ -44,10 +44,7 @@ impl Place {
     /// Writes a snapshot of the producers' state as of `offset`, unsynced.
     pub(crate) fn save_snapshot(&self, offset: Offset, bytes: &[u8]) -> Result<Arc<dyn DiskFile>> {
         let path = self.folder.join(&file_name(offset, SNAPSHOT));
-        let file = self
-            .disk
-            .open(&path, OpenMode::Create)
-            .at("creating", &path)?;
+        let file = self.disk.open(&path, OpenMode::Create).at("creating", &path)?;
         overwrite(&*file, &path, bytes)?;
         Ok(file)
     }
@@ -146,19 +143,14 @@ impl Segment {
         let mut guard = lock(&self.times);
         let mut times = self.load_times(*guard)?;
         if header.max_timestamp > times.max.timestamp {
-            times.max = MaxTimestamp {
-                timestamp: header.max_timestamp,
-                offset: header.last_offset(),
-            };
+            times.max =
+                MaxTimestamp { timestamp: header.max_timestamp, offset: header.last_offset() };
         }
         times.first.get_or_insert(header.max_timestamp);
         if times.bytes_since_entry > u64::from(interval) {
             let relative = relative(header.last_offset(), self.base_offset);
             if let (Some(relative_offset), Ok(position)) = (relative, u32::try_from(position)) {
-                self.index.push(OffsetEntry {
-                    relative_offset,
-                    position,
-                })?;
+                self.index.push(OffsetEntry { relative_offset, position })?;
                 self.push_time(&mut times)?;
                 times.bytes_since_entry = 0;
             }
@@ -172,10 +164,7 @@ impl Segment {
         if times.max.timestamp > times.last_entry
             && let Some(relative_offset) = relative(times.max.offset, self.base_offset)
         {
-            self.time_index.push(TimeEntry {
-                timestamp: times.max.timestamp,
-                relative_offset,
-            })?;
+            self.time_index.push(TimeEntry { timestamp: times.max.timestamp, relative_offset })?;
             times.last_entry = times.max.timestamp;
         }
         Ok(())
@@ -202,16 +191,8 @@ impl Segment {
         if let Some(times) = known {
             return Ok(times);
         }
-        let none = MaxTimestamp {
-            timestamp: -1,
-            offset: self.base_offset,
-        };
-        let mut times = Times {
-            max: none,
-            last_entry: -1,
-            first: None,
-            bytes_since_entry: 0,
-        };
+        let none = MaxTimestamp { timestamp: -1, offset: self.base_offset };
+        let mut times = Times { max: none, last_entry: -1, first: None, bytes_since_entry: 0 };
         if self.size() == 0 {
             return Ok(times);
         }
@@ -219,38 +200,20 @@ impl Segment {
         if let Some(last) = self.time_entry(|_| true)? {
             times.last_entry = last.timestamp;
             let offset = self.base_offset + i64::from(last.relative_offset);
-            times.max = MaxTimestamp {
-                timestamp: last.timestamp,
-                offset,
-            };
+            times.max = MaxTimestamp { timestamp: last.timestamp, offset };
             // A later timestamp in the last batches shows that the index has lost its end.
-            let tail = self
-                .index
-                .last()?
-                .map_or(0, |entry| u64::from(entry.position));
-            is_complete = self
-                .raise_max(&mut times.max, tail)
-                .unless_corrupt()?
-                .is_some()
+            let tail = self.index.last()?.map_or(0, |entry| u64::from(entry.position));
+            is_complete = self.raise_max(&mut times.max, tail).unless_corrupt()?.is_some()
                 && times.max.timestamp == last.timestamp;
             if !is_complete {
                 self.note_wrong_index();
             }
         }
-        if !is_complete
-            && self
-                .raise_max(&mut times.max, 0)
-                .unless_corrupt()?
-                .is_none()
-        {
+        if !is_complete && self.raise_max(&mut times.max, 0).unless_corrupt()?.is_none() {
             // Unreadable batches must not expire early.
             times.max.timestamp = times.max.timestamp.max(self.modified_ms()?);
         }
-        let first = self
-            .walk(&*self.log.get()?, 0)
-            .next()
-            .unless_corrupt()?
-            .flatten();
+        let first = self.walk(&*self.log.get()?, 0).next().unless_corrupt()?.flatten();
         times.first = first.map(|(_, header)| header.max_timestamp);
         Ok(times)
     }
@@ -261,10 +224,8 @@ impl Segment {
         let mut walk = self.walk(&*file, position);
         while let Some((_, header)) = walk.next()? {
             if header.max_timestamp > max.timestamp {
-                *max = MaxTimestamp {
-                    timestamp: header.max_timestamp,
-                    offset: header.last_offset(),
-                };
+                *max =
+                    MaxTimestamp { timestamp: header.max_timestamp, offset: header.last_offset() };
             }
         }
         Ok(())
@@ -289,15 +250,10 @@ impl Segment {
 
     /// Checks that the last index entries lie within this segment, which ends at offset `end`. Reads no batches.
     pub(crate) fn check_indexes(&self, end: Offset) -> Result<()> {
-        let (size, last) = (
-            self.size(),
-            end.saturating_sub(self.base_offset).saturating_sub(1),
-        );
+        let (size, last) = (self.size(), end.saturating_sub(self.base_offset).saturating_sub(1));
         let fits = |relative: u32| i64::from(relative) <= last;
-        self.index
-            .check_end(|e| u64::from(e.position) < size && fits(e.relative_offset))?;
-        self.time_index
-            .check_end(|e| e.timestamp >= 0 && fits(e.relative_offset))
+        self.index.check_end(|e| u64::from(e.position) < size && fits(e.relative_offset))?;
+        self.time_index.check_end(|e| e.timestamp >= 0 && fits(e.relative_offset))
     }
 
     /// As [`Segment::check_indexes`], for the transaction index.
@@ -326,9 +282,7 @@ impl Segment {
         let file = self.log.get()?;
         *lock(&self.has_surplus) = false;
         self.set_size(position);
-        self.integrity
-            .inherited_bytes
-            .fetch_min(position, Ordering::AcqRel);
+        self.integrity.inherited_bytes.fetch_min(position, Ordering::AcqRel);
         file.set_len(position).at("truncating", &self.log.path())?;
         let end = u32::try_from(offset - self.base_offset).unwrap_or(0);
         self.index.truncate(|e| u64::from(e.position) < position)?;
@@ -337,15 +291,9 @@ impl Segment {
         *lock(&self.integrity.txn_checksum) = (0, 0);
         // The time index may no longer have the largest timestamp, so the remaining batches are scanned for it.
         let mut times = Times {
-            max: MaxTimestamp {
-                timestamp: -1,
-                offset: self.base_offset,
-            },
+            max: MaxTimestamp { timestamp: -1, offset: self.base_offset },
             last_entry: self.time_index.last()?.map_or(-1, |e| e.timestamp),
-            first: self
-                .walk(&*file, 0)
-                .next()?
-                .map(|(_, header)| header.max_timestamp),
+            first: self.walk(&*file, 0).next()?.map(|(_, header)| header.max_timestamp),
             bytes_since_entry: 0,
         };
         self.raise_max(&mut times.max, 0)?;
@@ -419,9 +367,7 @@ impl Segment {
     }
 
     pub(crate) fn remove(&self) -> Result<()> {
-        self.slots()
-            .into_iter()
-            .try_for_each(|(slot, _)| slot.remove())
+        self.slots().into_iter().try_for_each(|(slot, _)| slot.remove())
     }
 
     pub(crate) fn close(&self) {

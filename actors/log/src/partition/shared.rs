@@ -87,11 +87,7 @@ impl Unsynced {
     }
 
     pub(crate) fn add(&mut self, segment: &Arc<Segment>) {
-        if !self
-            .segments
-            .iter()
-            .any(|known| Arc::ptr_eq(known, segment))
-        {
+        if !self.segments.iter().any(|known| Arc::ptr_eq(known, segment)) {
             self.segments.push(segment.clone());
         }
     }
@@ -250,9 +246,7 @@ impl Shared {
     pub(crate) fn check_usable(&self) -> Result<()> {
         read(&self.home).dir.check()?;
         if self.closed.load(Ordering::Acquire) {
-            return Err(LogError::Closed {
-                partition: self.partition.clone(),
-            });
+            return Err(LogError::Closed { partition: self.partition.clone() });
         }
         Ok(())
     }
@@ -288,20 +282,14 @@ impl Shared {
     pub(crate) fn note_txn(&self, active: &Segment, step: TxnStep) -> Result<()> {
         self.view.unstable.apply(step);
         match step {
-            TxnStep::Ended {
-                aborted: Some(aborted),
-                ..
-            } => active.txn_index.push(aborted),
+            TxnStep::Ended { aborted: Some(aborted), .. } => active.txn_index.push(aborted),
             _ => Ok(()),
         }
     }
 
     /// Notes an epoch's start in memory; the next checkpoint writes it.
     pub(crate) fn assign_epoch(&self, epoch: LeaderEpoch, start_offset: Offset) {
-        if read(&self.epochs)
-            .latest()
-            .is_some_and(|latest| latest.epoch == epoch)
-        {
+        if read(&self.epochs).latest().is_some_and(|latest| latest.epoch == epoch) {
             return;
         }
         write(&self.epochs).assign(epoch, start_offset);
@@ -312,10 +300,7 @@ impl Shared {
     /// lost.
     pub(crate) fn epochs_to_store(&self) -> EpochCache {
         let mut epochs = read(&self.epochs).clone();
-        let head = epochs
-            .entries()
-            .first()
-            .map_or(0, |first| first.start_offset);
+        let head = epochs.entries().first().map_or(0, |first| first.start_offset);
         epochs.truncate_end(match self.view.log_end() {
             0 => 0,
             end => end.max(head.saturating_add(1)),

@@ -66,11 +66,7 @@ impl SyncDone {
             true => Medium::Journal,
             false => Medium::Nowhere,
         };
-        Self {
-            ticket,
-            target,
-            result: Ok(medium),
-        }
+        Self { ticket, target, result: Ok(medium) }
     }
 }
 
@@ -141,43 +137,26 @@ fn sync_files(shared: &Shared, work: &Unsynced) -> Result<()> {
         unless_removed(shared, segment, sync())?;
     }
     for segment in &work.sealed {
-        let closed = segment
-            .give_back()
-            .and_then(|()| segment.seal_indexes(true));
+        let closed = segment.give_back().and_then(|()| segment.seal_indexes(true));
         unless_removed(shared, segment, closed)?;
     }
     for snapshot in &work.snapshots {
-        snapshot
-            .sync_data()
-            .at("syncing a snapshot in", &shared.place().folder.path())?;
+        snapshot.sync_data().at("syncing a snapshot in", &shared.place().folder.path())?;
     }
     if work.made {
         shared.place().sync_made()?;
     }
     if work.folder || work.inherited_names {
         let folder = shared.place().folder.path();
-        shared
-            .place()
-            .disk
-            .sync_dir(&folder)
-            .at("syncing", &folder)?;
+        shared.place().disk.sync_dir(&folder).at("syncing", &folder)?;
     }
     Ok(())
 }
 
 /// Ignores the error of a segment that retention or truncation removed during its sync.
 fn unless_removed(shared: &Shared, segment: &Arc<Segment>, result: Result<()>) -> Result<()> {
-    let listed = || {
-        shared
-            .segments()
-            .iter()
-            .any(|other| Arc::ptr_eq(other, segment))
-    };
-    if result.is_err() && !listed() {
-        Ok(())
-    } else {
-        result
-    }
+    let listed = || shared.segments().iter().any(|other| Arc::ptr_eq(other, segment));
+    if result.is_err() && !listed() { Ok(()) } else { result }
 }
 
 impl LogWriter {
@@ -216,10 +195,7 @@ impl LogWriter {
     /// `Fenced`, `Closed`, `Offline`.
     pub fn backlog(&self) -> Result<Backlog> {
         let unsynced = &self.core()?.unsynced;
-        Ok(Backlog {
-            size_bytes: unsynced.size_bytes,
-            has_closed: !unsynced.sealed.is_empty(),
-        })
+        Ok(Backlog { size_bytes: unsynced.size_bytes, has_closed: !unsynced.sealed.is_empty() })
     }
 
     /// Publishes a finished job and returns the offset up to which the log is on disk, whatever its

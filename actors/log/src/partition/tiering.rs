@@ -117,15 +117,10 @@ impl LogReader {
         self.steadily(None, |_| {
             let (segments, config) = (self.shared.segments(), self.shared.config());
             let (start, mut closed) = (self.view().local_start(), Vec::new());
-            for pair in segments
-                .windows(2)
-                .filter(|pair| pair[1].base_offset > start)
-            {
+            for pair in segments.windows(2).filter(|pair| pair[1].base_offset > start) {
                 // The manifest keeps the time. This limit makes batches without a timestamp count from the start.
-                let is_pending = self
-                    .view()
-                    .tiered_end()
-                    .is_some_and(|end| end < pair[1].base_offset);
+                let is_pending =
+                    self.view().tiered_end().is_some_and(|end| end < pair[1].base_offset);
                 let limit_ms = match is_pending {
                     true => now_ms.saturating_sub(pair[0].modified_ms()?),
                     false => config.retention_ms,
@@ -155,14 +150,8 @@ impl LogReader {
         max_bytes: usize,
         upper: Offset,
     ) -> Result<LogRead> {
-        let wanted = Wanted {
-            offset,
-            max_bytes,
-            upper,
-            min_one_batch: true,
-        };
-        self.read_from(wanted, Source::Scrub)
-            .map(Option::unwrap_or_default)
+        let wanted = Wanted { offset, max_bytes, upper, min_one_batch: true };
+        self.read_from(wanted, Source::Scrub).map(Option::unwrap_or_default)
     }
 
     /// Returns the producer snapshot at the batch boundary `offset`.
@@ -203,10 +192,7 @@ impl LogWriter {
             let (owner, segments) = (shared.owner(), shared.segments());
             let count = segments.partition_point(|segment| segment.base_offset <= damage);
             let is_tiered = |end| Some(end) <= shared.view.tiered_end();
-            if !segments
-                .get(count)
-                .is_some_and(|next| is_tiered(next.base_offset))
-            {
+            if !segments.get(count).is_some_and(|next| is_tiered(next.base_offset)) {
                 break;
             }
             let evict = || self.remove_oldest(&segments[..=count], owner, now);
@@ -264,10 +250,7 @@ impl Shared {
             if !exists {
                 place.sync_made()?;
             }
-            place
-                .disk
-                .write_atomic(&path, &head.encode())
-                .at("writing", &path)?;
+            place.disk.write_atomic(&path, &head.encode()).at("writing", &path)?;
         } else if exists {
             remove_if_there(&place.disk, &path)?;
             place.sync_folder()?;

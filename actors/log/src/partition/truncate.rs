@@ -29,9 +29,7 @@ impl LogWriter {
         self.shared.unstage(&mut core);
         if offset >= self.shared.view.log_end() {
             // A leader requests this if it does not know the last epoch.
-            self.log()
-                .reader()
-                .check_last_epoch(self.lease.leader_epoch)?;
+            self.log().reader().check_last_epoch(self.lease.leader_epoch)?;
             return Ok(self.shared.view.log_end());
         }
         self.shared.judge(self.shared.leave_journal(&mut core))?;
@@ -39,19 +37,11 @@ impl LogWriter {
         drop(lock(&self.shared.head.writing));
         let view = &self.shared.view;
         let head_end = view.head_end.load(Ordering::Acquire);
-        let first = self
-            .shared
-            .segments()
-            .first()
-            .map_or(0, |first| first.base_offset);
+        let first = self.shared.segments().first().map_or(0, |first| first.base_offset);
         if offset < first.max(head_end) {
             self.shared.judge(self.begin_repair())?;
             // A higher log start would delete the records in the store, if this replica became the leader.
-            let start = if head_end > 0 {
-                offset.min(view.log_start())
-            } else {
-                offset
-            };
+            let start = if head_end > 0 { offset.min(view.log_start()) } else { offset };
             let result = self.start_anew(&mut core, start.max(0), None);
             return self.judge_cut(result);
         }
@@ -141,10 +131,7 @@ impl LogWriter {
     fn discard(&self, segments: &[Arc<Segment>]) -> Result<()> {
         let shared = &*self.shared;
         let is_damaged = shared.damage().is_some() || shared.lost_end().is_some();
-        shared
-            .losses
-            .has_quarantine
-            .fetch_or(is_damaged, Ordering::AcqRel);
+        shared.losses.has_quarantine.fetch_or(is_damaged, Ordering::AcqRel);
         segments.iter().try_for_each(|segment| match is_damaged {
             true => segment.quarantine(&shared.place().disk, shared.clock.now_ms()),
             false => segment.remove(),
@@ -156,9 +143,7 @@ impl LogWriter {
         let shared = &*self.shared;
         let view = &shared.view;
         let forgiven = |from| (from >= end).then_some(i64::MAX);
-        let _ = shared
-            .damaged_from
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, forgiven);
+        let _ = shared.damaged_from.fetch_update(Ordering::AcqRel, Ordering::Acquire, forgiven);
         // Before the end is published, so that readers see consistent offsets.
         view.log_start.fetch_min(end, Ordering::AcqRel);
         view.durable_log_start.fetch_min(end, Ordering::AcqRel);
@@ -181,10 +166,7 @@ impl LogWriter {
         let kept = |s: &Arc<Segment>| segments.iter().any(|kept| Arc::ptr_eq(kept, s));
         work.segments.retain(kept);
         work.sealed.retain(kept);
-        segments
-            .last()
-            .into_iter()
-            .for_each(|active| work.add(active));
+        segments.last().into_iter().for_each(|active| work.add(active));
         work.folder = true;
         self.sync_now(work)?;
         // The epochs are saved before the recovery point. On a full disk the old point stays, which is not after the
@@ -259,10 +241,7 @@ impl LogWriter {
     /// `Corrupt` if the head is invalid; `Fenced`, `Io`, `Closed`, `Offline`.
     pub fn install_head(&mut self, head: &LogHead) -> Result<()> {
         if !head.is_valid() {
-            let (path, detail) = (
-                self.log().folder(),
-                "the head to install is invalid".to_owned(),
-            );
+            let (path, detail) = (self.log().folder(), "the head to install is invalid".to_owned());
             return Err(LogError::Corrupt { path, detail });
         }
         let mut core = self.core()?;
@@ -272,12 +251,7 @@ impl LogWriter {
             self.shared.judge(self.begin_repair())?;
         }
         // On a full disk, this fails while the log is still usable. Removing the segments then frees space.
-        self.shared.judge(
-            self.shared
-                .dir()
-                .checkpoints
-                .lower(&self.shared.partition, 0),
-        )?;
+        self.shared.judge(self.shared.dir().checkpoints.lower(&self.shared.partition, 0))?;
         let result = self.start_anew(&mut core, head.local_start, Some(head));
         if let Err(error) = &result {
             let partition = &self.shared.partition;
@@ -326,17 +300,10 @@ impl LogWriter {
         if is_tiered {
             shared.place().sync_folder()?;
             shared.save_epochs()?;
-            shared
-                .dir()
-                .with_reserve(|| shared.save_head(&writing, head))?;
+            shared.dir().with_reserve(|| shared.save_head(&writing, head))?;
         }
-        core.unsynced = Unsynced {
-            made: core.unsynced.made,
-            ..Unsynced::default()
-        };
-        let segment = shared
-            .dir()
-            .with_reserve(|| Segment::create(&shared.place(), offset))?;
+        core.unsynced = Unsynced { made: core.unsynced.made, ..Unsynced::default() };
+        let segment = shared.dir().with_reserve(|| Segment::create(&shared.place(), offset))?;
         core.unsynced.add(&segment);
         shared.change_segments(|segments| segments.push(segment));
         let view = &shared.view;

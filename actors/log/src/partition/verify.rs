@@ -33,11 +33,7 @@ impl LogReader {
     /// # Errors
     /// `OffsetOutOfRange`, `Tiered`, `Io`, `Closed`, `Offline`. Corruption is reported in the result instead.
     pub fn verify(&self, offset: Offset, max_bytes: usize) -> Result<Verified> {
-        let mut found = Verified {
-            next: offset,
-            bytes: 0,
-            damage: None,
-        };
+        let mut found = Verified { next: offset, bytes: 0, damage: None };
         // A read stops before a corrupt batch, so only the next one reports it.
         while found.bytes < max_bytes.max(1) {
             let wanted = Wanted {
@@ -46,16 +42,9 @@ impl LogReader {
                 upper: self.view().flushed(),
                 min_one_batch: found.bytes == 0,
             };
-            match self
-                .read_from(wanted, Source::Scrub)
-                .unless_corrupt()?
-                .flatten()
-            {
+            match self.read_from(wanted, Source::Scrub).unless_corrupt()?.flatten() {
                 None => {
-                    return Ok(Verified {
-                        damage: Some(found.next),
-                        ..found
-                    });
+                    return Ok(Verified { damage: Some(found.next), ..found });
                 }
                 Some(read) if read.records.is_empty() => break,
                 Some(read) => {
@@ -127,10 +116,10 @@ impl LogReader {
             (size, next) = (end, header.next_offset());
         }
         match size {
-            0 => Err(segment.corrupt(
-                position,
-                "the batch's checksum, offset or leader epoch is wrong",
-            )),
+            0 => {
+                Err(segment
+                    .corrupt(position, "the batch's checksum, offset or leader epoch is wrong"))
+            }
             _ => Ok(Some((size, next))),
         }
     }
@@ -160,11 +149,8 @@ impl LogReader {
         let latest = self.latest_epoch().filter(|latest| latest.epoch > current);
         if let Some(start) = latest.map(|latest| latest.start_offset)
             && self.epoch_at(start - 1) <= Some(current)
-            && let Some(segment) = self
-                .shared
-                .segments()
-                .iter()
-                .rfind(|segment| segment.base_offset <= start)
+            && let Some(segment) =
+                self.shared.segments().iter().rfind(|segment| segment.base_offset <= start)
             && let Some((position, header)) = segment.find(start)?
             && segment.is_inherited(position)
             && header.next_offset() == self.view().log_end()
@@ -177,16 +163,10 @@ impl LogReader {
 
     /// Returns the base offset of the batch at `position`, or else that of the next segment.
     fn offset_at(&self, segment: &Segment, position: u64) -> Result<Offset> {
-        let batch = segment
-            .walk(&*segment.log.get()?, position)
-            .next()
-            .unless_corrupt()?
-            .flatten();
+        let batch = segment.walk(&*segment.log.get()?, position).next().unless_corrupt()?.flatten();
         let segments = self.shared.segments();
         let after = segments.partition_point(|other| other.base_offset <= segment.base_offset);
-        let end = segments
-            .get(after)
-            .map_or(Offset::MAX, |next| next.base_offset);
+        let end = segments.get(after).map_or(Offset::MAX, |next| next.base_offset);
         Ok(batch.map_or(end, |(_, header)| header.base_offset))
     }
 

@@ -46,11 +46,7 @@ impl Log {
 impl Shared {
     /// Only the active segment can have a tail, because a roll writes it.
     pub(crate) fn write_deferred(&self) -> Result<()> {
-        self.judge(
-            self.segments()
-                .last()
-                .map_or(Ok(()), |active| active.log.flush()),
-        )
+        self.judge(self.segments().last().map_or(Ok(()), |active| active.log.flush()))
     }
 }
 
@@ -85,10 +81,7 @@ impl LogWriter {
         let config = self.shared.config();
         let mut core = self.core()?;
         let core = &mut *core;
-        let mut written = Written {
-            log_end: self.shared.view.log_end(),
-            ..Written::default()
-        };
+        let mut written = Written { log_end: self.shared.view.log_end(), ..Written::default() };
         if core.staged.is_empty() {
             // The caller may acknowledge a duplicate of a deferred batch.
             // A retry is also what shows the caller that a full disk blocks its syncs.
@@ -108,10 +101,7 @@ impl LogWriter {
             let Some((first, others)) = rest.split_first() else {
                 break Ok(());
             };
-            let more = others
-                .iter()
-                .take_while(|batch| batch.opens.is_none())
-                .count();
+            let more = others.iter().take_while(|batch| batch.opens.is_none()).count();
             let (group, behind) = rest.split_at(more + 1);
             match self.write_group(core, first, group, &config, deferral) {
                 Ok(bytes) => written.bytes += bytes,
@@ -138,9 +128,7 @@ impl LogWriter {
 
     /// Takes the space for records. Internal topics may use more of the disk, and transaction markers all of it.
     fn take_room(&self, staged: &[StagedBatch]) -> Result<()> {
-        let records = staged
-            .iter()
-            .filter(|staged| !staged.batch.header().is_control());
+        let records = staged.iter().filter(|staged| !staged.batch.header().is_control());
         let bytes = records.map(|staged| staged.batch.size_bytes() as u64).sum();
         let home = read(&self.shared.home);
         let dir = home.dir.path();
@@ -170,12 +158,7 @@ impl LogWriter {
         );
         if let Some(opening) = &first.opens {
             let spare = core.reserve.spare.take();
-            self.open_segment(
-                core,
-                opening.base_offset,
-                opening.snapshot.as_deref(),
-                spare,
-            )?;
+            self.open_segment(core, opening.base_offset, opening.snapshot.as_deref(), spare)?;
         }
         let Some(active) = shared.segments().last().cloned() else {
             unreachable!("the first batch of a log opens a segment")
@@ -184,10 +167,7 @@ impl LogWriter {
         if start == 0 {
             active.note_first_append(shared.clock.now_ms());
         }
-        let bytes: u64 = group
-            .iter()
-            .map(|staged| staged.batch.size_bytes() as u64)
-            .sum();
+        let bytes: u64 = group.iter().map(|staged| staged.batch.size_bytes() as u64).sum();
         let (file, dir) = (active.log.get()?, shared.dir());
         let defers = deferral == Deferral::Allowed
             && config.sync == SyncMode::Durable
@@ -215,9 +195,7 @@ impl LogWriter {
         if !is_deferred && let Err(error) = file.write_all_at(&slices, start) {
             // Nothing of it may stay behind the end: the next write could be shorter.
             if let Err(worse) = file.set_len(start) {
-                shared
-                    .dir()
-                    .fail(&format!("cannot roll back a failed write: {worse}"));
+                shared.dir().fail(&format!("cannot roll back a failed write: {worse}"));
             }
             core.reserve.release_active();
             return Err(error).at("writing", &active.log.path());
@@ -225,9 +203,7 @@ impl LogWriter {
         let mut position = start;
         let mut end = shared.view.log_end();
         let generation = shared.generation.load(Ordering::Acquire);
-        shared
-            .positions
-            .put(generation, first_offset, active.base_offset, start);
+        shared.positions.put(generation, first_offset, active.base_offset, start);
         for staged in group {
             let header = staged.batch.header();
             let noted = active.note(position, header, config.index_interval_bytes);
@@ -237,9 +213,7 @@ impl LogWriter {
             });
             if let Err(error) = noted {
                 // The batches are in the file: an index that cannot be kept ends the directory.
-                shared
-                    .dir()
-                    .fail(&format!("cannot update an index: {error}"));
+                shared.dir().fail(&format!("cannot update an index: {error}"));
                 return Err(error);
             }
             shared.assign_epoch(header.partition_leader_epoch, header.base_offset);
@@ -249,9 +223,7 @@ impl LogWriter {
         let (place, offsets) = ((active.base_offset, start), shared.view.log_end()..end);
         shared.copy_for_journal(core, config, place, offsets, &slices);
         active.set_size(position);
-        shared
-            .positions
-            .put(generation, end, active.base_offset, position);
+        shared.positions.put(generation, end, active.base_offset, position);
         shared.view.log_end.store(end, Ordering::Release);
         if config.sync == SyncMode::PageCache {
             shared.view.flushed.store(end, Ordering::Release);

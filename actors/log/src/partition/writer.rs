@@ -73,9 +73,7 @@ impl LogWriter {
 
     /// The log it writes.
     pub fn log(&self) -> Log {
-        Log {
-            shared: self.shared.clone(),
-        }
+        Log { shared: self.shared.clone() }
     }
 
     /// Locks the core if this writer may still write.
@@ -104,11 +102,7 @@ impl LogWriter {
         let latest = read(&self.shared.epochs).latest();
         if let Some(latest) = latest.filter(|latest| latest.epoch > epoch) {
             let partition = self.shared.partition.clone();
-            return Err(LogError::StaleEpoch {
-                partition,
-                epoch,
-                latest: latest.epoch,
-            });
+            return Err(LogError::StaleEpoch { partition, epoch, latest: latest.epoch });
         }
         self.shared.assign_epoch(epoch, core.next_offset);
         Ok(())
@@ -161,21 +155,13 @@ impl LogWriter {
         {
             recent.insert(header.producer_id);
         }
-        let undo = header.has_producer_id().then(|| {
-            (
-                header.producer_id,
-                core.producers.get(header.producer_id).cloned(),
-            )
-        });
+        let undo = header
+            .has_producer_id()
+            .then(|| (header.producer_id, core.producers.get(header.producer_id).cloned()));
         let txn = apply_to_producers(&mut core.producers, &header, control.as_ref());
         core.charge_producers();
         core.next_offset = header.next_offset();
-        core.staged.push(StagedBatch {
-            batch,
-            undo,
-            opens,
-            txn,
-        });
+        core.staged.push(StagedBatch { batch, undo, opens, txn });
         Ok(Staged {
             base_offset: header.base_offset,
             last_offset: header.last_offset(),
@@ -188,11 +174,7 @@ impl LogWriter {
         let (size_bytes, max_bytes) = (batch.size_bytes(), config.segment_bytes as usize);
         if size_bytes > max_bytes {
             let partition = self.shared.partition.clone();
-            return Err(LogError::RecordListTooLarge {
-                partition,
-                size_bytes,
-                max_bytes,
-            });
+            return Err(LogError::RecordListTooLarge { partition, size_bytes, max_bytes });
         }
         Ok(())
     }
@@ -241,11 +223,9 @@ impl LogWriter {
                 max_timestamp: -1,
                 duplicate: true,
             })),
-            Check::NotInTransaction => Err(LogError::InvalidTxnState {
-                partition,
-                producer_id,
-                offset,
-            }),
+            Check::NotInTransaction => {
+                Err(LogError::InvalidTxnState { partition, producer_id, offset })
+            }
             Check::Gap(_) if origin == Origin::Coordinator => Ok(None),
             Check::Gap(current) => Err(LogError::OutOfOrderSequence {
                 partition,
@@ -269,12 +249,7 @@ impl LogWriter {
                     ) => *coordinator_epoch,
                     _ => -1,
                 };
-                Err(LogError::CoordinatorFenced {
-                    partition,
-                    producer_id,
-                    incoming,
-                    current,
-                })
+                Err(LogError::CoordinatorFenced { partition, producer_id, incoming, current })
             }
         }
     }
@@ -295,21 +270,10 @@ impl LogWriter {
             None
         };
         let near = relative(header.last_offset(), core.next_offset).is_some();
-        let base_offset = if near {
-            core.next_offset
-        } else {
-            header.base_offset
-        };
-        let opens = snapshot.map(|snapshot| Opening {
-            base_offset,
-            snapshot,
-        });
+        let base_offset = if near { core.next_offset } else { header.base_offset };
+        let opens = snapshot.map(|snapshot| Opening { base_offset, snapshot });
         if opens.is_some() {
-            core.projected = Projected {
-                exists: true,
-                base_offset,
-                ..Projected::default()
-            };
+            core.projected = Projected { exists: true, base_offset, ..Projected::default() };
         }
         let projected = &mut core.projected;
         if projected.size == 0 {

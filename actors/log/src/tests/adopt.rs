@@ -207,10 +207,7 @@ fn a_stray_is_kept_through_restarts_and_can_be_taken_back() {
     let stray = bed.manager().set_aside(&partition()).unwrap();
     assert!(bed.manager().get(&partition()).is_none());
     let name = stray.file_name().unwrap().to_string_lossy().into_owned();
-    assert!(
-        name.starts_with("orders-3.") && name.ends_with("-stray"),
-        "{name}"
-    );
+    assert!(name.starts_with("orders-3.") && name.ends_with("-stray"), "{name}");
     let refused = bed.manager().set_aside(&partition());
     assert!(matches!(refused, Err(LogError::NoSuchLog { .. })));
     let summary = bed.load();

@@ -39,19 +39,10 @@ fn an_offset_inside_a_batch_returns_that_batch() {
         assert_eq!(header.base_offset, offset / 10 * 10);
         assert_eq!(read.next_offset, offset / 10 * 10 + 10);
     }
-    assert!(
-        reader
-            .read(20, 1, i64::MAX, true)
-            .unwrap()
-            .records
-            .is_empty()
-    );
+    assert!(reader.read(20, 1, i64::MAX, true).unwrap().records.is_empty());
     for outside in [-1, 21] {
         let error = reader.read(outside, 1, i64::MAX, true).unwrap_err();
-        assert!(
-            matches!(error, LogError::OffsetOutOfRange { log_end: 20, .. }),
-            "{error}"
-        );
+        assert!(matches!(error, LogError::OffsetOutOfRange { log_end: 20, .. }), "{error}");
     }
 }
 
@@ -59,9 +50,7 @@ fn an_offset_inside_a_batch_returns_that_batch() {
 fn a_read_that_would_wait_for_the_disk_says_so() {
     needs_linux_calls!();
     let faults = Arc::new(Mutex::new(Faults::default()));
-    let disk = FaultyDisk {
-        faults: faults.clone(),
-    };
+    let disk = FaultyDisk { faults: faults.clone() };
     let dir = tempfile::tempdir().unwrap();
     let manager = manager_on(Arc::new(disk), dir.path());
     let log = manager.create(&partition(), TOPIC_ID, LogConfig::default());
@@ -72,23 +61,12 @@ fn a_read_that_would_wait_for_the_disk_says_so() {
     let cached = |offset| reader.read_cached(offset, 1 << 20, 6, true).unwrap();
     let records = |read: Option<LogRead>| read.map(|read| read.records.len());
     let size = log.reader().size_bytes() as usize;
-    assert_eq!(
-        records(cached(0)),
-        Some(size),
-        "what was just written is at hand"
-    );
-    assert_eq!(
-        records(cached(6)),
-        Some(0),
-        "nor is there anything to wait for at the end"
-    );
+    assert_eq!(records(cached(0)), Some(size), "what was just written is at hand");
+    assert_eq!(records(cached(6)), Some(0), "nor is there anything to wait for at the end");
     assert_eq!(cached(1), None, "where offset 1 lies is in the index only");
     faults.lock().unwrap().cold = true;
     assert_eq!(cached(0), None);
-    assert_eq!(
-        reader.read(0, 1 << 20, 6, true).unwrap().records.len(),
-        size
-    );
+    assert_eq!(reader.read(0, 1 << 20, 6, true).unwrap().records.len(), size);
 }
 
 #[test]
@@ -101,11 +79,7 @@ fn nothing_beyond_the_bound_is_read() {
     }
     let reader = log.reader();
     for (upper, end) in [(0, 0), (4, 0), (5, 5), (9, 5), (10, 10), (20, 20), (99, 20)] {
-        assert_eq!(
-            reader.read(0, 1 << 20, upper, true).unwrap().next_offset,
-            end,
-            "{upper}"
-        );
+        assert_eq!(reader.read(0, 1 << 20, upper, true).unwrap().next_offset, end, "{upper}");
     }
 }
 
@@ -122,10 +96,7 @@ fn only_the_first_batch_may_exceed_the_limit() {
     let bytes = |max, one| reader.read(0, max, i64::MAX, one).unwrap().records.len();
     assert_eq!(bytes(1, true), size);
     assert_eq!(bytes(1, false), 0);
-    assert_eq!(
-        reader.read(0, 9, 99, false).unwrap().too_large_bytes,
-        Some(size)
-    );
+    assert_eq!(reader.read(0, 9, 99, false).unwrap().too_large_bytes, Some(size));
     assert_eq!(bytes(size, false), size);
     assert_eq!(bytes(size * 2 + 5, false), size * 2);
     assert_eq!(bytes(size * 9, false), size * 5);
@@ -141,12 +112,7 @@ fn a_fenced_writer_cannot_append() {
     old.write().unwrap();
     let job = old.sync_job().unwrap().unwrap();
     old.stage(batch(1), Origin::Client).unwrap();
-    let mut new = log
-        .take_lease(Lease {
-            leader_epoch: 3,
-            incarnation: 1,
-        })
-        .unwrap();
+    let mut new = log.take_lease(Lease { leader_epoch: 3, incarnation: 1 }).unwrap();
     for error in [
         old.stage(batch(1), Origin::Client).unwrap_err(),
         old.write().unwrap_err(),
@@ -173,43 +139,14 @@ fn a_retry_is_answered_with_the_original_offset() {
     let original = append(&mut writer, idempotent(0, 0, 3));
     let staged = writer.stage(idempotent(0, 3, 2), Origin::Client).unwrap();
     let again = writer.stage(idempotent(0, 3, 2), Origin::Client).unwrap();
-    assert_eq!(
-        again,
-        Staged {
-            duplicate: true,
-            ..staged
-        }
-    );
+    assert_eq!(again, Staged { duplicate: true, ..staged });
     let again = writer.stage(idempotent(0, 0, 3), Origin::Client).unwrap();
-    assert_eq!(
-        again,
-        Staged {
-            duplicate: true,
-            ..original
-        }
-    );
-    let gap = writer
-        .stage(idempotent(0, 6, 1), Origin::Client)
-        .unwrap_err();
-    assert!(
-        matches!(
-            gap,
-            LogError::OutOfOrderSequence {
-                current: 4,
-                incoming: 6,
-                ..
-            }
-        ),
-        "{gap}"
-    );
+    assert_eq!(again, Staged { duplicate: true, ..original });
+    let gap = writer.stage(idempotent(0, 6, 1), Origin::Client).unwrap_err();
+    assert!(matches!(gap, LogError::OutOfOrderSequence { current: 4, incoming: 6, .. }), "{gap}");
     writer.stage(idempotent(1, 0, 1), Origin::Client).unwrap();
-    let old = writer
-        .stage(idempotent(0, 5, 1), Origin::Client)
-        .unwrap_err();
-    assert!(
-        matches!(old, LogError::InvalidProducerEpoch { current: 1, .. }),
-        "{old}"
-    );
+    let old = writer.stage(idempotent(0, 5, 1), Origin::Client).unwrap_err();
+    assert!(matches!(old, LogError::InvalidProducerEpoch { current: 1, .. }), "{old}");
     // Taken back, the sequences are free again.
     writer.discard_staged().unwrap();
     let staged = writer.stage(idempotent(0, 3, 2), Origin::Client).unwrap();
@@ -231,20 +168,10 @@ fn five_batches_are_recognised_after_a_clean_stop_and_after_a_crash_behind_a_rol
         let log = restart(&mut bed);
         let mut writer = log.take_lease(lease(0)).unwrap();
         for n in 1..6 {
-            let again = writer
-                .stage(idempotent(0, n * 2, 2), Origin::Client)
-                .unwrap();
-            assert_eq!(
-                (again.base_offset, again.duplicate),
-                (i64::from(n) * 2, true)
-            );
+            let again = writer.stage(idempotent(0, n * 2, 2), Origin::Client).unwrap();
+            assert_eq!((again.base_offset, again.duplicate), (i64::from(n) * 2, true));
         }
-        assert!(
-            !writer
-                .stage(idempotent(0, 12, 2), Origin::Client)
-                .unwrap()
-                .duplicate
-        );
+        assert!(!writer.stage(idempotent(0, 12, 2), Origin::Client).unwrap().duplicate);
     }
 }
 
@@ -252,20 +179,11 @@ fn five_batches_are_recognised_after_a_clean_stop_and_after_a_crash_behind_a_rol
 fn segments_roll_by_size_age_and_full_index() {
     let bed = Bed::new();
     let size = batch_at(&[1], 100).size_bytes() as u32;
-    let config = LogConfig {
-        segment_bytes: size * 3,
-        segment_ms: 1_000_000,
-        ..LogConfig::default()
-    };
+    let config =
+        LogConfig { segment_bytes: size * 3, segment_ms: 1_000_000, ..LogConfig::default() };
     let log = bed.create(config.clone());
     let mut writer = log.take_lease(lease(0)).unwrap();
-    let bases = || {
-        log.reader()
-            .segments()
-            .iter()
-            .map(|s| s.base_offset)
-            .collect::<Vec<_>>()
-    };
+    let bases = || log.reader().segments().iter().map(|s| s.base_offset).collect::<Vec<_>>();
     for _ in 0..7 {
         writer.stage(batch_at(&[1], 100), Origin::Client).unwrap();
     }
@@ -278,23 +196,14 @@ fn segments_roll_by_size_age_and_full_index() {
     append(&mut writer, batch_at(&[1_000_002], 100));
     assert_eq!(bases(), [0, 3, 6, 8]);
     // Four entries fill this index; one is due with each batch but the first.
-    log.set_config(LogConfig {
-        segment_index_bytes: 36,
-        index_interval_bytes: 1,
-        ..config
-    });
+    log.set_config(LogConfig { segment_index_bytes: 36, index_interval_bytes: 1, ..config });
     for _ in 0..9 {
         append(&mut writer, batch_at(&[1_000_002], 0));
     }
     assert_eq!(bases(), [0, 3, 6, 8, 13]);
     assert_eq!(read_from(&log.reader(), 0).len(), 18);
-    let too_large = writer
-        .stage(batch_at(&[1], 1000), Origin::Client)
-        .unwrap_err();
-    assert!(
-        matches!(too_large, LogError::RecordListTooLarge { .. }),
-        "{too_large}"
-    );
+    let too_large = writer.stage(batch_at(&[1], 1000), Origin::Client).unwrap_err();
+    assert!(matches!(too_large, LogError::RecordListTooLarge { .. }), "{too_large}");
     assert!(bed.files(".snapshot").len() == 4);
 }
 
@@ -310,24 +219,13 @@ fn an_offset_too_far_from_the_base_rolls() {
         writer.stage(copied, Origin::Replica).unwrap();
     }
     writer.write().unwrap();
-    let bases: Vec<_> = log
-        .reader()
-        .segments()
-        .iter()
-        .map(|s| s.base_offset)
-        .collect();
+    let bases: Vec<_> = log.reader().segments().iter().map(|s| s.base_offset).collect();
     assert_eq!(bases, [0, i64::from(i32::MAX) + 1]);
     let mut late = batch(1);
     late.set_base_offset(5);
     let error = writer.stage(late, Origin::Replica).unwrap_err();
-    assert!(
-        matches!(error, LogError::UnexpectedOffset { .. }),
-        "{error}"
-    );
-    assert_eq!(
-        read_from(&log.reader(), 11),
-        [(i64::from(i32::MAX), 1), (1 << 31, 1)]
-    );
+    assert!(matches!(error, LogError::UnexpectedOffset { .. }), "{error}");
+    assert_eq!(read_from(&log.reader(), 11), [(i64::from(i32::MAX), 1), (1 << 31, 1)]);
 }
 
 #[test]
@@ -342,9 +240,7 @@ fn records_are_found_by_their_time() {
             append(&mut writer, batch_at(t, 40));
         }
     }
-    let flat: Vec<i64> = (0..3)
-        .flat_map(|_| times.iter().flatten().copied())
-        .collect();
+    let flat: Vec<i64> = (0..3).flat_map(|_| times.iter().flatten().copied()).collect();
     let reader = log.reader();
     for wanted in 0..=61 {
         for upper in [0, 3, 6, 12, 36] {
@@ -358,21 +254,10 @@ fn records_are_found_by_their_time() {
             assert_eq!(found, expected, "{wanted} below {upper}");
         }
     }
-    let max = |upper| {
-        reader
-            .max_timestamp(upper)
-            .unwrap()
-            .map(|f| (f.timestamp, f.offset))
-    };
+    let max = |upper| reader.max_timestamp(upper).unwrap().map(|f| (f.timestamp, f.offset));
     assert_eq!(
         (max(36), max(12), max(9), max(3), max(0)),
-        (
-            Some((60, 9)),
-            Some((60, 9)),
-            Some((40, 5)),
-            Some((30, 1)),
-            None
-        )
+        (Some((60, 9)), Some((60, 9)), Some((40, 5)), Some((30, 1)), None)
     );
 }
 
@@ -398,10 +283,7 @@ fn epochs_are_remembered_across_restarts() {
 #[test]
 fn page_cache_mode_publishes_at_once_and_keeps_the_recovery_point() {
     let bed = Bed::new();
-    let log = bed.create(LogConfig {
-        sync: SyncMode::PageCache,
-        ..LogConfig::default()
-    });
+    let log = bed.create(LogConfig { sync: SyncMode::PageCache, ..LogConfig::default() });
     let mut writer = log.take_lease(lease(0)).unwrap();
     writer.stage(batch(3), Origin::Client).unwrap();
     writer.write().unwrap();
@@ -431,19 +313,13 @@ fn a_log_of_the_page_cache_reserves_blocks_only_while_the_disk_is_quiet() {
     needs_linux_calls!();
     use std::os::unix::fs::MetadataExt;
     let bed = Bed::new();
-    let log = bed.create(LogConfig {
-        sync: SyncMode::PageCache,
-        ..LogConfig::default()
-    });
+    let log = bed.create(LogConfig { sync: SyncMode::PageCache, ..LogConfig::default() });
     let mut writer = log.take_lease(lease(0)).unwrap();
     let mut reserves = || {
         let large = batch_at(&[1], 900_000);
         writer.stage(large, Origin::Client).unwrap();
         writer.write().unwrap();
-        assert_eq!(
-            writer.backlog().unwrap().size_bytes,
-            log.reader().size_bytes()
-        );
+        assert_eq!(writer.backlog().unwrap().size_bytes, log.reader().size_bytes());
         let file = std::fs::metadata(bed.folder().join(&bed.files(".log")[0])).unwrap();
         file.blocks() * 512 > file.size() + 500_000
     };

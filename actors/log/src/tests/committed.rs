@@ -39,10 +39,8 @@ struct Run {
 
 /// The committed batches of a fetch, as a client finds them.
 fn filter(records: Bytes, aborted: &[AbortedTxn]) -> Vec<i64> {
-    let mut waiting: BTreeMap<i64, i64> = aborted
-        .iter()
-        .map(|txn| (txn.first_offset, txn.producer_id))
-        .collect();
+    let mut waiting: BTreeMap<i64, i64> =
+        aborted.iter().map(|txn| (txn.first_offset, txn.producer_id)).collect();
     let (mut dropped, mut found) = (Vec::new(), Vec::new());
     for batch in split_batches(records) {
         let (header, _) = batch.unwrap();
@@ -85,13 +83,7 @@ impl Run {
             let (kind, batch) = match self.rng.below(8) {
                 0 => (Kind::Plain, batch(count)),
                 1..=4 => (Kind::Data(producer_id), unnumbered(producer_id, count)),
-                _ => (
-                    Kind::Marker {
-                        producer_id,
-                        commits,
-                    },
-                    marker(producer_id, 0, commits),
-                ),
+                _ => (Kind::Marker { producer_id, commits }, marker(producer_id, 0, commits)),
             };
             let staged = writer.stage(batch, Origin::Coordinator).unwrap();
             self.entries.push(Entry {
@@ -113,15 +105,12 @@ impl Run {
         let Kind::Data(id) = self.entries[at].kind else {
             return Some((-1, true));
         };
-        self.entries[at..]
-            .iter()
-            .find_map(|entry| match entry.kind {
-                Kind::Marker {
-                    producer_id,
-                    commits,
-                } if producer_id == id => Some((entry.base, commits)),
-                _ => None,
-            })
+        self.entries[at..].iter().find_map(|entry| match entry.kind {
+            Kind::Marker { producer_id, commits } if producer_id == id => {
+                Some((entry.base, commits))
+            }
+            _ => None,
+        })
     }
 
     fn check(&mut self, log: &Log) {
@@ -211,8 +200,7 @@ impl Run {
         drop(log);
         let log = self.bed.end_somehow(&self.rng, self.config.clone());
         assert!(log.view().log_end() >= acked);
-        self.entries
-            .retain(|entry| entry.end <= log.view().log_end());
+        self.entries.retain(|entry| entry.end <= log.view().log_end());
         (self.is_exact, self.seen) = (false, 0);
         log
     }

@@ -8,12 +8,8 @@ use super::*;
 mod model;
 mod swaps;
 
-pub(super) const LIMITS: CleaningLimits = CleaningLimits {
-    keys_bytes: 1 << 20,
-    load_factor: 0.9,
-    buffer_bytes: 300,
-    copy_lag_max_ms: 0,
-};
+pub(super) const LIMITS: CleaningLimits =
+    CleaningLimits { keys_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 300, copy_lag_max_ms: 0 };
 
 /// Cleans as soon as something can be cleaned.
 pub(super) fn eager() -> LogConfig {
@@ -108,15 +104,9 @@ fn the_newest_record_of_each_key_stays_at_its_offset() {
         let log = bed.create(eager());
         let mut writer = log.take_lease(lease(0)).unwrap();
         let builder = || BatchBuilder::new().codec(codec);
-        append(
-            &mut writer,
-            pairs(builder(), &[(1, Some(10)), (2, Some(20)), (3, Some(30))]),
-        );
+        append(&mut writer, pairs(builder(), &[(1, Some(10)), (2, Some(20)), (3, Some(30))]));
         append(&mut writer, pairs(builder(), &[(2, Some(21))]));
-        append(
-            &mut writer,
-            pairs(builder(), &[(3, Some(31)), (4, Some(40))]),
-        );
+        append(&mut writer, pairs(builder(), &[(3, Some(31)), (4, Some(40))]));
         settle(&bed, &mut writer);
         append(&mut writer, pairs(builder(), &[(4, Some(41))]));
         let done = clean(&bed, &log).unwrap();
@@ -163,10 +153,7 @@ fn a_tombstone_goes_with_a_later_cleaning_when_its_time_is_over() {
     assert!(!go(&[(1, Some(0))]));
     assert!(go(&[(1, None), (9, Some(0))]), "readers may have missed it");
     assert!(!go(&[(2, Some(0))]));
-    log.set_config(LogConfig {
-        delete_retention_ms: 1_000_000,
-        ..eager()
-    });
+    log.set_config(LogConfig { delete_retention_ms: 1_000_000, ..eager() });
     assert!(go(&[(1, None), (8, Some(0))]) && go(&[(3, Some(0))]));
     let all = batches(&log).into_iter();
     let horizons = all.filter_map(|(header, _)| header.delete_horizon_ms());
@@ -219,9 +206,7 @@ fn aborted_records_go_at_once_and_markers_when_nothing_is_left_of_their_transact
     append(&mut writer, pairs(BatchBuilder::new(), &[(1, Some(9))]));
     settle(&bed, &mut writer);
     assert_eq!(clean(&bed, &log), None, "a transaction is open");
-    writer
-        .stage(marker(3, 0, true), Origin::Coordinator)
-        .unwrap();
+    writer.stage(marker(3, 0, true), Origin::Coordinator).unwrap();
     writer.write().unwrap();
     settle(&bed, &mut writer);
     clean(&bed, &log).unwrap();
@@ -234,10 +219,8 @@ fn aborted_records_go_at_once_and_markers_when_nothing_is_left_of_their_transact
     for (round, left) in (0..).zip([&[3, 4, 7][..], &[7]]) {
         // Another epoch, so that these are not what is remembered of their producers.
         for id in [1, 2] {
-            let newer = pairs(
-                BatchBuilder::new().producer(id, 1, round),
-                &[(id as u8 + 10, Some(0))],
-            );
+            let newer =
+                pairs(BatchBuilder::new().producer(id, 1, round), &[(id as u8 + 10, Some(0))]);
             writer.stage(newer, Origin::Coordinator).unwrap();
         }
         writer.write().unwrap();
@@ -253,10 +236,7 @@ fn a_segment_that_loses_nothing_is_not_written_again() {
     let log = bed.create(eager());
     let mut writer = log.take_lease(lease(0)).unwrap();
     for key in 0..100 {
-        append(
-            &mut writer,
-            pairs(BatchBuilder::new(), &[(key, Some(0)); 1]),
-        );
+        append(&mut writer, pairs(BatchBuilder::new(), &[(key, Some(0)); 1]));
     }
     settle(&bed, &mut writer);
     let before = log.reader().segments();
@@ -275,10 +255,7 @@ fn a_few_keys_that_change_for_ever_take_no_more_room() {
     let mut writer = log.take_lease(lease(0)).unwrap();
     for round in 0..60 {
         for value in 0..60 {
-            let batch = pairs(
-                BatchBuilder::new(),
-                &[(value as u8 % 7, Some(round * 60 + value))],
-            );
+            let batch = pairs(BatchBuilder::new(), &[(value as u8 % 7, Some(round * 60 + value))]);
             writer.stage(batch, Origin::Client).unwrap();
             writer.write().unwrap();
         }
@@ -290,10 +267,7 @@ fn a_few_keys_that_change_for_ever_take_no_more_room() {
         assert!(log.reader().segments().len() <= 4);
         assert!(bed.files("").len() < 30, "{:?}", bed.files(""));
     }
-    let newest: Vec<_> = all_content(&log)
-        .iter()
-        .map(|(offset, _)| *offset)
-        .collect();
+    let newest: Vec<_> = all_content(&log).iter().map(|(offset, _)| *offset).collect();
     assert_eq!(newest, (3593..3600).collect::<Vec<_>>());
 }
 
@@ -304,17 +278,11 @@ fn what_the_table_of_keys_cannot_hold_is_left_to_the_next_cleaning() {
     let mut writer = log.take_lease(lease(0)).unwrap();
     for round in 0..2 {
         for key in 0..100 {
-            append(
-                &mut writer,
-                pairs(BatchBuilder::new(), &[(key, Some(round))]),
-            );
+            append(&mut writer, pairs(BatchBuilder::new(), &[(key, Some(round))]));
         }
     }
     settle(&bed, &mut writer);
-    let small = CleaningLimits {
-        keys_bytes: 24 * 20,
-        ..LIMITS
-    };
+    let small = CleaningLimits { keys_bytes: 24 * 20, ..LIMITS };
     let mut cleanings = 0;
     loop {
         let dirt = log.dirt(0).unwrap();
@@ -327,8 +295,6 @@ fn what_the_table_of_keys_cannot_hold_is_left_to_the_next_cleaning() {
         assert!(cleanings < 100);
     }
     assert!(cleanings > 10, "18 keys at a time");
-    let wanted: Vec<_> = (0..100)
-        .map(|key| (100 + i64::from(key), (key, Some(1))))
-        .collect();
+    let wanted: Vec<_> = (0..100).map(|key| (100 + i64::from(key), (key, Some(1)))).collect();
     assert_eq!(all_content(&log), wanted);
 }

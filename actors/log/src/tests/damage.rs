@@ -11,44 +11,27 @@ use super::*;
 /// The files of a folder, to be put back.
 fn save(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let entries = list(folder);
-    entries
-        .into_iter()
-        .map(|p| (p.clone(), read_file(&p)))
-        .collect()
+    entries.into_iter().map(|p| (p.clone(), read_file(&p))).collect()
 }
 
 fn restore(folder: &Path, files: &BTreeMap<PathBuf, Vec<u8>>) {
-    for (path, _) in save(folder)
-        .iter()
-        .filter(|(path, _)| !files.contains_key(*path))
-    {
+    for (path, _) in save(folder).iter().filter(|(path, _)| !files.contains_key(*path)) {
         remove(path);
     }
-    files
-        .iter()
-        .for_each(|(path, bytes)| write_file(path, bytes));
+    files.iter().for_each(|(path, bytes)| write_file(path, bytes));
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the damage is done behind the log's back"
-)]
+#[expect(clippy::disallowed_methods, reason = "the damage is done behind the log's back")]
 fn read_file(path: &Path) -> Vec<u8> {
     std::fs::read(path).unwrap()
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the damage is done behind the log's back"
-)]
+#[expect(clippy::disallowed_methods, reason = "the damage is done behind the log's back")]
 fn write_file(path: &Path, bytes: &[u8]) {
     std::fs::write(path, bytes).unwrap();
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the damage is done behind the log's back"
-)]
+#[expect(clippy::disallowed_methods, reason = "the damage is done behind the log's back")]
 fn remove(path: &Path) {
     std::fs::remove_file(path).unwrap();
 }
@@ -80,11 +63,7 @@ fn check_recovery(bed: &mut Bed, what: &str) {
     let log = bed.crash();
     let found = read_from(&log.reader(), 0);
     assert_eq!(found, SYNCED, "{what}");
-    assert_eq!(
-        (log.view().log_end(), log.view().flushed()),
-        (6, 6),
-        "{what}"
-    );
+    assert_eq!((log.view().log_end(), log.view().flushed()), (6, 6), "{what}");
     let mut writer = log.take_lease(lease(2)).unwrap();
     let again = writer.stage(idempotent(0, 4, 2), Origin::Client).unwrap();
     assert!(again.duplicate, "{what}");
@@ -103,9 +82,7 @@ fn a_torn_tail_is_cut_wherever_it_was_torn() {
         let mangle: [(&str, Mangle<'_>); 4] = [
             ("cut", &|bytes| bytes.truncate(at)),
             ("zeroed", &|bytes| bytes[at..].fill(0)),
-            ("flipped", &|bytes| {
-                bytes[at..].iter_mut().for_each(|b| *b ^= 0xff)
-            }),
+            ("flipped", &|bytes| bytes[at..].iter_mut().for_each(|b| *b ^= 0xff)),
             ("zeroed and longer", &|bytes| {
                 bytes[at..].fill(0);
                 bytes.extend_from_slice(&[0; 5000]);
@@ -146,10 +123,7 @@ fn any_flipped_bit_under_the_checksum_is_found() {
 fn an_untorn_tail_is_kept() {
     let (mut bed, ..) = bed_with_a_tail();
     let log = bed.crash();
-    assert_eq!(
-        read_from(&log.reader(), 0),
-        [(0, 2), (2, 2), (4, 2), (6, 3)]
-    );
+    assert_eq!(read_from(&log.reader(), 0), [(0, 2), (2, 2), (4, 2), (6, 3)]);
     // It is synced before it is served as durable.
     assert_eq!(log.view().flushed(), 9);
 }
@@ -163,9 +137,7 @@ fn segments_behind_a_torn_one_go() {
     bed.manager().checkpoint();
     for n in 1..4 {
         writer.roll().unwrap();
-        writer
-            .stage(idempotent(0, n * 2, 2), Origin::Client)
-            .unwrap();
+        writer.stage(idempotent(0, n * 2, 2), Origin::Client).unwrap();
         writer.write().unwrap();
     }
     let torn = bed.folder().join(&bed.files(".log")[1]);
@@ -175,16 +147,9 @@ fn segments_behind_a_torn_one_go() {
     let report = bed.load().recovered[0].1;
     assert_eq!((report.lost_synced, report.scanned_segments), (false, 1));
     let log = bed.manager().get(&partition()).unwrap();
-    assert_eq!(
-        (read_from(&log.reader(), 0), log.view().log_end()),
-        (vec![(0, 2)], 2)
-    );
+    assert_eq!((read_from(&log.reader(), 0), log.view().log_end()), (vec![(0, 2)], 2));
     assert_eq!(bed.files(".log").len(), 2);
-    assert!(
-        bed.files(".snapshot")
-            .iter()
-            .all(|name| name < &"00000000000000000003".to_owned())
-    );
+    assert!(bed.files(".snapshot").iter().all(|name| name < &"00000000000000000003".to_owned()));
 }
 
 #[test]
@@ -222,18 +187,12 @@ fn a_batch_with_a_damaged_offset_is_not_served() {
     let read = reader.read(0, 1 << 20, i64::MAX, true).unwrap();
     assert_eq!((read.next_offset, read.records.len()), (2, second));
     let damaged = reader.read(2, 1 << 20, i64::MAX, true);
-    assert!(
-        matches!(damaged, Err(LogError::Corrupt { .. })),
-        "{damaged:?}"
-    );
+    assert!(matches!(damaged, Err(LogError::Corrupt { .. })), "{damaged:?}");
 }
 
 #[test]
 fn indexes_are_made_anew() {
-    let config = LogConfig {
-        index_interval_bytes: 50,
-        ..LogConfig::default()
-    };
+    let config = LogConfig { index_interval_bytes: 50, ..LogConfig::default() };
     for damage in 0..4 {
         for clean in [true, false] {
             let mut bed = Bed::new();
@@ -304,12 +263,7 @@ fn a_damaged_producer_snapshot_is_replaced_by_the_log() {
     let log = bed.crash();
     let mut writer = log.take_lease(lease(2)).unwrap();
     for n in [0, 2, 4] {
-        assert!(
-            writer
-                .stage(idempotent(0, n, 2), Origin::Client)
-                .unwrap()
-                .duplicate
-        );
+        assert!(writer.stage(idempotent(0, n, 2), Origin::Client).unwrap().duplicate);
     }
 }
 
@@ -350,13 +304,7 @@ fn what_an_interrupted_compaction_left_is_resolved() {
     write_file(&at(".log.deleted"), b"gone");
     write_file(&folder.join(format!("{:020}.index.swap", 4)), b"stale");
     assert_eq!(read_from(&bed.crash().reader(), 0).len(), 4);
-    assert_eq!(
-        bed.files("")
-            .iter()
-            .filter(|n| n.matches('.').count() > 1)
-            .count(),
-        0
-    );
+    assert_eq!(bed.files("").iter().filter(|n| n.matches('.').count() > 1).count(), 0);
     // Finished output replaces what it covers: here the second batch alone.
     bed.manager = None;
     let old = read_file(&at(".log"));

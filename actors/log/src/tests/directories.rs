@@ -16,10 +16,7 @@ struct Dirs {
 
 impl Dirs {
     fn new() -> Self {
-        Self {
-            root: tempfile::tempdir().unwrap(),
-            faults: Arc::default(),
-        }
+        Self { root: tempfile::tempdir().unwrap(), faults: Arc::default() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -45,18 +42,13 @@ impl Dirs {
             dirs: dirs.iter().map(|name| self.path(name)).collect(),
             node_id,
             cluster_id: cluster.map(str::to_owned),
-            defaults: LogConfig {
-                file_delete_delay_ms: 0,
-                ..LogConfig::default()
-            },
+            defaults: LogConfig { file_delete_delay_ms: 0, ..LogConfig::default() },
             max_open_files,
             recovery_threads: 2,
             sync_later_bytes: u64::MAX,
             journal_bytes: 64 << 10,
         };
-        let disk = Arc::new(FaultyDisk {
-            faults: self.faults.clone(),
-        });
+        let disk = Arc::new(FaultyDisk { faults: self.faults.clone() });
         LogManager::open(config, disk, clock(), Arc::new(Rng::from_entropy()))
     }
 
@@ -84,9 +76,7 @@ fn a_directory_is_used_by_one_process_of_its_node_and_cluster() {
     }
     let meta = |name| {
         let disk: odeon_kernel::disk::SharedDisk = Arc::new(RealDisk);
-        MetaProperties::read(&disk, &dirs.path(name))
-            .unwrap()
-            .unwrap()
+        MetaProperties::read(&disk, &dirs.path(name)).unwrap().unwrap()
     };
     let before = meta("a");
     let manager = dirs.open(&["a", "b"], 1, "c").unwrap();
@@ -108,16 +98,7 @@ fn a_directory_has_its_id_before_its_node_joins_a_cluster() {
     assert_eq!(ids(&manager), before);
     manager.join_cluster("c").unwrap();
     let other = manager.join_cluster("d").unwrap_err();
-    assert!(
-        matches!(
-            other,
-            LogError::WrongOwner {
-                key: "cluster.id",
-                ..
-            }
-        ),
-        "{other}"
-    );
+    assert!(matches!(other, LogError::WrongOwner { key: "cluster.id", .. }), "{other}");
     drop(manager);
     // A directory that comes later is the cluster's at once.
     let manager = dirs.open_in(&["z", "a", "b"], 1, None).unwrap();
@@ -125,16 +106,7 @@ fn a_directory_has_its_id_before_its_node_joins_a_cluster() {
     assert_eq!(ids(&manager)[1..], before);
     drop(manager);
     let other = dirs.open_in(&["z"], 1, Some("d")).unwrap_err();
-    assert!(
-        matches!(
-            other,
-            LogError::WrongOwner {
-                key: "cluster.id",
-                ..
-            }
-        ),
-        "{other}"
-    );
+    assert!(matches!(other, LogError::WrongOwner { key: "cluster.id", .. }), "{other}");
 }
 
 #[test]
@@ -161,33 +133,20 @@ fn partitions_spread_over_the_directories_and_come_back() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a", "b", "c"], 1, "c").unwrap();
     for n in 0..9 {
-        manager
-            .create(&topic(n), TOPIC_ID, LogConfig::default())
-            .unwrap();
+        manager.create(&topic(n), TOPIC_ID, LogConfig::default()).unwrap();
     }
     for name in ["a", "b", "c"] {
-        let count = list(&dirs.path(name))
-            .iter()
-            .filter(|path| path.is_dir())
-            .count();
+        let count = list(&dirs.path(name)).iter().filter(|path| path.is_dir()).count();
         assert_eq!(count, 3);
     }
     drop(manager);
     let manager = dirs.open(&["a", "b", "c"], 1, "c").unwrap();
     assert_eq!(manager.load_all().unwrap().loaded, 9);
-    let again = manager
-        .create(&topic(3), TOPIC_ID, LogConfig::default())
-        .unwrap();
+    let again = manager.create(&topic(3), TOPIC_ID, LogConfig::default()).unwrap();
     assert_eq!(again.topic_id(), TOPIC_ID);
-    let other = manager
-        .create(&topic(3), Uuid::ONE, LogConfig::default())
-        .unwrap_err();
+    let other = manager.create(&topic(3), Uuid::ONE, LogConfig::default()).unwrap_err();
     assert!(matches!(other, LogError::WrongTopicId { .. }), "{other}");
-    let bad = manager.create(
-        &TopicPartition::new("../x", 0),
-        TOPIC_ID,
-        LogConfig::default(),
-    );
+    let bad = manager.create(&TopicPartition::new("../x", 0), TOPIC_ID, LogConfig::default());
     assert!(matches!(bad.unwrap_err(), LogError::BadName { .. }));
 }
 
@@ -195,34 +154,21 @@ fn partitions_spread_over_the_directories_and_come_back() {
 fn a_deleted_log_is_closed_at_once_and_gone_later() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
-    let log = manager
-        .create(&topic(0), TOPIC_ID, LogConfig::default())
-        .unwrap();
+    let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
     let mut writer = log.take_lease(lease(0)).unwrap();
     append(&mut writer, batch(3));
     writer.stage(batch(3), Origin::Client).unwrap();
     writer.write().unwrap();
     let job = writer.sync_job().unwrap().unwrap();
     manager.delete(&topic(0)).unwrap();
-    assert!(matches!(
-        writer.write().unwrap_err(),
-        LogError::Closed { .. }
-    ));
-    assert!(matches!(
-        log.reader().read(0, 9, 9, true).unwrap_err(),
-        LogError::Closed { .. }
-    ));
+    assert!(matches!(writer.write().unwrap_err(), LogError::Closed { .. }));
+    assert!(matches!(log.reader().read(0, 9, 9, true).unwrap_err(), LogError::Closed { .. }));
     assert!(manager.get(&topic(0)).is_none());
     // The name is free for another topic at once.
-    manager
-        .create(&topic(0), Uuid::ONE, LogConfig::default())
-        .unwrap();
+    manager.create(&topic(0), Uuid::ONE, LogConfig::default()).unwrap();
     assert_eq!(manager.run_deletions(), 0);
     assert!(manager.next_deletion().unwrap() > Duration::from_secs(50));
-    let config = LogConfig {
-        file_delete_delay_ms: 0,
-        ..LogConfig::default()
-    };
+    let config = LogConfig { file_delete_delay_ms: 0, ..LogConfig::default() };
     manager.get(&topic(0)).unwrap().set_config(config);
     manager.delete(&topic(0)).unwrap();
     assert!(manager.next_deletion().unwrap() < Duration::from_secs(50));
@@ -234,10 +180,7 @@ fn a_deleted_log_is_closed_at_once_and_gone_later() {
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     assert_eq!(manager.load_all().unwrap().loaded, 0);
     assert_eq!(manager.run_deletions(), 1);
-    assert!(matches!(
-        manager.delete(&topic(0)).unwrap_err(),
-        LogError::NoSuchLog { .. }
-    ));
+    assert!(matches!(manager.delete(&topic(0)).unwrap_err(), LogError::NoSuchLog { .. }));
 }
 
 #[test]
@@ -264,16 +207,11 @@ fn a_log_inherits_nothing_from_an_earlier_one_of_its_name() {
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     let create = |n| manager.create(&topic(n), Uuid::ONE, LogConfig::default());
     for n in 0..3 {
-        append(
-            &mut create(n).unwrap().take_lease(lease(0)).unwrap(),
-            batch(3),
-        );
+        append(&mut create(n).unwrap().take_lease(lease(0)).unwrap(), batch(3));
     }
     manager.checkpoint();
     let disk: odeon_kernel::disk::SharedDisk = Arc::new(RealDisk);
-    let path = dirs
-        .path("a")
-        .join(crate::format::checkpoint::RECOVERY_POINT);
+    let path = dirs.path("a").join(crate::format::checkpoint::RECOVERY_POINT);
     let known = || -> Vec<TopicPartition> {
         let table = crate::format::checkpoint::read_offsets(&disk, &path).unwrap();
         table.into_keys().collect()
@@ -282,11 +220,7 @@ fn a_log_inherits_nothing_from_an_earlier_one_of_its_name() {
     manager.delete(&topic(0)).unwrap();
     manager.delete(&topic(1)).unwrap();
     create(1).unwrap();
-    assert_eq!(
-        known(),
-        [topic(2)],
-        "after a kill nothing else would be known"
-    );
+    assert_eq!(known(), [topic(2)], "after a kill nothing else would be known");
 }
 
 #[test]
@@ -294,38 +228,23 @@ fn a_failing_directory_goes_offline_alone() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a", "b"], 1, "c").unwrap();
     let logs: Vec<Log> = (0..2)
-        .map(|n| {
-            manager
-                .create(&topic(n), TOPIC_ID, LogConfig::default())
-                .unwrap()
-        })
+        .map(|n| manager.create(&topic(n), TOPIC_ID, LogConfig::default()).unwrap())
         .collect();
-    let mut writers: Vec<LogWriter> = logs
-        .iter()
-        .map(|log| log.take_lease(lease(0)).unwrap())
-        .collect();
+    let mut writers: Vec<LogWriter> =
+        logs.iter().map(|log| log.take_lease(lease(0)).unwrap()).collect();
     for writer in &mut writers {
         append(writer, batch(1));
     }
-    let broken = logs
-        .iter()
-        .position(|log| log.folder().starts_with(dirs.path("a")))
-        .unwrap();
+    let broken = logs.iter().position(|log| log.folder().starts_with(dirs.path("a"))).unwrap();
     dirs.faults.lock().unwrap().syncs = Some(dirs.path("a"));
     let writer = &mut writers[broken];
     writer.stage(batch(1), Origin::Client).unwrap();
     writer.write().unwrap();
     let done = writer.sync_job().unwrap().unwrap().run();
-    assert!(matches!(
-        writer.complete_sync(done).unwrap_err(),
-        LogError::Io { .. }
-    ));
+    assert!(matches!(writer.complete_sync(done).unwrap_err(), LogError::Io { .. }));
     dirs.faults.lock().unwrap().syncs = None;
     // Never tried again, even though the disk would do it now.
-    assert!(matches!(
-        writer.sync_job().unwrap_err(),
-        LogError::Offline { .. }
-    ));
+    assert!(matches!(writer.sync_job().unwrap_err(), LogError::Offline { .. }));
     assert!(matches!(
         writer.stage(batch(1), Origin::Client).unwrap_err(),
         LogError::Offline { .. }
@@ -338,9 +257,7 @@ fn a_failing_directory_goes_offline_alone() {
     append(&mut writers[1 - broken], batch(1));
     // New ones go to the other; only that one is clean afterwards.
     for n in 2..4 {
-        let log = manager
-            .create(&topic(n), TOPIC_ID, LogConfig::default())
-            .unwrap();
+        let log = manager.create(&topic(n), TOPIC_ID, LogConfig::default()).unwrap();
         assert!(log.folder().starts_with(dirs.path("b")));
     }
     assert_eq!(manager.shutdown(7), 1);
@@ -352,9 +269,7 @@ fn a_failing_directory_goes_offline_alone() {
 fn a_full_disk_takes_back_the_write_and_goes_on_later() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
-    let log = manager
-        .create(&topic(0), TOPIC_ID, LogConfig::default())
-        .unwrap();
+    let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
     let mut writer = log.take_lease(lease(0)).unwrap();
     append(&mut writer, idempotent(0, 0, 2));
     dirs.fail_writes("a", io::ErrorKind::StorageFull);
@@ -381,9 +296,7 @@ fn a_full_disk_takes_back_the_write_and_goes_on_later() {
         LogError::Offline { .. }
     ));
     assert!(matches!(
-        manager
-            .create(&topic(1), TOPIC_ID, LogConfig::default())
-            .unwrap_err(),
+        manager.create(&topic(1), TOPIC_ID, LogConfig::default()).unwrap_err(),
         LogError::NoDirectory
     ));
 }
@@ -392,9 +305,7 @@ fn a_full_disk_takes_back_the_write_and_goes_on_later() {
 fn a_segment_that_could_not_be_made_is_none_after_a_restart() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
-    let log = manager
-        .create(&topic(0), TOPIC_ID, LogConfig::default())
-        .unwrap();
+    let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
     let mut writer = log.take_lease(lease(0)).unwrap();
     for suffix in [TIME_INDEX, LOG] {
         append(&mut writer, batch(2));
@@ -419,9 +330,7 @@ fn a_segment_that_could_not_be_made_is_none_after_a_restart() {
 fn a_log_is_cut_on_a_full_disk_and_what_belongs_to_it_is_saved_later() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
-    let log = manager
-        .create(&topic(0), TOPIC_ID, LogConfig::default())
-        .unwrap();
+    let log = manager.create(&topic(0), TOPIC_ID, LogConfig::default()).unwrap();
     for (epoch, sequence) in [(1, 0), (2, 2)] {
         let mut writer = log.take_lease(lease(epoch)).unwrap();
         writer.begin_epoch().unwrap();
@@ -451,9 +360,7 @@ fn a_clean_start_reads_no_records() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     for n in 0..20 {
-        let log = manager
-            .create(&topic(n), TOPIC_ID, LogConfig::default())
-            .unwrap();
+        let log = manager.create(&topic(n), TOPIC_ID, LogConfig::default()).unwrap();
         let mut writer = log.take_lease(lease(0)).unwrap();
         for _ in 0..3 {
             append(&mut writer, batch_at(&[1], 100_000));
@@ -466,40 +373,20 @@ fn a_clean_start_reads_no_records() {
     dirs.faults.lock().unwrap().reads.clear();
     let manager = dirs.open(&["a"], 1, "c").unwrap();
     let summary = manager.load_all().unwrap();
-    assert_eq!(
-        (
-            summary.loaded,
-            summary.unclean_dirs,
-            summary.recovered.len()
-        ),
-        (20, 0, 0)
-    );
+    assert_eq!((summary.loaded, summary.unclean_dirs, summary.recovered.len()), (20, 0, 0));
     let reads = std::mem::take(&mut dirs.faults.lock().unwrap().reads);
-    let of_logs = reads
-        .iter()
-        .filter(|path| path.extension().is_some_and(|e| e == "log"))
-        .count();
+    let of_logs = reads.iter().filter(|path| path.extension().is_some_and(|e| e == "log")).count();
     // One header at the end of each last segment.
     assert_eq!(of_logs, 20);
     assert!(manager.logs().iter().all(|log| log.view().log_end() == 5));
     assert!(manager.open_files() <= 50);
     // The mark counts once.
     drop(manager);
-    assert_eq!(
-        dirs.open(&["a"], 1, "c")
-            .unwrap()
-            .load_all()
-            .unwrap()
-            .unclean_dirs,
-        1
-    );
+    assert_eq!(dirs.open(&["a"], 1, "c").unwrap().load_all().unwrap().unclean_dirs, 1);
 }
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "other people use no disk of ours"
-)]
+#[expect(clippy::disallowed_methods, reason = "other people use no disk of ours")]
 fn half_made_folders_and_strangers_are_left_out() {
     let dirs = Dirs::new();
     drop(dirs.open(&["a"], 1, "c").unwrap());
@@ -523,10 +410,7 @@ fn half_made_folders_and_strangers_are_left_out() {
 }
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "other people use no disk of ours"
-)]
+#[expect(clippy::disallowed_methods, reason = "other people use no disk of ours")]
 fn a_log_behind_a_link_is_loaded_like_any_other() {
     let dirs = Dirs::new();
     let manager = dirs.open(&["a"], 1, "c").unwrap();

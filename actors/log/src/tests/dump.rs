@@ -54,35 +54,13 @@ fn a_sound_folder_is_shown_whole_and_without_a_fault() {
     assert_eq!(count(|one| matches!(one, Dumped::Aborted(_))), 1);
     assert!(count(|one| matches!(one, Dumped::Position { .. })) > 10);
     assert!(count(|one| matches!(one, Dumped::Time { .. })) > 10);
-    assert!(
-        count(|one| matches!(
-            one,
-            Dumped::Producer {
-                producer_id: 42,
-                ..
-            }
-        )) > 2
-    );
-    assert_eq!(
-        count(|one| matches!(one, Dumped::Epoch(EpochEntry { epoch: 2, .. }))),
-        1
-    );
+    assert!(count(|one| matches!(one, Dumped::Producer { producer_id: 42, .. })) > 2);
+    assert_eq!(count(|one| matches!(one, Dumped::Epoch(EpochEntry { epoch: 2, .. }))), 1);
     assert_eq!(count(|one| matches!(one, Dumped::TopicId(TOPIC_ID))), 1);
-    assert_eq!(
-        count(|one| matches!(one, Dumped::Fault(_))),
-        0,
-        "{:?}",
-        faults(&bed.folder())
-    );
+    assert_eq!(count(|one| matches!(one, Dumped::Fault(_))), 0, "{:?}", faults(&bed.folder()));
     let points = dumped(&bed.dir.path().join("recovery-point-offset-checkpoint"));
     let partition = partition();
-    assert_eq!(
-        points,
-        [Dumped::Checkpoint {
-            partition,
-            offset: 122
-        }]
-    );
+    assert_eq!(points, [Dumped::Checkpoint { partition, offset: 122 }]);
 }
 
 #[test]
@@ -93,47 +71,15 @@ fn each_kind_of_damage_is_named() {
     type Damage = fn(&mut Vec<u8>);
     let table: [(PathBuf, Damage, &str); 12] = [
         (first(".log"), |bytes| bytes[70] ^= 1, "checksum"),
-        (
-            last(".log"),
-            |bytes| bytes.truncate(80),
-            "past the end of the file",
-        ),
+        (last(".log"), |bytes| bytes.truncate(80), "past the end of the file"),
         (first(".index"), |bytes| bytes[7] ^= 1, "is not at"),
-        (
-            first(".index"),
-            |bytes| bytes.truncate(11),
-            "not a complete entry",
-        ),
-        (
-            first(".index"),
-            |bytes| bytes.rotate_left(8),
-            "is out of order",
-        ),
-        (
-            first(".timeindex"),
-            |bytes| bytes[7] ^= 1,
-            "the largest timestamp",
-        ),
-        (
-            first(".timeindex"),
-            |bytes| bytes[9] = 1,
-            "is not in the segment",
-        ),
-        (
-            first(".txnindex"),
-            |bytes| bytes[9] ^= 1,
-            "is not a transaction marker of producer 0",
-        ),
-        (
-            first(".txnindex"),
-            |bytes| bytes[17] = 1,
-            "starts after its end",
-        ),
-        (
-            first(".txnindex"),
-            |bytes| bytes.push(0),
-            "not a complete entry",
-        ),
+        (first(".index"), |bytes| bytes.truncate(11), "not a complete entry"),
+        (first(".index"), |bytes| bytes.rotate_left(8), "is out of order"),
+        (first(".timeindex"), |bytes| bytes[7] ^= 1, "the largest timestamp"),
+        (first(".timeindex"), |bytes| bytes[9] = 1, "is not in the segment"),
+        (first(".txnindex"), |bytes| bytes[9] ^= 1, "is not a transaction marker of producer 0"),
+        (first(".txnindex"), |bytes| bytes[17] = 1, "starts after its end"),
+        (first(".txnindex"), |bytes| bytes.push(0), "not a complete entry"),
         (last(".snapshot"), |bytes| bytes[20] ^= 1, "CRC"),
         (
             last("leader-epoch-checkpoint"),
@@ -145,10 +91,7 @@ fn each_kind_of_damage_is_named() {
         let before = change(&path, damage);
         let found = faults(&path);
         let shown = path.display();
-        assert!(
-            found.iter().any(|one| one.contains(says)),
-            "{shown}: {found:?}"
-        );
+        assert!(found.iter().any(|one| one.contains(says)), "{shown}: {found:?}");
         change(&path, |bytes| *bytes = before);
         assert_eq!(faults(&path), [""; 0], "{shown}");
     }
@@ -160,10 +103,7 @@ fn a_file_of_another_kind_is_refused() {
     let disk: SharedDisk = Arc::new(RealDisk);
     let error =
         |name: &str| dump(&disk, &bed.dir.path().join(name), &mut |_| (), &mut |_| ()).unwrap_err();
-    assert!(matches!(
-        error("meta.properties"),
-        LogError::UnknownFile { .. }
-    ));
+    assert!(matches!(error("meta.properties"), LogError::UnknownFile { .. }));
     assert!(matches!(error("missing"), LogError::Io { .. }));
     let missing = bed.folder().join("00000000000000000007.log");
     let refused = dump(&disk, &missing, &mut |_| (), &mut |_| ());

@@ -25,13 +25,9 @@ fn config() -> LogConfig {
 /// Appends and syncs an aborted transaction and a plain record, each larger than a sector.
 fn append_round(writer: &mut LogWriter) -> Result<()> {
     let end = writer.log().view().log_end();
-    let aborted = BatchBuilder::new()
-        .producer(end + 1, 0, 0)
-        .transactional(true);
+    let aborted = BatchBuilder::new().producer(end + 1, 0, 0).transactional(true);
     for mut builder in [aborted, BatchBuilder::new()] {
-        builder
-            .push(1_000 + end, Some(b"key"), Some(&[7; 600]), &[])
-            .unwrap();
+        builder.push(1_000 + end, Some(b"key"), Some(&[7; 600]), &[]).unwrap();
         let batch = PreparedBatch::from_trusted(Bytes::from(builder.build().unwrap())).unwrap();
         writer.stage(batch, Origin::Verified)?;
     }
@@ -73,17 +69,10 @@ fn use_log(manager: &LogManager) -> Result<()> {
 fn files(bed: &Bed, disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
     let entries = disk.read_dir(&bed.folder()).unwrap_or_default();
     let mut names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
-    let newest = names
-        .iter()
-        .rfind(|name| name.ends_with(".snapshot"))
-        .cloned();
+    let newest = names.iter().rfind(|name| name.ends_with(".snapshot")).cloned();
     names.retain(|name| !name.ends_with(".snapshot") || Some(name) == newest.as_ref());
     let read = |name: String| (disk.read(&bed.folder().join(&name)).unwrap(), name);
-    names
-        .into_iter()
-        .map(read)
-        .map(|(bytes, name)| (name, bytes))
-        .collect()
+    names.into_iter().map(read).map(|(bytes, name)| (name, bytes)).collect()
 }
 
 /// Fails one sync. Returns the files that the final power loss changed, or `None` if there are fewer syncs.
@@ -92,10 +81,7 @@ fn lost_files(op: DiskOp, skip: u64) -> Option<Vec<String>> {
     bed.load();
     let disk = bed.sim.clone().unwrap();
     let before = disk.count(op);
-    disk.fail(DiskFault {
-        skip,
-        ..DiskFault::next(op)
-    });
+    disk.fail(DiskFault { skip, ..DiskFault::next(op) });
     let _ = use_log(bed.manager());
     if disk.count(op) <= before + skip {
         return None;
@@ -142,19 +128,16 @@ fn during_a_failing_sync<T>(meanwhile: impl FnOnce(&Bed, &Log) -> T) -> T {
     let (started, in_flight) = mpsc::channel();
     let (finished, until_finished) = mpsc::channel::<()>();
     let first = std::sync::Mutex::new(Some((started, until_finished)));
-    bed.sim
-        .as_ref()
-        .unwrap()
-        .set_hook(Arc::new(move |op, _: &Path| {
-            let taken = first.lock().unwrap().take_if(|_| op == DiskOp::SyncData);
-            let Some((started, until_finished)) = taken else {
-                return Ok(());
-            };
-            started.send(()).unwrap();
-            // A correct log makes `meanwhile` wait for this sync. The timeout only gives a wrong one time to overtake.
-            let _ = until_finished.recv_timeout(Duration::from_millis(100));
-            Err(std::io::ErrorKind::StorageFull.into())
-        }));
+    bed.sim.as_ref().unwrap().set_hook(Arc::new(move |op, _: &Path| {
+        let taken = first.lock().unwrap().take_if(|_| op == DiskOp::SyncData);
+        let Some((started, until_finished)) = taken else {
+            return Ok(());
+        };
+        started.send(()).unwrap();
+        // A correct log makes `meanwhile` wait for this sync. The timeout only gives a wrong one time to overtake.
+        let _ = until_finished.recv_timeout(Duration::from_millis(100));
+        Err(std::io::ErrorKind::StorageFull.into())
+    }));
     std::thread::scope(|scope| {
         scope.spawn(move || drop(job.run()));
         in_flight.recv().unwrap();
@@ -171,16 +154,10 @@ fn a_restarted_writer_publishes_nothing_while_its_predecessors_sync_fails() {
         let job = writer.sync_job()?.unwrap();
         writer.complete_sync(job.run())
     });
-    assert!(
-        matches!(published, Err(LogError::Offline { .. })),
-        "{published:?}"
-    );
+    assert!(matches!(published, Err(LogError::Offline { .. })), "{published:?}");
 }
 
 #[test]
 fn a_shutdown_is_not_clean_if_a_sync_in_flight_fails() {
-    assert_eq!(
-        during_a_failing_sync(|bed, _| bed.manager().shutdown(-1)),
-        0
-    );
+    assert_eq!(during_a_failing_sync(|bed, _| bed.manager().shutdown(-1)), 0);
 }

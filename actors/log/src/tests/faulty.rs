@@ -81,11 +81,7 @@ impl Disk for FaultyDisk {
         self.count()?;
         let file = RealDisk.open(path, mode)?;
         self.faults.lock().unwrap().open += 1;
-        Ok(Arc::new(FaultyFile {
-            path: path.to_owned(),
-            file,
-            faults: self.faults.clone(),
-        }))
+        Ok(Arc::new(FaultyFile { path: path.to_owned(), file, faults: self.faults.clone() }))
     }
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         Self::judge(&self.faults, path)?;
@@ -135,8 +131,7 @@ impl DiskFile for FaultyFile {
         // Half of it gets through.
         let half = FaultyDisk::judge(&self.faults, &self.path);
         if half.is_err() {
-            self.file
-                .write_all_at(&slices[..slices.len() / 2], offset)?;
+            self.file.write_all_at(&slices[..slices.len() / 2], offset)?;
         }
         half?;
         self.file.write_all_at(slices, offset)
@@ -182,15 +177,8 @@ fn a_directory_that_cannot_be_listed_is_not_used_for_a_new_log() {
     let disk = SimDisk::new(clock());
     let manager = manager_on(Arc::new(disk.clone()), Path::new("/data"));
     disk.create_dir_all(Path::new("/data/t-0")).unwrap();
-    disk.fail(DiskFault {
-        path_contains: "t-0".to_owned(),
-        ..DiskFault::next(DiskOp::ReadDir)
-    });
-    let created = manager.create(
-        &TopicPartition::new("t", 0),
-        Uuid::ONE,
-        LogConfig::default(),
-    );
+    disk.fail(DiskFault { path_contains: "t-0".to_owned(), ..DiskFault::next(DiskOp::ReadDir) });
+    let created = manager.create(&TopicPartition::new("t", 0), Uuid::ONE, LogConfig::default());
     assert!(matches!(created, Err(LogError::Io { .. })));
     assert!(!disk.exists(Path::new("/data/t-0/partition.metadata")));
 }

@@ -33,26 +33,15 @@ fn a_log_is_served_after_a_stop_or_a_kill_on_a_full_disk() {
             let case = format!("{limit:?}, reserve: {has_reserve}, stop: {stops}");
             let (mut bed, _) = full(limit, has_reserve);
             if stops {
-                assert_eq!(
-                    bed.manager().shutdown(-1),
-                    usize::from(has_reserve),
-                    "{case}"
-                );
+                assert_eq!(bed.manager().shutdown(-1), usize::from(has_reserve), "{case}");
             }
             let log = bed.crash();
             assert!(is_online(&bed), "{case}");
             assert_eq!(read_from(&log.reader(), 0).len(), 20, "{case}");
             bed.sim.as_ref().unwrap().lift_limits();
             let mut writer = log.take_lease(lease(2)).unwrap();
-            assert!(
-                append(&mut writer, idempotent(0, 95, 5)).duplicate,
-                "{case}"
-            );
-            assert_eq!(
-                append(&mut writer, idempotent(0, 100, 5)).base_offset,
-                100,
-                "{case}"
-            );
+            assert!(append(&mut writer, idempotent(0, 95, 5)).duplicate, "{case}");
+            assert_eq!(append(&mut writer, idempotent(0, 100, 5)).base_offset, 100, "{case}");
         }
     }
 }
@@ -76,10 +65,7 @@ fn a_start_on_a_full_disk_removes_deleted_logs_first() {
         bed.manager().delete(&partition()).unwrap();
         bed.load();
         let entries = bed.sim.as_ref().unwrap().read_dir(bed.dir.path()).unwrap();
-        assert!(
-            entries.iter().all(|entry| !entry.is_dir),
-            "{limit:?}: {entries:?}"
-        );
+        assert!(entries.iter().all(|entry| !entry.is_dir), "{limit:?}: {entries:?}");
     }
 }
 
@@ -95,10 +81,7 @@ fn a_log_whose_recovery_needs_space_is_loaded_later_or_can_be_deleted() {
         }));
         assert_eq!(bed.load().failed.len(), 1);
         assert!(is_online(&bed));
-        let create = || {
-            bed.manager()
-                .create(&partition(), TOPIC_ID, small_segments())
-        };
+        let create = || bed.manager().create(&partition(), TOPIC_ID, small_segments());
         assert!(create().is_err_and(|error| error.is_out_of_room()));
         if is_deleted {
             bed.manager().delete(&partition()).unwrap();
@@ -106,9 +89,6 @@ fn a_log_whose_recovery_needs_space_is_loaded_later_or_can_be_deleted() {
         }
         disk.clear_faults();
         disk.lift_limits();
-        assert_eq!(
-            create().unwrap().view().log_end(),
-            if is_deleted { 0 } else { 100 }
-        );
+        assert_eq!(create().unwrap().view().log_end(), if is_deleted { 0 } else { 100 });
     }
 }

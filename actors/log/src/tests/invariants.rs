@@ -4,10 +4,7 @@ use super::*;
 
 /// Returns the writer of a log with three records of epoch 5.
 fn writer(bed: &Bed) -> LogWriter {
-    let mut writer = bed
-        .create(LogConfig::default())
-        .take_lease(lease(5))
-        .unwrap();
+    let mut writer = bed.create(LogConfig::default()).take_lease(lease(5)).unwrap();
     append(&mut writer, batch(3));
     writer
 }

@@ -46,9 +46,7 @@ fn open_dirs(
 fn journal_files(disk: &SimDisk, dir: &str) -> Vec<String> {
     let entries = disk.read_dir(Path::new(dir)).unwrap().into_iter();
     let names = entries.map(|entry| entry.name);
-    names
-        .filter(|name| name.starts_with("odeon-journal") && !name.ends_with(".tmp"))
-        .collect()
+    names.filter(|name| name.starts_with("odeon-journal") && !name.ends_with(".tmp")).collect()
 }
 
 /// Syncs the logs together, as their actors do. Returns their durable end offsets.
@@ -90,18 +88,10 @@ impl Node {
     fn new(partitions: i32, journal_bytes: u64) -> Self {
         let disk = SimDisk::new(clock());
         let (manager, _) = open_dirs(&disk, &[DIR], journal_bytes, 1).unwrap();
-        let create = |index| {
-            manager
-                .create(&name(index), TOPIC_ID, LogConfig::default())
-                .unwrap()
-        };
+        let create = |index| manager.create(&name(index), TOPIC_ID, LogConfig::default()).unwrap();
         let writers = (0..partitions).map(|index| create(index).take_lease(lease(1)).unwrap());
         let writers = writers.collect();
-        let mut node = Self {
-            disk,
-            manager,
-            writers,
-        };
+        let mut node = Self { disk, manager, writers };
         node.round(10).unwrap();
         node
     }
@@ -129,10 +119,7 @@ impl Node {
 
     fn fail_next_sync(&self, path: &str) {
         let path_contains = path.to_owned();
-        self.disk.fail(DiskFault {
-            path_contains,
-            ..DiskFault::next(DiskOp::SyncData)
-        });
+        self.disk.fail(DiskFault { path_contains, ..DiskFault::next(DiskOp::SyncData) });
     }
 }
 
@@ -141,11 +128,7 @@ pub(super) fn restart(disk: &SimDisk) -> (LogManager, LoadSummary) {
 }
 
 fn ends(manager: &LogManager) -> Vec<i64> {
-    manager
-        .logs()
-        .iter()
-        .map(|log| log.view().log_end())
-        .collect()
+    manager.logs().iter().map(|log| log.view().log_end()).collect()
 }
 
 fn ends_after_power_loss(disk: &SimDisk) -> Vec<i64> {
@@ -155,12 +138,7 @@ fn ends_after_power_loss(disk: &SimDisk) -> Vec<i64> {
 
 fn meta_version(disk: &SimDisk) -> String {
     let text = disk.read(&Path::new(DIR).join("meta.properties")).unwrap();
-    String::from_utf8(text)
-        .unwrap()
-        .lines()
-        .next()
-        .unwrap()
-        .to_owned()
+    String::from_utf8(text).unwrap().lines().next().unwrap().to_owned()
 }
 
 #[test]
@@ -179,10 +157,7 @@ fn one_fsync_makes_small_appends_to_many_logs_durable() {
 fn a_lone_log_large_appends_and_page_cache_logs_bypass_the_journal() {
     let page_cache = Node::new(3, 1 << 20);
     for log in page_cache.manager.logs() {
-        log.set_config(LogConfig {
-            sync: SyncMode::PageCache,
-            ..LogConfig::default()
-        });
+        log.set_config(LogConfig { sync: SyncMode::PageCache, ..LogConfig::default() });
     }
     for (mut node, value_bytes) in [
         (Node::new(1, 1 << 20), 10),
@@ -298,9 +273,7 @@ fn a_log_whose_replay_lacks_disk_space_is_replayed_later_and_the_others_are_serv
     log.take_lease(lease(2)).unwrap().truncate_to(1).unwrap();
     node.disk.clear_faults();
     assert_eq!(ends_after_power_loss(&node.disk.fork()), [1, 3]);
-    manager
-        .create(&name(1), TOPIC_ID, LogConfig::default())
-        .unwrap();
+    manager.create(&name(1), TOPIC_ID, LogConfig::default()).unwrap();
     manager.rotate_journal(&log.directory());
     assert_eq!(journal_files(&node.disk, DIR), [""; 0]);
     assert_eq!(ends_after_power_loss(&node.disk), [1, 3]);
@@ -310,16 +283,11 @@ fn a_log_whose_replay_lacks_disk_space_is_replayed_later_and_the_others_are_serv
 fn replay_does_not_overwrite_a_compacted_segment_even_without_recovery_points() {
     let mut node = Node::new(2, 1 << 20);
     let log = node.writers[0].log();
-    log.set_config(LogConfig {
-        compact: true,
-        ..LogConfig::default()
-    });
+    log.set_config(LogConfig { compact: true, ..LogConfig::default() });
     for _ in 0..5 {
         for writer in &mut node.writers {
             let mut builder = BatchBuilder::new();
-            builder
-                .push(1_000, Some(b"key"), Some(b"value"), &[])
-                .unwrap();
+            builder.push(1_000, Some(b"key"), Some(b"value"), &[]).unwrap();
             let batch = PreparedBatch::from_trusted(builder.build().unwrap().into()).unwrap();
             writer.stage(batch, Origin::Client).unwrap();
             writer.write().unwrap();
@@ -378,16 +346,9 @@ fn entries_after_lost_bytes_are_replayed_and_the_loss_is_reported() {
     node.round(10).unwrap();
     node.disk.power_cut_losing_all();
     let segment = Path::new(DIR).join("orders-1/00000000000000000000.log");
-    node.disk
-        .open(&segment, OpenMode::ReadWrite)
-        .unwrap()
-        .set_len(0)
-        .unwrap();
+    node.disk.open(&segment, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
     let (manager, _) = restart(&node.disk);
-    assert_eq!(
-        (ends(&manager), manager.logs()[1].damage()),
-        (vec![2, 2], Some(0))
-    );
+    assert_eq!((ends(&manager), manager.logs()[1].damage()), (vec![2, 2], Some(0)));
     assert_eq!(manager.losses(), [(name(1), TOPIC_ID)]);
 }
 
@@ -399,8 +360,5 @@ fn a_directory_with_a_journal_cannot_be_adopted() {
     let disk: SharedDisk = Arc::new(node.disk.clone());
     let source = LogSource::find(&disk, Path::new(DIR)).unwrap().remove(0);
     let error = source.check(&disk, &mut |_| ()).unwrap_err();
-    assert!(
-        matches!(error, LogError::JournalNotReplayed { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, LogError::JournalNotReplayed { .. }), "{error}");
 }

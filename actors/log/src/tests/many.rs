@@ -18,9 +18,7 @@ fn killed_in_a_new_epoch() -> (Bed, SimDisk) {
     let mut bed = Bed::simulated();
     for index in 0..LOGS {
         let partition = TopicPartition::new("t", index);
-        let log = bed
-            .manager()
-            .create(&partition, TOPIC_ID, LogConfig::default());
+        let log = bed.manager().create(&partition, TOPIC_ID, LogConfig::default());
         append(&mut log.unwrap().take_lease(lease(0)).unwrap(), batch(10));
     }
     bed.manager().checkpoint();
@@ -125,10 +123,7 @@ fn a_log_is_at_rest_only_while_nothing_is_to_sync_to_expire_or_to_delete() {
     assert!(reader.is_at_rest(1_000));
 
     append(&mut writer, idempotent(0, 0, 1));
-    assert!(
-        !reader.is_at_rest(1_000),
-        "a producer's silence is not timed yet"
-    );
+    assert!(!reader.is_at_rest(1_000), "a producer's silence is not timed yet");
     writer.expire_producers(1_000).unwrap();
     assert!(reader.is_at_rest(1_999) && !reader.is_at_rest(2_000));
     writer.expire_producers(2_000).unwrap();

@@ -31,16 +31,10 @@ fn gaps_of_any_size_are_no_damage_after_a_stop_a_kill_or_a_power_cut() {
                 let gaps = [0, 1, 9, (1 << 31) - 3, (1 << 31) - 2, 1 << 31, FAR];
                 let offset = writer.staged_end() + gaps[rng.below(7) as usize];
                 // Larger than a segment.
-                mirror(
-                    &mut writer,
-                    batch_at(&[1, 2, 3], 400 * rng.below(2) as usize),
-                    offset,
-                );
+                mirror(&mut writer, batch_at(&[1, 2, 3], 400 * rng.below(2) as usize), offset);
                 expected.push((offset, 3));
             }
-            writer
-                .advance_to(writer.staged_end() + FAR * rng.below(2) as i64)
-                .unwrap();
+            writer.advance_to(writer.staged_end() + FAR * rng.below(2) as i64).unwrap();
             let end = writer.write().unwrap().log_end;
             sync(&mut writer);
             if rng.below(2) == 0 {
@@ -52,11 +46,7 @@ fn gaps_of_any_size_are_no_damage_after_a_stop_a_kill_or_a_power_cut() {
             let start = log.view().log_start();
             drop((writer, log));
             log = bed.end_somehow(&rng, small_segments());
-            assert_eq!(
-                (log.view().log_start(), log.view().log_end()),
-                (start, end),
-                "seed {seed}"
-            );
+            assert_eq!((log.view().log_start(), log.view().log_end()), (start, end), "seed {seed}");
             assert_eq!(with_records(&log), expected, "seed {seed}");
             assert_eq!(log.reader().epoch_at(end - 1), Some(epoch));
             assert!(log.is_whole(), "seed {seed}");
@@ -67,22 +57,14 @@ fn gaps_of_any_size_are_no_damage_after_a_stop_a_kill_or_a_power_cut() {
 #[test]
 fn an_epoch_starts_at_the_same_offset_on_a_follower() {
     let (bed, other) = (Bed::simulated(), Bed::simulated());
-    let (log, copy) = (
-        bed.create(LogConfig::default()),
-        other.create(LogConfig::default()),
-    );
+    let (log, copy) = (bed.create(LogConfig::default()), other.create(LogConfig::default()));
     for (epoch, offset) in [(0, 100), (1, 200)] {
         let mut writer = log.take_lease(lease(epoch)).unwrap();
         writer.begin_epoch().unwrap();
         mirror(&mut writer, batch(2), offset);
     }
     let mut follower = copy.take_lease(lease(1)).unwrap();
-    for batch in split_batches(
-        log.reader()
-            .read(0, 1 << 20, i64::MAX, true)
-            .unwrap()
-            .records,
-    ) {
+    for batch in split_batches(log.reader().read(0, 1 << 20, i64::MAX, true).unwrap().records) {
         let batch = PreparedBatch::from_trusted(batch.unwrap().1).unwrap();
         follower.stage(batch, Origin::Replica).unwrap();
     }
@@ -95,10 +77,7 @@ fn an_epoch_starts_at_the_same_offset_on_a_follower() {
 fn a_copy_forgets_producers_without_an_open_transaction_when_half_the_limit_is_used() {
     let bed = Bed::simulated();
     let limit = bed.manager().producer_limit();
-    let mut writer = bed
-        .create(LogConfig::default())
-        .take_lease(lease(0))
-        .unwrap();
+    let mut writer = bed.create(LogConfig::default()).take_lease(lease(0)).unwrap();
     writer.begin_epoch().unwrap();
     mirror(&mut writer, idempotent(0, 9, 1), 0);
     mirror(&mut writer, unnumbered(7, 1), 1);

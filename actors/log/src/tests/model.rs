@@ -47,8 +47,7 @@ struct Model {
 impl Model {
     fn from(&self, offset: i64) -> Vec<(i64, i32)> {
         let all = self.batches.iter().copied();
-        all.filter(|(base, count)| base + i64::from(*count) > offset)
-            .collect()
+        all.filter(|(base, count)| base + i64::from(*count) > offset).collect()
     }
 }
 
@@ -58,24 +57,15 @@ fn some_offset(model: &Model, fraction: u8) -> i64 {
 
 fn check_read(log: &Log, model: &Model, from: u8, max: u16, upper: u8) {
     let (from, upper) = (some_offset(model, from), some_offset(model, upper));
-    let read = log
-        .reader()
-        .read(from, usize::from(max), upper, true)
-        .unwrap();
+    let read = log.reader().read(from, usize::from(max), upper, true).unwrap();
     let found: Vec<_> = split_batches(read.records)
         .map(|batch| batch.map(|(h, _)| (h.base_offset, h.record_count)).unwrap())
         .collect();
     let wanted = model.from(from);
     assert_eq!(found, wanted[..found.len()], "from {from} below {upper}");
-    let may_read = wanted
-        .first()
-        .is_some_and(|(b, n)| b + i64::from(*n) <= upper && from < upper);
+    let may_read = wanted.first().is_some_and(|(b, n)| b + i64::from(*n) <= upper && from < upper);
     assert_eq!(found.is_empty(), !may_read);
-    assert!(
-        found
-            .iter()
-            .all(|(base, count)| base + i64::from(*count) <= upper)
-    );
+    assert!(found.iter().all(|(base, count)| base + i64::from(*count) <= upper));
 }
 
 proptest! {

@@ -24,10 +24,7 @@ impl Two {
             dirs: vec!["/a".into(), "/b".into()],
             node_id: 1,
             cluster_id: Some("cluster".to_owned()),
-            defaults: LogConfig {
-                file_delete_delay_ms: 0,
-                ..small_segments()
-            },
+            defaults: LogConfig { file_delete_delay_ms: 0, ..small_segments() },
             max_open_files: 50,
             recovery_threads: 2,
             sync_later_bytes: 1_000,
@@ -46,10 +43,7 @@ impl Two {
     fn filled() -> (Self, Log, LogWriter) {
         let two = Self::on(SimDisk::new(clock())).unwrap();
         two.manager.prefer(&partition(), Path::new("/a")).unwrap();
-        let config = LogConfig {
-            file_delete_delay_ms: 0,
-            ..small_segments()
-        };
+        let config = LogConfig { file_delete_delay_ms: 0, ..small_segments() };
         let log = two.manager.create(&partition(), TOPIC_ID, config).unwrap();
         let mut writer = log.take_lease(lease(1)).unwrap();
         for n in 0..RECORDS / 2 {
@@ -59,9 +53,7 @@ impl Two {
     }
 
     pub(super) fn begin(&self) -> bool {
-        self.manager
-            .begin_move(&partition(), Path::new("/b"))
-            .unwrap()
+        self.manager.begin_move(&partition(), Path::new("/b")).unwrap()
     }
 
     /// One step of a few hundred bytes.
@@ -142,9 +134,7 @@ fn a_log_moves_under_its_writer_and_its_readers() {
 fn what_is_staged_holds_a_move_up_and_a_sync_under_way_publishes_what_the_move_synced() {
     let (two, log, mut writer) = Two::filled();
     two.begin();
-    writer
-        .stage(idempotent(0, RECORDS as i32, 2), Origin::Client)
-        .unwrap();
+    writer.stage(idempotent(0, RECORDS as i32, 2), Origin::Client).unwrap();
     while two.step() != MoveStep::Waits {}
     assert_eq!(two.step(), MoveStep::Waits);
     writer.write().unwrap();
@@ -258,11 +248,7 @@ fn a_move_that_met_damage_goes_on_once_that_is_cut_off() {
     // Once the damage is known, a read returns the intact batch before it.
     for fails in [true, false, true] {
         let step = two.manager.advance_move(&partition(), 500);
-        assert_eq!(
-            matches!(step, Err(LogError::Corrupt { .. })),
-            fails,
-            "{step:?}"
-        );
+        assert_eq!(matches!(step, Err(LogError::Corrupt { .. })), fails, "{step:?}");
     }
     let end = writer.truncate_to(log.damage().unwrap()).unwrap();
     assert_eq!(end, copied);

@@ -43,18 +43,11 @@ fn filled(log: &Log, batches: usize) -> LogWriter {
 fn a_socket_takes_what_a_reader_reads() {
     needs_linux_calls!();
     let bed = Bed::new();
-    let log = bed.create(LogConfig {
-        segment_bytes: 3 << 20,
-        ..LogConfig::default()
-    });
+    let log = bed.create(LogConfig { segment_bytes: 3 << 20, ..LogConfig::default() });
     let _writer = filled(&log, 200);
     let reader = log.reader();
-    for (max_bytes, bound) in [
-        (100_000, 2_000),
-        (1 << 20, 2_000),
-        (1 << 20, 995),
-        (2 << 20, 2_000),
-    ] {
+    for (max_bytes, bound) in [(100_000, 2_000), (1 << 20, 2_000), (1 << 20, 995), (2 << 20, 2_000)]
+    {
         let (mut offset, mut parts) = (0, 0);
         while offset < bound {
             let read = reader.read(offset, max_bytes, bound, false).unwrap();

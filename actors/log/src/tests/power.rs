@@ -45,22 +45,14 @@ impl Run {
             ..LogConfig::default()
         };
         let (bed, rng) = (Bed::simulated(), Rng::from_seed(seed));
-        Self {
-            bed,
-            rng,
-            config,
-            known: Known::default(),
-            epoch: 0,
-        }
+        Self { bed, rng, config, known: Known::default(), epoch: 0 }
     }
 
     fn append(&mut self, writer: &mut LogWriter) {
         for _ in 0..=self.rng.below(3) {
             let count = self.rng.below(30) as usize + 1;
             let sequence = self.known.end as i32;
-            let staged = writer
-                .stage(idempotent(0, sequence, count), Origin::Client)
-                .unwrap();
+            let staged = writer.stage(idempotent(0, sequence, count), Origin::Client).unwrap();
             assert_eq!(staged.base_offset, self.known.end);
             self.known.batches.push((self.known.end, count as i32));
             self.known.end += count as i64;
@@ -77,10 +69,7 @@ impl Run {
             16 => {
                 let size = i64::try_from(log.reader().size_bytes()).unwrap();
                 let retention_bytes = size * self.rng.below(4) as i64 / 3;
-                log.set_config(LogConfig {
-                    retention_bytes,
-                    ..self.config.clone()
-                });
+                log.set_config(LogConfig { retention_bytes, ..self.config.clone() });
                 let flushed = log.view().flushed();
                 let done = writer.apply_retention(0, Duration::ZERO, flushed).unwrap();
                 writer.run_deletions(Duration::ZERO).unwrap();
@@ -90,11 +79,7 @@ impl Run {
             17 => {
                 let lost = self.rng.below(3) as usize;
                 let at = self.known.batches.len().saturating_sub(lost);
-                let to = self
-                    .known
-                    .batches
-                    .get(at)
-                    .map_or(self.known.end, |batch| batch.0);
+                let to = self.known.batches.get(at).map_or(self.known.end, |batch| batch.0);
                 let to = to.max(self.known.start);
                 self.known.end = writer.truncate_to(to).unwrap();
                 self.known.batches.retain(|(base, _)| *base < to);
@@ -135,10 +120,7 @@ impl Run {
         let (known, view) = (&mut self.known, log.view());
         let (start, end) = (view.log_start(), view.log_end());
         if end < known.acked || end > known.end {
-            return Err(format!(
-                "ends at {end}, not within {}..={}",
-                known.acked, known.end
-            ));
+            return Err(format!("ends at {end}, not within {}..={}", known.acked, known.end));
         }
         // If no record was acknowledged yet, all may be gone but the name of a later segment.
         if start > known.start && known.acked > known.start {
@@ -162,10 +144,8 @@ impl Run {
     /// The producer goes on where the log ends, and nowhere else.
     fn check_producer(&self, writer: &mut LogWriter) -> std::result::Result<(), String> {
         let end = self.known.end as i32;
-        for (sequence, fine) in [
-            (end + 1, self.known.end == self.known.forgotten_at),
-            (end, true),
-        ] {
+        for (sequence, fine) in [(end + 1, self.known.end == self.known.forgotten_at), (end, true)]
+        {
             let staged = writer.stage(idempotent(0, sequence, 1), Origin::Client);
             writer.discard_staged().unwrap();
             if staged.as_ref().is_ok_and(|staged| !staged.duplicate) != fine {
@@ -242,10 +222,7 @@ fn a_log_whose_maker_died_before_any_sync_is_durable_with_its_first_one() {
         let log = bed.create(LogConfig::default());
         let mut writer = log.take_lease(lease(1)).unwrap();
         let path_contains = ".timeindex".to_owned();
-        sim.fail(DiskFault {
-            path_contains,
-            ..DiskFault::next(DiskOp::Open)
-        });
+        sim.fail(DiskFault { path_contains, ..DiskFault::next(DiskOp::Open) });
         writer.stage(idempotent(0, 0, 1), Origin::Client).unwrap();
         assert!(writer.write().is_err());
         drop((log, writer));
@@ -298,10 +275,7 @@ fn a_lost_tail_of_a_compacted_log_is_no_gap_unless_the_log_may_be_of_apache_kafk
         sim.sync_dir(&bed.folder()).unwrap();
         sim.power_cut_losing_all();
         if !is_known {
-            let points = bed
-                .dir
-                .path()
-                .join(crate::format::checkpoint::RECOVERY_POINT);
+            let points = bed.dir.path().join(crate::format::checkpoint::RECOVERY_POINT);
             sim.remove_file(&points).unwrap();
         }
         bed.load();

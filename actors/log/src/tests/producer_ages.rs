@@ -13,16 +13,10 @@ fn expired_at(bed: &Bed, writer: &mut LogWriter, now_ms: i64) -> usize {
 fn a_producer_expires_a_day_after_its_last_batch_despite_restarts_and_other_writes() {
     for end in [Bed::restart, Bed::crash] {
         let mut bed = Bed::simulated();
-        let mut writer = bed
-            .create(LogConfig::default())
-            .take_lease(lease(0))
-            .unwrap();
+        let mut writer = bed.create(LogConfig::default()).take_lease(lease(0)).unwrap();
         append(&mut writer, idempotent(0, 0, 1));
         for quarter in 0..4 {
-            assert_eq!(
-                expired_at(&bed, &mut writer, DAY_MS + i64::from(quarter) * DAY_MS / 4),
-                0
-            );
+            assert_eq!(expired_at(&bed, &mut writer, DAY_MS + i64::from(quarter) * DAY_MS / 4), 0);
             append(&mut writer, batch(1));
             drop(writer);
             writer = end(&mut bed).take_lease(lease(quarter + 1)).unwrap();

@@ -18,20 +18,13 @@ fn three_segments(bed: &Bed, config: LogConfig) -> (Log, LogWriter) {
 }
 
 fn bases(log: &Log) -> Vec<i64> {
-    log.reader()
-        .segments()
-        .iter()
-        .map(|s| s.base_offset)
-        .collect()
+    log.reader().segments().iter().map(|s| s.base_offset).collect()
 }
 
 #[test]
 fn old_segments_go_by_their_newest_record() {
     let bed = Bed::new();
-    let config = LogConfig {
-        retention_ms: 500,
-        ..LogConfig::default()
-    };
+    let config = LogConfig { retention_ms: 500, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config);
     assert_eq!(writer.apply_retention(1500, NOW, 30).unwrap().segments, 0);
     let done = writer.apply_retention(2501, NOW, 30).unwrap();
@@ -47,10 +40,7 @@ fn old_segments_go_by_their_newest_record() {
 #[test]
 fn the_active_segment_rolls_when_all_is_due_and_offsets_go_on() {
     let mut bed = Bed::new();
-    let config = LogConfig {
-        retention_ms: 500,
-        ..LogConfig::default()
-    };
+    let config = LogConfig { retention_ms: 500, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config.clone());
     let done = writer.apply_retention(9999, NOW, 30).unwrap();
     assert_eq!((done.segments, done.log_start), (3, 30));
@@ -69,10 +59,7 @@ fn the_active_segment_rolls_when_all_is_due_and_offsets_go_on() {
 #[test]
 fn a_batch_that_waits_to_be_written_holds_nothing_up() {
     let bed = Bed::new();
-    let config = LogConfig {
-        retention_ms: 500,
-        ..LogConfig::default()
-    };
+    let config = LogConfig { retention_ms: 500, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config);
     writer.stage(batch(1), Origin::Client).unwrap();
     let done = writer.apply_retention(9999, NOW, 30).unwrap();
@@ -84,29 +71,18 @@ fn a_batch_that_waits_to_be_written_holds_nothing_up() {
 #[test]
 fn records_without_a_time_go_by_when_they_were_written() {
     let bed = Bed::new();
-    let log = bed.create(LogConfig {
-        retention_ms: 500,
-        ..LogConfig::default()
-    });
+    let log = bed.create(LogConfig { retention_ms: 500, ..LogConfig::default() });
     let mut writer = log.take_lease(lease(1)).unwrap();
     append(&mut writer, batch_at(&[-1; 3], 10));
     assert_eq!(writer.apply_retention(0, NOW, 3).unwrap().segments, 0);
-    assert_eq!(
-        writer.apply_retention(i64::MAX, NOW, 3).unwrap().segments,
-        1
-    );
+    assert_eq!(writer.apply_retention(i64::MAX, NOW, 3).unwrap().segments, 1);
 }
 
 #[test]
 fn nothing_above_the_high_watermark_goes() {
     let bed = Bed::new();
-    let (log, mut writer) = three_segments(
-        &bed,
-        LogConfig {
-            retention_ms: 0,
-            ..LogConfig::default()
-        },
-    );
+    let (log, mut writer) =
+        three_segments(&bed, LogConfig { retention_ms: 0, ..LogConfig::default() });
     assert_eq!(writer.apply_retention(99_999, NOW, 19).unwrap().segments, 1);
     assert_eq!(bases(&log), [10, 20]);
 }
@@ -117,23 +93,13 @@ fn the_oldest_segments_go_when_there_are_too_many_bytes() {
     let (log, mut writer) = three_segments(&bed, LogConfig::default());
     let size = log.reader().segments()[0].size_bytes as i64;
     let mut limit = |bytes| {
-        log.set_config(LogConfig {
-            retention_bytes: bytes,
-            ..LogConfig::default()
-        });
+        log.set_config(LogConfig { retention_bytes: bytes, ..LogConfig::default() });
         writer.apply_retention(0, NOW, 30).unwrap().segments
     };
-    assert_eq!(
-        (limit(size * 3), limit(size * 2 + 1), limit(size * 2)),
-        (0, 0, 1)
-    );
+    assert_eq!((limit(size * 3), limit(size * 2 + 1), limit(size * 2)), (0, 0, 1));
     assert_eq!((limit(size - 1), limit(1)), (1, 0));
     assert_eq!((limit(0), bases(&log)), (1, vec![30]));
-    let no_delete = LogConfig {
-        retention_bytes: 0,
-        delete: false,
-        ..LogConfig::default()
-    };
+    let no_delete = LogConfig { retention_bytes: 0, delete: false, ..LogConfig::default() };
     log.set_config(no_delete);
     append(&mut writer, batch(1));
     assert_eq!(writer.apply_retention(99_999, NOW, 31).unwrap().segments, 0);
@@ -142,11 +108,7 @@ fn the_oldest_segments_go_when_there_are_too_many_bytes() {
 #[test]
 fn removed_files_wait_and_then_go() {
     let bed = Bed::new();
-    let config = LogConfig {
-        retention_ms: 0,
-        file_delete_delay_ms: 1000,
-        ..LogConfig::default()
-    };
+    let config = LogConfig { retention_ms: 0, file_delete_delay_ms: 1000, ..LogConfig::default() };
     let (log, mut writer) = three_segments(&bed, config);
     let reader = log.reader();
     let early = log.shared.segments();
@@ -155,19 +117,10 @@ fn removed_files_wait_and_then_go() {
     // A read that had begun goes on, although the file has another name by now.
     early[0].close();
     assert!(early[0].find(5).unwrap().is_some());
-    assert_eq!(
-        writer.next_deletion().unwrap(),
-        Some(NOW + Duration::from_secs(1))
-    );
+    assert_eq!(writer.next_deletion().unwrap(), Some(NOW + Duration::from_secs(1)));
     assert_eq!(writer.run_deletions(NOW).unwrap(), 0);
-    assert_eq!(
-        writer.run_deletions(NOW + Duration::from_secs(1)).unwrap(),
-        2
-    );
-    assert_eq!(
-        (bed.files(".deleted").len(), bed.files(".log").len()),
-        (0, 1)
-    );
+    assert_eq!(writer.run_deletions(NOW + Duration::from_secs(1)).unwrap(), 2);
+    assert_eq!((bed.files(".deleted").len(), bed.files(".log").len()), (0, 1));
     assert_eq!(read_from(&reader, 20), [(20, 10)]);
 }
 
@@ -214,13 +167,8 @@ fn truncation_cuts_at_batches_and_forgets_what_was_behind() {
         assert_eq!(log.reader().latest_epoch().map(|e| e.epoch), Some(1));
     };
     check(&log);
-    let gap = writer
-        .stage(idempotent(0, 42, 2), Origin::Client)
-        .unwrap_err();
-    assert!(
-        matches!(gap, LogError::OutOfOrderSequence { current: 39, .. }),
-        "{gap}"
-    );
+    let gap = writer.stage(idempotent(0, 42, 2), Origin::Client).unwrap_err();
+    assert!(matches!(gap, LogError::OutOfOrderSequence { current: 39, .. }), "{gap}");
     check(&bed.crash());
     check(&bed.restart());
     let log = bed.crash();
@@ -239,10 +187,7 @@ fn a_follower_that_is_too_far_behind_starts_anew() {
     assert!(matches!(error, LogError::OffsetOutOfRange { .. }));
     let check = |log: &Log| {
         assert_eq!((log.view().log_start(), log.view().log_end()), (1000, 1000));
-        assert_eq!(
-            (bases(log), log.reader().latest_epoch()),
-            (vec![1000], None)
-        );
+        assert_eq!((bases(log), log.reader().latest_epoch()), (vec![1000], None));
     };
     check(&log);
     check(&bed.crash());

@@ -105,10 +105,7 @@ fn a_flow_counts_only_what_is_still_ahead_of_it() {
     let mut writer = writer_of(&bed, SyncMode::PageCache);
     flow(&mut writer, 50, 5);
     let active = writer.log().reader().segments().pop().unwrap();
-    assert_eq!(
-        counted_bytes(&writer),
-        2 * SEGMENT_BYTES - active.size_bytes
-    );
+    assert_eq!(counted_bytes(&writer), 2 * SEGMENT_BYTES - active.size_bytes);
 }
 
 #[test]

@@ -34,10 +34,7 @@ fn tiered(owner: Uuid) -> LogConfig {
 fn filled() -> (Two, Log, LogWriter) {
     let two = Two::on(SimDisk::new(clock())).unwrap();
     two.manager.prefer(&partition(), Path::new("/a")).unwrap();
-    let log = two
-        .manager
-        .create(&partition(), TOPIC_ID, tiered(OWNER))
-        .unwrap();
+    let log = two.manager.create(&partition(), TOPIC_ID, tiered(OWNER)).unwrap();
     let mut writer = log.take_lease(lease(0)).unwrap();
     append(&mut writer, idempotent(0, 0, 10));
     for epoch in 1..4 {
@@ -55,44 +52,26 @@ fn evict(writer: &mut LogWriter, tiered_end: i64) {
 }
 
 fn offsets(log: &Log) -> [i64; 3] {
-    [
-        log.view().log_start(),
-        log.view().local_start(),
-        log.view().log_end(),
-    ]
+    [log.view().log_start(), log.view().local_start(), log.view().log_end()]
 }
 
 /// Checks that a prefix of the log of [`filled`] has its local records, all its epochs and its producer.
 fn check(log: &Log) {
     let ([start, local_start, end], reader) = (offsets(log), log.reader());
     assert!(log.is_whole(), "{:?}: {:?}", offsets(log), log.damage());
-    let batches: Vec<_> = (local_start..end)
-        .step_by(10)
-        .map(|base| (base, 10))
-        .collect();
+    let batches: Vec<_> = (local_start..end).step_by(10).map(|base| (base, 10)).collect();
     assert_eq!(read_from(&reader, local_start), batches);
     for offset in start..end {
-        assert_eq!(
-            reader.epoch_at(offset),
-            Some(offset as i32 / 10),
-            "{:?}",
-            offsets(log)
-        );
+        assert_eq!(reader.epoch_at(offset), Some(offset as i32 / 10), "{:?}", offsets(log));
     }
-    assert_eq!(
-        reader.producers().get(42).map(ProducerEntry::last_offset),
-        (end > 0).then_some(9)
-    );
+    assert_eq!(reader.producers().get(42).map(ProducerEntry::last_offset), (end > 0).then_some(9));
 }
 
 fn reload(disk: &SimDisk) -> (Two, Log) {
     let disk = disk.fork();
     disk.kill_process();
     let two = Two::on(disk).unwrap();
-    let log = two
-        .manager
-        .create(&partition(), TOPIC_ID, tiered(OWNER))
-        .unwrap();
+    let log = two.manager.create(&partition(), TOPIC_ID, tiered(OWNER)).unwrap();
     (two, log)
 }
 
@@ -157,19 +136,10 @@ fn an_idle_segment_is_closed_after_the_roll_time() {
     let (_two, log, mut writer) = filled();
     let now_ms = clock().now_ms();
     assert!(!writer.needs_upkeep(now_ms, Duration::ZERO, 40).unwrap());
-    assert!(
-        writer
-            .needs_upkeep(now_ms + 3_700_000, Duration::ZERO, 40)
-            .unwrap()
-    );
-    writer
-        .upkeep(now_ms + 3_700_000, Duration::ZERO, 40)
-        .unwrap();
+    assert!(writer.needs_upkeep(now_ms + 3_700_000, Duration::ZERO, 40).unwrap());
+    writer.upkeep(now_ms + 3_700_000, Duration::ZERO, 40).unwrap();
     let closed = log.reader().closed_segments(now_ms).unwrap();
-    assert_eq!(
-        closed.iter().map(|one| one.end_offset).collect::<Vec<_>>(),
-        [10, 20, 30, 40]
-    );
+    assert_eq!(closed.iter().map(|one| one.end_offset).collect::<Vec<_>>(), [10, 20, 30, 40]);
 }
 
 #[test]
@@ -177,11 +147,7 @@ fn power_loss_during_local_retention_is_no_damage() {
     let (two, _log, mut writer) = filled();
     let work = || [20, 40].into_iter().for_each(|end| evict(&mut writer, end));
     crash_during(&two.disk, work, |two, log| {
-        assert!(
-            matches!(offsets(log), [0, 0 | 20 | 40, 40]),
-            "{:?}",
-            offsets(log)
-        );
+        assert!(matches!(offsets(log), [0, 0 | 20 | 40, 40]), "{:?}", offsets(log));
         assert!(
             log.view().local_start() == 0
                 || version(&two.disk, Path::new("/a")).ends_with("-tiered")
@@ -207,12 +173,7 @@ fn power_loss_while_a_head_is_installed_never_raises_the_log_start() {
             },
         );
         check(&log);
-        assert!(
-            writer
-                .stage(idempotent(0, 0, 10), Origin::Client)
-                .unwrap()
-                .duplicate
-        );
+        assert!(writer.stage(idempotent(0, 0, 10), Origin::Client).unwrap().duplicate);
         two.disk.power_cut_losing_all();
         assert_eq!(offsets(&reload(&two.disk).1), [0, target, target]);
     }
@@ -223,9 +184,7 @@ fn a_truncation_below_the_local_start_returns_to_the_log_start() {
     let (two, _log, mut writer) = filled();
     evict(&mut writer, 20);
     let work = || assert_eq!(writer.truncate_to(10).unwrap(), 0);
-    crash_during(&two.disk, work, |_, log| {
-        assert_eq!(log.view().log_start(), 0)
-    });
+    crash_during(&two.disk, work, |_, log| assert_eq!(log.view().log_start(), 0));
 }
 
 #[test]
@@ -233,9 +192,7 @@ fn anchors_survive_restarts_and_moves_and_never_end_after_the_log() {
     let (two, log, mut writer) = filled();
     let stored = || {
         let anchors = reload(&two.disk).1.reader().anchors().into_iter();
-        anchors
-            .map(|one| (one.segment_id, one.end))
-            .collect::<Vec<_>>()
+        anchors.map(|one| (one.segment_id, one.end)).collect::<Vec<_>>()
     };
     assert!(log.set_tiered_end(OWNER, 10, Some(7)) && !log.set_tiered_end(OWNER, 10, Some(7)));
     evict(&mut writer, 10);
@@ -261,17 +218,10 @@ fn a_move_carries_the_head_through_local_retention_and_power_loss() {
             if !two.manager.moves().is_empty() {
                 two.finish();
             }
-            assert!(
-                matches!(offsets(log), [0, 0 | 30, 40]),
-                "{:?}",
-                offsets(log)
-            );
+            assert!(matches!(offsets(log), [0, 0 | 30, 40]), "{:?}", offsets(log));
         },
     );
-    assert_eq!(
-        (offsets(&log), log.folder()),
-        ([0, 30, 40], PathBuf::from("/b/orders-3"))
-    );
+    assert_eq!((offsets(&log), log.folder()), ([0, 30, 40], PathBuf::from("/b/orders-3")));
     assert_eq!(version(&two.disk, Path::new("/b")), "version=1-tiered");
 }
 
@@ -281,15 +231,10 @@ fn disabling_tiering_or_a_new_owner_gives_up_the_remote_records() {
         let (two, log, mut writer) = filled();
         evict(&mut writer, 20);
         log.set_config(config);
-        assert_eq!(
-            (offsets(&log), log.view().tiered_end()),
-            ([20, 20, 40], None)
-        );
+        assert_eq!((offsets(&log), log.view().tiered_end()), ([20, 20, 40], None));
         writer.delete_records(30, 40).unwrap();
         let work = || assert_eq!(writer.upkeep(0, Duration::ZERO, 40).unwrap().segments, 1);
-        crash_during(&two.disk, work, |_, log| {
-            assert_eq!(log.view().log_end(), 40)
-        });
+        crash_during(&two.disk, work, |_, log| assert_eq!(log.view().log_end(), 40));
         assert!(!two.disk.exists(Path::new(HEAD)));
     }
 }
@@ -302,12 +247,9 @@ fn a_missing_or_corrupt_file_is_rebuilt_or_reported_and_the_store_repairs_it() {
     let crashed = two.disk.fork();
     two.manager.shutdown(-1);
     let folder = Path::new("/a/orders-3");
-    for (state, is_removed) in [
-        (&crashed, true),
-        (&crashed, false),
-        (&two.disk, true),
-        (&two.disk, false),
-    ] {
+    for (state, is_removed) in
+        [(&crashed, true), (&crashed, false), (&two.disk, true), (&two.disk, false)]
+    {
         for entry in state.read_dir(folder).unwrap() {
             let (disk, path) = (state.fork(), folder.join(&entry.name));
             let size = disk.read(&path).unwrap().len() as u64;
@@ -318,23 +260,14 @@ fn a_missing_or_corrupt_file_is_rebuilt_or_reported_and_the_store_repairs_it() {
             }
             println!("{}, removed: {is_removed}", entry.name);
             let (_two, log) = reload(&disk);
-            log.reader()
-                .verify(log.view().local_start(), 1 << 20)
-                .unwrap();
+            log.reader().verify(log.view().local_start(), 1 << 20).unwrap();
             assert_eq!(
                 log.damage().is_some(),
                 path == Path::new(HEAD) || entry.name.ends_with(".log")
             );
             log.set_tiered_end(OWNER, 30, None);
-            log.take_lease(lease(4))
-                .unwrap()
-                .evict_damage(Duration::ZERO)
-                .unwrap();
-            assert!(
-                matches!(offsets(&log), [0, 20 | 30, 40]),
-                "{:?}",
-                offsets(&log)
-            );
+            log.take_lease(lease(4)).unwrap().evict_damage(Duration::ZERO).unwrap();
+            assert!(matches!(offsets(&log), [0, 20 | 30, 40]), "{:?}", offsets(&log));
             check(&log);
         }
     }
@@ -362,10 +295,7 @@ fn the_head_of_format_9_is_read_and_every_flipped_bit_is_detected() {
         owner: OWNER,
         log_start: 5,
         local_start: 20,
-        epochs: vec![EpochEntry {
-            epoch: 3,
-            start_offset: 5,
-        }],
+        epochs: vec![EpochEntry { epoch: 3, start_offset: 5 }],
         producers: Vec::new(),
     };
     assert_eq!(head.encode(), fixture.to_vec());
@@ -392,13 +322,8 @@ fn an_adopted_tiered_log_reports_its_remote_records_and_starts_after_them() {
         let source = LogSource::find(&disk, &folder).unwrap().remove(0);
         let report = source.check(&disk, &mut |_| ()).unwrap();
         assert!(source.has_remote_records(&report));
-        let adoption = Adoption {
-            source,
-            report,
-            partition: partition(),
-            topic_id: TOPIC_ID,
-            moves,
-        };
+        let adoption =
+            Adoption { source, report, partition: partition(), topic_id: TOPIC_ID, moves };
         let log = two.manager.adopt(&adoption, &mut |_| ()).unwrap().log;
         assert_eq!(offsets(&log), [20, 20, 40]);
         assert_eq!(read_from(&log.reader(), 20), [(20, 10), (30, 10)]);

@@ -26,24 +26,13 @@ impl Timed {
     }
 
     fn open(clock: SimClock, disk: SimDisk, config: LogConfig) -> Self {
-        let manager = try_manager_at(
-            Arc::new(disk.clone()),
-            Arc::new(clock.clone()),
-            Path::new("/data"),
-        )
-        .unwrap();
+        let manager =
+            try_manager_at(Arc::new(disk.clone()), Arc::new(clock.clone()), Path::new("/data"))
+                .unwrap();
         manager.load_all().unwrap();
-        let log = manager
-            .create(&partition(), TOPIC_ID, config.clone())
-            .unwrap();
+        let log = manager.create(&partition(), TOPIC_ID, config.clone()).unwrap();
         let writer = log.take_lease(lease(1)).unwrap();
-        Self {
-            clock,
-            disk,
-            config,
-            manager,
-            writer,
-        }
+        Self { clock, disk, config, manager, writer }
     }
 
     fn restart(self, is_clean: bool) -> Self {
@@ -70,11 +59,8 @@ impl Timed {
 
     /// Advances the clock to `NOW + elapsed_ms`, applies retention and returns the log start.
     fn retain_at(&mut self, elapsed_ms: i64) -> i64 {
-        self.clock
-            .shift_wall_ms(NOW + elapsed_ms - self.clock.now_ms());
-        let retained = self
-            .writer
-            .upkeep(self.clock.now_ms(), Duration::ZERO, i64::MAX);
+        self.clock.shift_wall_ms(NOW + elapsed_ms - self.clock.now_ms());
+        let retained = self.writer.upkeep(self.clock.now_ms(), Duration::ZERO, i64::MAX);
         retained.unwrap().log_start
     }
 }
@@ -91,10 +77,7 @@ fn a_segment_rolls_after_segment_ms_whatever_its_timestamps() {
         [i64::MAX, i64::MIN, -2, 0],
         [0, 0, 0, 0],
     ];
-    let config = LogConfig {
-        segment_ms: 25 * HOUR,
-        ..LogConfig::default()
-    };
+    let config = LogConfig { segment_ms: 25 * HOUR, ..LogConfig::default() };
     for timestamps in cases {
         for origin in [Origin::Client, Origin::Replica] {
             for restart in [None, Some(true), Some(false)] {
@@ -106,22 +89,14 @@ fn a_segment_rolls_after_segment_ms_whatever_its_timestamps() {
                         log = log.restart(is_clean);
                     }
                 }
-                assert_eq!(
-                    log.bases(),
-                    [0, 3],
-                    "{timestamps:?}, {origin:?}, {restart:?}"
-                );
+                assert_eq!(log.bases(), [0, 3], "{timestamps:?}, {origin:?}, {restart:?}");
             }
         }
     }
 }
 
 fn ten_hours() -> LogConfig {
-    LogConfig {
-        retention_ms: 10 * HOUR,
-        segment_ms: i64::MAX,
-        ..LogConfig::default()
-    }
+    LogConfig { retention_ms: 10 * HOUR, segment_ms: i64::MAX, ..LogConfig::default() }
 }
 
 #[test]
@@ -147,21 +122,14 @@ fn retention_deletes_records_on_time_whatever_their_timestamps() {
                 log = log.restart(*is_clean);
             }
             let starts = [log.retain_at(kept_ms), log.retain_at(kept_ms + 1)];
-            assert_eq!(
-                starts,
-                [0, timestamps.len() as i64],
-                "{timestamps:?}, {restarts:?}"
-            );
+            assert_eq!(starts, [0, timestamps.len() as i64], "{timestamps:?}, {restarts:?}");
         }
     }
 }
 
 #[test]
 fn a_topic_that_allows_future_timestamps_keeps_records_until_they_expire_as_in_kafka() {
-    let mut log = Timed::new(LogConfig {
-        timestamp_after_max_ms: i64::MAX,
-        ..ten_hours()
-    });
+    let mut log = Timed::new(LogConfig { timestamp_after_max_ms: i64::MAX, ..ten_hours() });
     log.append(NOW + 1_000 * HOUR, Origin::Client);
     let starts =
         [500 * HOUR, 1_010 * HOUR, 1_010 * HOUR + 1].map(|elapsed_ms| log.retain_at(elapsed_ms));
@@ -188,10 +156,6 @@ fn the_compaction_lags_apply_to_records_without_a_usable_timestamp() {
             let dirt = log.writer.log().dirt(NOW + elapsed_ms).unwrap();
             (dirt.offsets.end, dirt.is_due)
         });
-        assert_eq!(
-            states,
-            [(0, false), (1, false), (1, false), (1, true)],
-            "{timestamp}"
-        );
+        assert_eq!(states, [(0, false), (1, false), (1, false), (1, true)], "{timestamp}");
     }
 }

@@ -6,9 +6,8 @@ use super::*;
 
 /// A transactional batch of a producer.
 fn data(producer_id: i64, epoch: i16, sequence: i32, count: usize) -> PreparedBatch {
-    let mut builder = BatchBuilder::new()
-        .producer(producer_id, epoch, sequence)
-        .transactional(true);
+    let mut builder =
+        BatchBuilder::new().producer(producer_id, epoch, sequence).transactional(true);
     for _ in 0..count {
         builder.push(1_000, None, Some(b"value"), &[]).unwrap();
     }
@@ -45,9 +44,7 @@ fn only_a_verified_batch_begins_a_transaction() {
     plain.push(1_000, None, None, &[]).unwrap();
     let plain = PreparedBatch::from_trusted(Bytes::from(plain.build().unwrap())).unwrap();
     assert!(is_outside(writer.stage(plain.clone(), Origin::Client)));
-    writer
-        .stage(marker(1, 0, true), Origin::Coordinator)
-        .unwrap();
+    writer.stage(marker(1, 0, true), Origin::Coordinator).unwrap();
     assert!(is_outside(writer.stage(data(1, 0, 2, 1), Origin::Client)));
     let again = writer.stage(data(1, 0, 1, 1), Origin::Client).unwrap();
     assert!(again.duplicate, "what is there already needs no word");
@@ -62,13 +59,9 @@ fn a_late_marker_ends_no_newer_transaction() {
     writer.stage(data(1, 0, 0, 1), Origin::Verified).unwrap();
     let late = writer.stage(marker(1, 0, false), Origin::BumpedMarker);
     assert!(matches!(late, Err(LogError::InvalidProducerEpoch { .. })));
-    let ended = writer
-        .stage(marker(1, 1, true), Origin::BumpedMarker)
-        .unwrap();
+    let ended = writer.stage(marker(1, 1, true), Origin::BumpedMarker).unwrap();
     assert_eq!((ended.base_offset, ended.duplicate), (1, false));
-    let again = writer
-        .stage(marker(1, 1, true), Origin::BumpedMarker)
-        .unwrap();
+    let again = writer.stage(marker(1, 1, true), Origin::BumpedMarker).unwrap();
     assert_eq!((again.last_offset, again.duplicate), (1, true));
     writer.stage(data(1, 1, 0, 1), Origin::Verified).unwrap();
     let late = writer.stage(marker(1, 1, true), Origin::BumpedMarker);
@@ -122,17 +115,11 @@ fn at_the_producer_limit_only_transactions_add_producers_and_only_by_half() {
     let log = bed.create(LogConfig::default());
     let mut writer = log.take_lease(lease(0)).unwrap();
     let mut is_rejected = |batch| {
-        matches!(
-            writer.stage(batch, Origin::Verified),
-            Err(LogError::TooManyProducers { .. })
-        )
+        matches!(writer.stage(batch, Origin::Verified), Err(LogError::TooManyProducers { .. }))
     };
     assert!(!(0..20).any(|id| is_rejected(data(id, 0, 0, 1))));
     assert!(is_rejected(idempotent(0, 0, 1)));
-    assert_eq!(
-        (20..40).find(|id| is_rejected(data(*id, 0, 0, 1))),
-        Some(30)
-    );
+    assert_eq!((20..40).find(|id| is_rejected(data(*id, 0, 0, 1))), Some(30));
     assert!(!is_rejected(data(0, 0, 1, 1)));
 }
 
@@ -141,10 +128,7 @@ fn at_the_producer_limit_a_running_producer_reaches_another_partition() {
     let bed = Bed::simulated();
     bed.manager().producer_limit().set_max(20);
     let name = odeon_model::TopicPartition::new("orders", 4);
-    let other = bed
-        .manager()
-        .create(&name, TOPIC_ID, LogConfig::default())
-        .unwrap();
+    let other = bed.manager().create(&name, TOPIC_ID, LogConfig::default()).unwrap();
     let logs = [bed.create(LogConfig::default()), other];
     let [mut full, mut other] = logs.each_ref().map(|log| log.take_lease(lease(0)).unwrap());
     for id in 0..20 {

@@ -106,10 +106,8 @@ pub fn dump(
         listed => listed.at("listing", path)?,
     };
     let files = entries.into_iter().filter(|entry| !entry.is_dir);
-    let known: Vec<PathBuf> = files
-        .map(|entry| path.join(entry.name))
-        .filter(|path| Kind::of(path).is_some())
-        .collect();
+    let known: Vec<PathBuf> =
+        files.map(|entry| path.join(entry.name)).filter(|path| Kind::of(path).is_some()).collect();
     if known.is_empty() {
         let path = path.to_owned();
         return Err(LogError::UnknownFile { path });
@@ -157,9 +155,7 @@ impl Kind {
 }
 
 fn dump_file(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dumped)) -> Result<()> {
-    let kind = Kind::of(path).ok_or_else(|| LogError::UnknownFile {
-        path: path.to_owned(),
-    })?;
+    let kind = Kind::of(path).ok_or_else(|| LogError::UnknownFile { path: path.to_owned() })?;
     let read = match kind {
         Kind::Segment(base) => segment(disk, path, base, visit),
         Kind::Index(base) => indexes::offsets(disk, path, base, visit),
@@ -198,11 +194,7 @@ fn segment(
     let file = disk.open(path, OpenMode::Read).at("opening", path)?;
     let offsets = base..=base.saturating_add(i64::from(i32::MAX));
     let found = scan(&*file, path, 0, offsets, |position, header, bytes| {
-        visit(Dumped::Batch {
-            position,
-            header: *header,
-            bytes: Bytes::copy_from_slice(bytes),
-        });
+        visit(Dumped::Batch { position, header: *header, bytes: Bytes::copy_from_slice(bytes) });
         Ok(())
     })?;
     if let Some(fault) = found.fault {
@@ -222,10 +214,7 @@ fn producers(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dumped)) -> R
             let mut all: Vec<_> = states.iter().collect();
             all.sort_by_key(|(id, _)| *id);
             for (producer_id, entry) in all {
-                visit(Dumped::Producer {
-                    producer_id,
-                    entry: Box::new(entry.clone()),
-                });
+                visit(Dumped::Producer { producer_id, entry: Box::new(entry.clone()) });
             }
         }
         Err(why) => visit(Dumped::Fault(why.to_owned())),
@@ -248,9 +237,7 @@ fn epochs(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dumped)) -> Resu
         visit(Dumped::Epoch(*entry));
     }
     if epochs.entries().len() != lines {
-        visit(Dumped::Fault(
-            "epochs or offsets are not in ascending order".to_owned(),
-        ));
+        visit(Dumped::Fault("epochs or offsets are not in ascending order".to_owned()));
     }
     Ok(())
 }

@@ -41,11 +41,7 @@ pub(super) async fn serve(inner: &Arc<Inner>, listener: TcpListener) {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let keys = Keys::of(inner.options.secret.clone());
-                accept(
-                    inner,
-                    stream,
-                    Box::new(|stream| Box::pin(read_preamble(stream, keys))),
-                );
+                accept(inner, stream, Box::new(|stream| Box::pin(read_preamble(stream, keys))));
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a connection from a cluster node");
@@ -85,11 +81,7 @@ async fn run(inner: &Arc<Inner>, stream: TcpStream, _place: OwnedSemaphorePermit
     };
     let host = from.as_ref().map(|from| from.ip().to_string());
     if inner.may_warn(&format!("{}: {error}", host.unwrap_or_default())) {
-        tracing::info!(
-            ?from,
-            error,
-            "incoming connection did not complete the cluster handshake"
-        );
+        tracing::info!(?from, error, "incoming connection did not complete the cluster handshake");
     }
 }
 
@@ -117,11 +109,7 @@ async fn handshake(
     let is_own_probe = proved.peer.purpose == Purpose::Probe && inner.is_self(&proved.peer);
     if !is_own_probe && let Err(reason) = inner.admissible(&proved.peer) {
         if inner.may_warn(&format!("node {}", proved.peer.node)) {
-            tracing::warn!(
-                node = proved.peer.node,
-                reason,
-                "rejected a connection from a node"
-            );
+            tracing::warn!(node = proved.peer.node, reason, "rejected a connection from a node");
         }
         return proved.decide(&mut stream, Err(reason)).await;
     }
@@ -181,10 +169,7 @@ impl Inner {
     /// Checks and records an authenticated node. Rejects one that has this node's id or belongs to another cluster.
     pub(super) fn admissible(&self, peer: &Hello) -> Result<(), String> {
         if peer.node == self.options.node {
-            return Err(format!(
-                "node id {} is already used by this node",
-                peer.node
-            ));
+            return Err(format!("node id {} is already used by this node", peer.node));
         }
         lineage::check(&self.cluster_id(), peer)?;
         lock(&self.admitted).insert(peer.node, peer.clone());
@@ -200,8 +185,6 @@ impl Inner {
     /// Returns whether `node` was admitted only because this node did not know its own cluster yet.
     pub(super) fn is_foreign(&self, node: NodeId) -> bool {
         let own = self.cluster_id();
-        lock(&self.admitted)
-            .get(&node)
-            .is_some_and(|peer| lineage::check(&own, peer).is_err())
+        lock(&self.admitted).get(&node).is_some_and(|peer| lineage::check(&own, peer).is_err())
     }
 }

@@ -46,10 +46,7 @@ pub struct Keys {
 impl Keys {
     /// Returns the keys of an unencrypted connection in a cluster with one secret.
     pub fn of(secret: Secret) -> Self {
-        Self {
-            secrets: vec![secret],
-            ..Self::default()
-        }
+        Self { secrets: vec![secret], ..Self::default() }
     }
 }
 

@@ -83,10 +83,7 @@ impl Outgoing {
 impl Connections {
     /// Closes the idle and the incoming connections, and accepts no more.
     pub(super) fn close(&self) {
-        let closed = State {
-            is_closed: true,
-            ..State::default()
-        };
+        let closed = State { is_closed: true, ..State::default() };
         let state = std::mem::replace(&mut *lock(&self.0), closed);
         drop(state);
     }
@@ -132,9 +129,7 @@ pub(super) async fn call(
         }
     };
     let exchange = async {
-        connection
-            .send(&[], vec![Chunk::Memory(request.into())])
-            .await?;
+        connection.send(&[], vec![Chunk::Memory(request.into())]).await?;
         connection.receive(MAX_DATA_BYTES + 1).await
     };
     let reply = tokio::select! {
@@ -256,21 +251,14 @@ async fn serve(
     from: NodeId,
     mut connection: Connection,
 ) -> io::Result<std::convert::Infallible> {
-    let limits = ReplyLimits {
-        max_bytes: MAX_DATA_BYTES,
-        allows_files: connection.allows_files(),
-    };
+    let limits = ReplyLimits { max_bytes: MAX_DATA_BYTES, allows_files: connection.allows_files() };
     loop {
         let max_bytes = inner.options.max_message_bytes + gate::REQUEST_HEAD_BYTES;
         let body = connection.receive(max_bytes).await?;
         let (_, service, request) = gate::parse(&body).ok_or(io::ErrorKind::InvalidData)?;
         match respond(inner, from, service, request, limits).await {
             Ok(chunks) => connection.send(&[gate::OK], chunks).await?,
-            Err(error) => {
-                connection
-                    .send(&gate::encode(Err(error)), Vec::new())
-                    .await?
-            }
+            Err(error) => connection.send(&gate::encode(Err(error)), Vec::new()).await?,
         }
     }
 }
@@ -285,9 +273,7 @@ async fn respond(
     let service = inner.services.get_data(name);
     let service = service.ok_or_else(|| MeshError::UnknownService(name.to_owned()))?;
     let reply = catch_panic(async move { (service.handler)(from, request, limits).await }).await;
-    let chunks = reply
-        .map_err(MeshError::Failed)?
-        .map_err(MeshError::Refused)?;
+    let chunks = reply.map_err(MeshError::Failed)?.map_err(MeshError::Refused)?;
     crate::check_size(chunks.iter().map(Chunk::size_bytes).sum(), limits.max_bytes)?;
     Ok(chunks)
 }
@@ -298,11 +284,8 @@ mod tests {
 
     #[test]
     fn only_a_success_on_a_stable_connection_ends_the_backoff() {
-        let mut outgoing = Outgoing {
-            failures: 5,
-            connected_at: Duration::from_secs(100),
-            ..Outgoing::default()
-        };
+        let mut outgoing =
+            Outgoing { failures: 5, connected_at: Duration::from_secs(100), ..Outgoing::default() };
         outgoing.note_success(Duration::from_secs(129));
         assert_eq!(outgoing.failures, 5);
         outgoing.note_success(Duration::from_secs(130));

@@ -47,17 +47,12 @@ impl ractor::Message for GateMessage {
     fn serialize(self) -> Result<SerializedMessage, BoxedDowncastErr> {
         let metadata = None;
         Ok(match self {
-            Self::Request(args, reply) => SerializedMessage::Call {
-                variant: "request".to_owned(),
-                args,
-                reply,
-                metadata,
-            },
-            Self::Beat => SerializedMessage::Cast {
-                variant: "beat".to_owned(),
-                args: Vec::new(),
-                metadata,
-            },
+            Self::Request(args, reply) => {
+                SerializedMessage::Call { variant: "request".to_owned(), args, reply, metadata }
+            }
+            Self::Beat => {
+                SerializedMessage::Cast { variant: "beat".to_owned(), args: Vec::new(), metadata }
+            }
             Self::Monitoring(link, monitors) => SerializedMessage::Cast {
                 variant: "beat".to_owned(),
                 args: [&link.to_be_bytes()[..], &[monitors.into()]].concat(),
@@ -131,9 +126,7 @@ fn group(node: NodeId, life: Incarnation) -> String {
 pub(super) fn find(node: NodeId, life: Incarnation, session: u64) -> Option<ActorRef<GateMessage>> {
     let members = pg::get_scoped_members(&SCOPE.to_owned(), &group(node, life));
     let through = |id: ActorId| matches!(id, ActorId::Remote { node_id, .. } if node_id == session);
-    let gate = members
-        .into_iter()
-        .find(|member| through(member.get_id()))?;
+    let gate = members.into_iter().find(|member| through(member.get_id()))?;
     // The cast is valid: only gates join a gate's group, and the session is with a node of this cluster.
     Some(gate.into())
 }
@@ -156,11 +149,7 @@ pub(super) fn parse(body: &Bytes) -> Option<(u64, &str, Bytes)> {
     let (len, rest) = rest.split_first()?;
     let (name, request) = rest.split_at_checked(usize::from(*len))?;
     let service = std::str::from_utf8(name).ok()?;
-    Some((
-        u64::from_be_bytes(*number),
-        service,
-        body.slice_ref(request),
-    ))
+    Some((u64::from_be_bytes(*number), service, body.slice_ref(request)))
 }
 
 async fn answer(inner: &Inner, body: Bytes, reply: RpcReplyPort<Vec<u8>>) {
@@ -170,9 +159,7 @@ async fn answer(inner: &Inner, body: Bytes, reply: RpcReplyPort<Vec<u8>>) {
         return;
     };
     let Some(link) = inner.link_by_number(number) else {
-        drop(reply.send(encode(Err(MeshError::Failed(
-            "the link was replaced".into(),
-        )))));
+        drop(reply.send(encode(Err(MeshError::Failed("the link was replaced".into())))));
         return;
     };
     let Ok(_running) = Arc::clone(&link.answers).try_acquire_owned() else {

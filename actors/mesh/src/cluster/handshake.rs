@@ -79,15 +79,7 @@ impl Hello {
         purpose: Purpose,
     ) -> Self {
         let nonce = unpredictable();
-        Self {
-            node,
-            incarnation,
-            cluster,
-            is_new: false,
-            serves_data: true,
-            purpose,
-            nonce,
-        }
+        Self { node, incarnation, cluster, is_new: false, serves_data: true, purpose, nonce }
     }
 }
 
@@ -162,22 +154,10 @@ pub(super) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
     let peer: Hello = receive(stream).await?;
     let (user, password) = keys.login.clone().unzip();
     let candidates = Proofs::for_each(keys, password.as_ref(), hello, &peer);
-    let (first, others) = candidates
-        .split_first()
-        .ok_or(HandshakeError::WrongSecret)?;
-    let (proof, others) = (
-        first.dialler(),
-        others.iter().map(|one| one.dialler().into()).collect(),
-    );
-    send(
-        stream,
-        &Proof {
-            proof,
-            others,
-            user,
-        },
-    )
-    .await?;
+    let (first, others) = candidates.split_first().ok_or(HandshakeError::WrongSecret)?;
+    let (proof, others) =
+        (first.dialler(), others.iter().map(|one| one.dialler().into()).collect());
+    send(stream, &Proof { proof, others, user }).await?;
     let Verdict { proof, refused } = receive(stream).await?;
     let Some(proof) = proof else {
         let reason = refused.unwrap_or_else(|| "no reason given".to_owned());
@@ -200,11 +180,7 @@ pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
 ) -> Result<Proved, HandshakeError> {
     let peer: Hello = receive(stream).await?;
     send(stream, hello).await?;
-    let Proof {
-        proof,
-        mut others,
-        user,
-    } = receive(stream).await?;
+    let Proof { proof, mut others, user } = receive(stream).await?;
     others.push(proof.into());
     let password = user.as_ref().and_then(|user| keys.users.get(user));
     let mut candidates = Proofs::for_each(keys, password, &peer, hello).into_iter();
@@ -219,12 +195,7 @@ pub(super) async fn accept<S: AsyncRead + AsyncWrite + Unpin>(
         return Err(HandshakeError::WrongSecret);
     };
     let proof = proofs.acceptor();
-    Ok(Proved {
-        peer,
-        link: number(&proof),
-        secret: proofs.secret,
-        proof,
-    })
+    Ok(Proved { peer, link: number(&proof), secret: proofs.secret, proof })
 }
 
 impl Proved {
@@ -242,10 +213,7 @@ impl Proved {
 
 /// The connection's number. Both ends derive it from the acceptor's proof.
 fn number(proof: &[u8; 32]) -> u64 {
-    proof
-        .iter()
-        .take(8)
-        .fold(0, |all, byte| all << 8 | u64::from(*byte))
+    proof.iter().take(8).fold(0, |all, byte| all << 8 | u64::from(*byte))
 }
 
 /// Makes a peer's text safe to log: removes control characters and truncates it.
@@ -267,9 +235,7 @@ impl Proofs {
         acceptor: &Hello,
     ) -> Vec<Self> {
         let secrets = keys.secrets.iter().chain(password);
-        secrets
-            .map(|secret| Self::new(secret, keys.binding, dialler, acceptor))
-            .collect()
+        secrets.map(|secret| Self::new(secret, keys.binding, dialler, acceptor)).collect()
     }
 
     fn new(secret: &Secret, binding: Option<[u8; 32]>, dialler: &Hello, acceptor: &Hello) -> Self {

@@ -19,11 +19,7 @@ pub(super) struct Heartbeats {
 
 impl Heartbeats {
     pub(super) fn new(now: Duration) -> Self {
-        Self {
-            monitored_since: Some(now),
-            used_at: now,
-            peer_monitors: true,
-        }
+        Self { monitored_since: Some(now), used_at: now, peer_monitors: true }
     }
 
     /// Records a use. Returns whether monitoring starts with it.
@@ -69,10 +65,6 @@ mod tests {
         assert!(!link.are_frequent());
         assert_eq!(link.deadline(s(2), s(2)), s(42));
         assert!(link.note_use(s(10)) && !link.note_use(s(11)) && link.are_frequent());
-        assert_eq!(
-            link.deadline(s(2), s(2)),
-            s(12),
-            "later calls do not extend it"
-        );
+        assert_eq!(link.deadline(s(2), s(2)), s(12), "later calls do not extend it");
     }
 }

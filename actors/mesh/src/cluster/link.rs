@@ -119,11 +119,7 @@ impl Link {
 
     /// Stalls or resumes the link, unless it is closed.
     pub(super) fn stall(&self, stalled: bool) {
-        let next = if stalled {
-            Passage::Stalled
-        } else {
-            Passage::Open
-        };
+        let next = if stalled { Passage::Stalled } else { Passage::Open };
         self.passage.send_if_modified(|now| {
             let changes = *now != Passage::Closed && *now != next;
             if changes {
@@ -148,10 +144,7 @@ impl Link {
     /// The peer's gate; looked up again when it was restarted.
     pub(super) fn gate(&self) -> Option<ActorRef<GateMessage>> {
         let (session, gate) = lock(&self.gate).clone()?;
-        if matches!(
-            gate.get_status(),
-            ActorStatus::Stopping | ActorStatus::Stopped
-        ) {
+        if matches!(gate.get_status(), ActorStatus::Stopping | ActorStatus::Stopped) {
             self.find_gate(session);
             return lock(&self.gate).clone().map(|(_, gate)| gate);
         }
@@ -190,8 +183,7 @@ impl Link {
     }
 
     pub(super) fn set_peer_monitors(&self, monitors: bool) {
-        self.heartbeats
-            .send_modify(|heartbeats| heartbeats.peer_monitors = monitors);
+        self.heartbeats.send_modify(|heartbeats| heartbeats.peer_monitors = monitors);
     }
 
     /// Completes when either end monitors the link, or it is closed.
@@ -230,9 +222,7 @@ impl Link {
     /// reached the front of the queue.
     pub(super) fn tidy(&self, now: Duration) {
         let mut queued = lock(&self.queued);
-        while queued
-            .front()
-            .is_some_and(|(since, _)| now.saturating_sub(*since) > FORGOTTEN_AFTER)
+        while queued.front().is_some_and(|(since, _)| now.saturating_sub(*since) > FORGOTTEN_AFTER)
         {
             queued.pop_front();
         }
@@ -243,8 +233,7 @@ impl Link {
     }
 
     pub(super) fn count_written(&self, bytes: usize) {
-        self.written_bytes
-            .fetch_add(bytes as u64, Ordering::Relaxed);
+        self.written_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Bytes read and written so far.

@@ -187,8 +187,7 @@ impl Shell {
             PeerMessage::Offered(offer) => {
                 let (number, life) = (offer.proved.link, offer.proved.peer.incarnation);
                 let secret = offer.proved.secret.clone();
-                self.held
-                    .insert(number, (Held::Offered(offer), life, secret));
+                self.held.insert(number, (Held::Offered(offer), life, secret));
                 Event::Offered(number, life)
             }
             PeerMessage::Broken(number) => Event::Broken(number),
@@ -218,8 +217,7 @@ impl Shell {
             Outcome::Failed => Dialled::Failed,
             Outcome::Declined(life) => Dialled::Declined(life),
             Outcome::Linked(life, number, stream, secret) => {
-                self.held
-                    .insert(number, (Held::Dialled(stream), life, secret));
+                self.held.insert(number, (Held::Dialled(stream), life, secret));
                 Dialled::Linked(life, number)
             }
         }
@@ -227,11 +225,7 @@ impl Shell {
 
     fn act(&mut self, action: Action) {
         match action {
-            Action::Dial {
-                attempt,
-                address,
-                purpose,
-            } => self.dial(attempt, address, purpose),
+            Action::Dial { attempt, address, purpose } => self.dial(attempt, address, purpose),
             Action::Abort => self.dial = None,
             Action::Later { attempt, failures } => {
                 let (first, longest) = self.inner.options.redial;
@@ -287,10 +281,7 @@ impl Shell {
         link.stall(self.inner.is_cut_off(self.node));
         self.links.insert(number, Arc::clone(&link));
         lock(&self.inner.numbers).insert(number, Arc::clone(&link));
-        self.after(
-            self.inner.options.handshake_limit,
-            PeerMessage::Expired(number),
-        );
+        self.after(self.inner.options.handshake_limit, PeerMessage::Expired(number));
         let over = self.hand_over(link);
         match held {
             Held::Dialled(stream) => over(Some((stream, false))),
@@ -335,10 +326,7 @@ impl Shell {
         lock(&self.inner.numbers).remove(&number);
         if let Some(link) = self.links.remove(&number) {
             link.close();
-            self.after(
-                self.inner.options.handshake_limit,
-                PeerMessage::Expired(number),
-            );
+            self.after(self.inner.options.handshake_limit, PeerMessage::Expired(number));
         }
     }
 

@@ -41,10 +41,8 @@ impl Sessions {
     /// A `NodeServer` holds only settings, so it can differ from message to message.
     fn server(&self, label: Option<String>) -> NodeServer {
         let link = label.and_then(|label| self.0.link_by_number(parse(&label)?.1));
-        let secret = link.map_or_else(
-            || Secret::new(&unpredictable::<32>()),
-            |link| link.secret.clone(),
-        );
+        let secret =
+            link.map_or_else(|| Secret::new(&unpredictable::<32>()), |link| link.secret.clone());
         node_server(&self.0.options, &secret)
     }
 }
@@ -83,9 +81,7 @@ impl Actor for Sessions {
         event: SupervisionEvent,
         state: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        self.server(None)
-            .handle_supervisor_evt(myself, event, state)
-            .await
+        self.server(None).handle_supervisor_evt(myself, event, state).await
     }
 }
 
@@ -100,14 +96,8 @@ fn node_server(options: &ClusterOptions, secret: &Secret) -> NodeServer {
 
 pub(super) fn subscribe(inner: &Arc<Inner>) -> Result<(), ClusterError> {
     let subscription = Box::new(Events(Arc::downgrade(inner)));
-    let message = NodeServerMessage::SubscribeToEvents {
-        id: "mesh".to_owned(),
-        subscription,
-    };
-    inner
-        .server
-        .cast(message)
-        .map_err(|error| ClusterError::Failed(error.to_string()))
+    let message = NodeServerMessage::SubscribeToEvents { id: "mesh".to_owned(), subscription };
+    inner.server.cast(message).map_err(|error| ClusterError::Failed(error.to_string()))
 }
 
 /// The label that identifies a connection in the node server's events.

@@ -130,17 +130,12 @@ impl Reader {
     ) -> Poll<io::Result<usize>> {
         if self.door.poll(context)?.is_ready() {
             let before = buf.filled().len();
-            if Pin::new(&mut self.inner)
-                .poll_read(context, buf)?
-                .is_ready()
-            {
+            if Pin::new(&mut self.inner).poll_read(context, buf)?.is_ready() {
                 self.last_read = self.clock.monotonic();
                 return Poll::Ready(Ok(buf.filled().len() - before));
             }
         }
-        let deadline = self
-            .link
-            .deadline(self.last_read, self.idle_limit, context.waker());
+        let deadline = self.link.deadline(self.last_read, self.idle_limit, context.waker());
         loop {
             if self.idle_at <= deadline {
                 ready!(self.idle.as_mut().poll(context));
@@ -228,9 +223,7 @@ impl Frames {
         let mut ended = 0;
         while !bytes.is_empty() {
             if self.left > 0 {
-                let here = bytes
-                    .len()
-                    .min(usize::try_from(self.left).unwrap_or(usize::MAX));
+                let here = bytes.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
                 self.left -= here as u64;
                 bytes = bytes.get(here..).unwrap_or_default();
                 ended += usize::from(self.left == 0 && self.bulk);

@@ -26,29 +26,14 @@ struct Nest {
 
 fn message(size: usize) -> Message {
     let records = Bytes::from(vec![7; size]);
-    Message {
-        id: 1,
-        name: "a".into(),
-        records,
-        list: vec![None, Some(-1)],
-    }
+    Message { id: 1, name: "a".into(), records, list: vec![None, Some(-1)] }
 }
 
 #[test]
 fn structs_may_grow_and_shrink_between_versions() {
     let old = encode(&message(3), 1 << 10).unwrap();
-    assert_eq!(
-        decode::<Grown>(&old, 1 << 10).unwrap(),
-        Grown { id: 1, new: None }
-    );
-    let new = encode(
-        &Grown {
-            id: 2,
-            new: Some("b".into()),
-        },
-        1 << 10,
-    )
-    .unwrap();
+    assert_eq!(decode::<Grown>(&old, 1 << 10).unwrap(), Grown { id: 1, new: None });
+    let new = encode(&Grown { id: 2, new: Some("b".into()) }, 1 << 10).unwrap();
     #[derive(Deserialize)]
     struct Small {
         id: u64,
@@ -71,10 +56,7 @@ fn sizes_are_bounded_both_ways() {
 
 #[test]
 fn a_length_beyond_the_input_is_an_error_without_a_large_allocation() {
-    for bytes in [
-        &[0xdd, 0xff, 0xff, 0xff, 0xff][..],
-        &[0xc6, 0xff, 0xff, 0xff, 0xff, 1],
-    ] {
+    for bytes in [&[0xdd, 0xff, 0xff, 0xff, 0xff][..], &[0xc6, 0xff, 0xff, 0xff, 0xff, 1]] {
         assert!(decode::<Vec<u64>>(bytes, 100).is_err());
         assert!(decode::<serde_bytes::ByteBuf>(bytes, 100).is_err());
     }
@@ -82,11 +64,8 @@ fn a_length_beyond_the_input_is_an_error_without_a_large_allocation() {
 
 #[test]
 fn deep_nesting_and_trailing_bytes_are_errors() {
-    let nested = |depth| {
-        (0..depth).fold(Nest { next: None }, |nest, _| Nest {
-            next: Some(Box::new(nest)),
-        })
-    };
+    let nested =
+        |depth| (0..depth).fold(Nest { next: None }, |nest, _| Nest { next: Some(Box::new(nest)) });
     let shallow = encode(&nested(MAX_NESTING / 2), 1 << 20).unwrap();
     assert!(decode::<Nest>(&shallow, 1 << 20).is_ok());
     // One-field maps or arrays, as deep as the input is long.
@@ -123,10 +102,7 @@ fn a_truncated_message_is_rejected() {
     let bytes = encode(&message(20), 1 << 20).unwrap();
     for end in 0..bytes.len() {
         let decoded = decode::<Message>(&bytes[..end], 1 << 20);
-        assert!(
-            matches!(decoded, Err(CodecError::Decode(_))),
-            "{end}: {decoded:?}"
-        );
+        assert!(matches!(decoded, Err(CodecError::Decode(_))), "{end}: {decoded:?}");
     }
 }
 

@@ -31,9 +31,7 @@ impl Inner {
     pub(super) fn listen(&self, node: &Node) -> LinkEvents {
         let (sender, receiver) = mpsc::unbounded_channel();
         let state = self.lock();
-        let own = state
-            .sights
-            .range((node.id, NodeId::MIN)..=(node.id, NodeId::MAX));
+        let own = state.sights.range((node.id, NodeId::MIN)..=(node.id, NodeId::MAX));
         for ((_, peer), (incarnation, _)) in own.filter(|(_, (_, up))| *up) {
             let _ = sender.send(LinkEvent::Up(*peer, *incarnation));
         }

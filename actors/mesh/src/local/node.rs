@@ -94,10 +94,8 @@ impl Mesh for LocalMesh {
         request: Bytes,
         deadline: Duration,
     ) -> CallFuture {
-        let (call, clock) = (
-            self.transfer(to, service, request, deadline),
-            Arc::clone(&self.network.clock),
-        );
+        let (call, clock) =
+            (self.transfer(to, service, request, deadline), Arc::clone(&self.network.clock));
         Box::pin(async move {
             let answer = timeout(&*clock, deadline, call).await;
             answer.unwrap_or(Err(MeshError::DeadlineExceeded))
@@ -128,9 +126,7 @@ impl Mesh for LocalMesh {
                 return mesh.transfer(to, service, request, deadline).await;
             }
             lock(unconnected).insert((to, service));
-            let reply = mesh
-                .transfer_on(Path::Data, to, service, request, deadline)
-                .await?;
+            let reply = mesh.transfer_on(Path::Data, to, service, request, deadline).await?;
             lock(unconnected).remove(&(to, service));
             Ok(reply)
         })
@@ -186,11 +182,7 @@ impl Call {
             return Err(MeshError::Unreachable(to));
         }
         let slot = Arc::clone(&self.there.calls).acquire_owned().await;
-        let bytes = self
-            .there
-            .bytes
-            .acquire(request.len() as u64 + OVERHEAD_BYTES)
-            .await;
+        let bytes = self.there.bytes.acquire(request.len() as u64 + OVERHEAD_BYTES).await;
         let Some(callee) = self.network.running(to) else {
             return Err(MeshError::Unreachable(to));
         };
@@ -249,16 +241,12 @@ impl Call {
 
     async fn handle(&self, callee: &Node, request: Bytes) -> Answer {
         let (handler, max_bytes) = match self.path {
-            Path::Control => (
-                callee.services.get(self.service),
-                self.network.options.max_message_bytes,
-            ),
+            Path::Control => {
+                (callee.services.get(self.service), self.network.options.max_message_bytes)
+            }
             Path::Data => {
                 let service = callee.services.get_data(self.service);
-                (
-                    service.map(|service| service.in_memory(MAX_DATA_BYTES)),
-                    MAX_DATA_BYTES,
-                )
+                (service.map(|service| service.in_memory(MAX_DATA_BYTES)), MAX_DATA_BYTES)
             }
         };
         let reply = services::run(handler, self.from.id, self.service, request).await?;

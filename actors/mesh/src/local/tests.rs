@@ -22,13 +22,7 @@ impl Bed {
         let network = LocalNetwork::new(Arc::new(clock.clone()));
         let meshes = (1..=3).map(|node| (node, network.node(node))).collect();
         let time = clock.run_by_itself();
-        Self {
-            clock,
-            network,
-            meshes: Mutex::new(meshes),
-            cut,
-            _time: time,
-        }
+        Self { clock, network, meshes: Mutex::new(meshes), cut, _time: time }
     }
 }
 
@@ -57,10 +51,7 @@ impl Testbed for Bed {
     }
 
     fn restart(&self, node: NodeId) -> Change<'_, Arc<dyn Mesh>> {
-        self.meshes
-            .lock()
-            .unwrap()
-            .insert(node, self.network.node(node));
+        self.meshes.lock().unwrap().insert(node, self.network.node(node));
         Box::pin(std::future::ready(self.mesh(node)))
     }
 }
@@ -84,19 +75,9 @@ fn echo(mesh: &dyn Mesh) {
 async fn delay_is_paid_once_per_direction() {
     let bed = Bed::new(Cut::Known);
     echo(&*bed.mesh(2));
-    let slow = LinkFault {
-        delay: 70 * MS,
-        ..LinkFault::default()
-    };
+    let slow = LinkFault { delay: 70 * MS, ..LinkFault::default() };
     bed.network.set_fault(1, 2, slow);
-    bed.network.set_fault(
-        2,
-        1,
-        LinkFault {
-            delay: 30 * MS,
-            ..slow
-        },
-    );
+    bed.network.set_fault(2, 1, LinkFault { delay: 30 * MS, ..slow });
     let before = bed.clock.monotonic();
     bed.mesh(1).call(2, "echo", "x".into(), LONG).await.unwrap();
     assert_eq!(bed.clock.monotonic() - before, 100 * MS);
@@ -114,14 +95,7 @@ async fn a_reply_can_be_lost_although_the_request_was_handled() {
             async { Ok(Bytes::new()) }
         }),
     );
-    bed.network.set_fault(
-        2,
-        1,
-        LinkFault {
-            cut: Some(Cut::Silent),
-            ..LinkFault::default()
-        },
-    );
+    bed.network.set_fault(2, 1, LinkFault { cut: Some(Cut::Silent), ..LinkFault::default() });
     let lost = bed.mesh(1).call(2, "count", Bytes::new(), 50 * MS).await;
     assert_eq!(lost, Err(MeshError::DeadlineExceeded));
     assert_eq!(*handled.lock().unwrap(), 1);
@@ -132,17 +106,11 @@ async fn the_same_seed_drops_the_same_messages() {
     async fn run(seed: u64) -> Vec<bool> {
         let clock = SimClock::default();
         let _time = clock.run_by_itself();
-        let options = LocalOptions {
-            seed,
-            ..LocalOptions::default()
-        };
+        let options = LocalOptions { seed, ..LocalOptions::default() };
         let network = LocalNetwork::with_options(Arc::new(clock), options);
         let (one, two) = (network.node(1), network.node(2));
         echo(&two);
-        let lossy = LinkFault {
-            drop_probability: 0.3,
-            ..LinkFault::default()
-        };
+        let lossy = LinkFault { drop_probability: 0.3, ..LinkFault::default() };
         network.set_fault(1, 2, lossy);
         let mut passed = Vec::new();
         for _ in 0..100 {
@@ -159,8 +127,7 @@ async fn the_same_seed_drops_the_same_messages() {
 #[tokio::test]
 async fn a_known_cut_ends_calls_under_way_at_once() {
     let bed = Bed::new(Cut::Known);
-    bed.mesh(2)
-        .register("never", handler(|_, _| std::future::pending()));
+    bed.mesh(2).register("never", handler(|_, _| std::future::pending()));
     let before = bed.clock.monotonic();
     let mut call = TaskGuard::spawn(bed.mesh(1).call(2, "never", Bytes::new(), LONG));
     // Less than the deadline: time runs only while all wait.
@@ -174,25 +141,14 @@ async fn a_known_cut_ends_calls_under_way_at_once() {
 async fn bytes_outstanding_on_a_link_are_bounded() {
     let clock = SimClock::default();
     let _time = clock.run_by_itself();
-    let options = LocalOptions {
-        link_budget_bytes: 1000,
-        ..LocalOptions::default()
-    };
+    let options = LocalOptions { link_budget_bytes: 1000, ..LocalOptions::default() };
     let network = LocalNetwork::with_options(Arc::new(clock.clone()), options);
     let (one, two) = (network.node(1), network.node(2));
     echo(&two);
-    network.set_fault(
-        1,
-        2,
-        LinkFault {
-            delay: 10 * MS,
-            ..LinkFault::default()
-        },
-    );
+    network.set_fault(1, 2, LinkFault { delay: 10 * MS, ..LinkFault::default() });
     let before = clock.monotonic();
-    let calls: Vec<_> = (0..10)
-        .map(|_| TaskGuard::spawn(one.call(2, "echo", vec![0; 900].into(), LONG)))
-        .collect();
+    let calls: Vec<_> =
+        (0..10).map(|_| TaskGuard::spawn(one.call(2, "echo", vec![0; 900].into(), LONG))).collect();
     for mut call in calls {
         call.join().await.unwrap().unwrap();
     }
@@ -209,21 +165,15 @@ async fn an_isolated_node_reaches_nobody_but_itself() {
         assert_eq!(reply.is_ok(), passes, "{from} to {to}");
     }
     bed.network.heal_all();
-    bed.mesh(1)
-        .call(2, "echo", Bytes::new(), LONG)
-        .await
-        .unwrap();
+    bed.mesh(1).call(2, "echo", Bytes::new(), LONG).await.unwrap();
 }
 
 #[tokio::test]
 async fn typed_services_refuse_what_they_cannot_read() {
     let bed = Bed::new(Cut::Known);
-    crate::serve(
-        &*bed.mesh(2),
-        "add",
-        1000,
-        |_, (a, b): (u32, u32)| async move { a.checked_add(b).ok_or_else(|| "too much".to_owned()) },
-    );
+    crate::serve(&*bed.mesh(2), "add", 1000, |_, (a, b): (u32, u32)| async move {
+        a.checked_add(b).ok_or_else(|| "too much".to_owned())
+    });
     let one = bed.mesh(1);
     let sum = crate::call::<_, u32>(&*one, 2, "add", &(1u32, 2u32), LONG, 1000).await;
     assert_eq!(sum, Ok(3));
@@ -234,10 +184,7 @@ async fn typed_services_refuse_what_they_cannot_read() {
     let misread = crate::call::<_, String>(&*one, 2, "add", &(1u32, 2u32), LONG, 1000).await;
     assert!(matches!(misread, Err(MeshError::Failed(_))), "{misread:?}");
     let large = crate::call::<_, u32>(&*one, 2, "add", &vec![0u8; 2000], LONG, 1000).await;
-    assert!(
-        matches!(large, Err(MeshError::TooLarge { .. })),
-        "{large:?}"
-    );
+    assert!(matches!(large, Err(MeshError::TooLarge { .. })), "{large:?}");
 }
 
 #[tokio::test]
@@ -249,16 +196,11 @@ async fn a_fault_of_the_data_connections_fails_only_every_second_data_call() {
     let service = crate::DataService::new(tokio::runtime::Handle::current(), size);
     bed.mesh(2).register_data("data", service);
     let call = async || {
-        let reply = bed
-            .mesh(1)
-            .call_data(2, "data", Bytes::new(), Duration::from_secs(1));
+        let reply = bed.mesh(1).call_data(2, "data", Bytes::new(), Duration::from_secs(1));
         reply.await.map(|reply| reply.len())
     };
     assert_eq!(call().await, Ok(crate::MAX_DATA_BYTES));
-    let stalled = LinkFault {
-        cut: Some(Cut::Silent),
-        ..LinkFault::default()
-    };
+    let stalled = LinkFault { cut: Some(Cut::Silent), ..LinkFault::default() };
     bed.network.set_data_fault(2, 1, stalled);
     assert_eq!(call().await, Err(MeshError::DeadlineExceeded));
     assert_eq!(call().await, Ok(MAX_MESSAGE_BYTES));

@@ -19,12 +19,7 @@ pub struct AclDelta {
 }
 
 fn codes(record: &AccessControlEntryRecord) -> AclCodes {
-    [
-        record.resource_type,
-        record.pattern_type,
-        record.operation,
-        record.permission_type,
-    ]
+    [record.resource_type, record.pattern_type, record.operation, record.permission_type]
 }
 
 /// The ACL in a record. `None` if it has a code that this release does not know.

@@ -28,11 +28,7 @@ pub enum Effect {
 
 impl Effect {
     fn of(done: Option<()>) -> Self {
-        if done.is_some() {
-            Self::Applied
-        } else {
-            Self::Ignored
-        }
+        if done.is_some() { Self::Applied } else { Self::Ignored }
     }
 }
 
@@ -48,10 +44,7 @@ impl MetadataImage {
                 let Some(records) = self.open_transaction.take() else {
                     return Effect::Ignored;
                 };
-                let ignored = records
-                    .iter()
-                    .filter(|r| self.change(r) == Effect::Ignored)
-                    .count();
+                let ignored = records.iter().filter(|r| self.change(r) == Effect::Ignored).count();
                 Effect::of((ignored == 0).then_some(()))
             }
             MetadataRecord::AbortTransaction(_) => {
@@ -70,10 +63,7 @@ impl MetadataImage {
     /// Applies all records of an entry and takes its position. Returns how many were ignored.
     pub fn apply_entry(&mut self, records: &[MetadataRecord], position: super::Position) -> usize {
         self.position = position;
-        records
-            .iter()
-            .filter(|record| self.apply(record) == Effect::Ignored)
-            .count()
+        records.iter().filter(|record| self.apply(record) == Effect::Ignored).count()
     }
 
     fn change(&mut self, record: &MetadataRecord) -> Effect {
@@ -90,16 +80,14 @@ impl MetadataImage {
             R::RemoveTopic(record) => self.topics.remove(&record.topic_id).map(|topic| {
                 self.topic_ids.remove(&topic.name);
                 self.note_deletion(&topic);
-                self.configs
-                    .remove(&ConfigResource::topic(Arc::clone(&topic.name)));
+                self.configs.remove(&ConfigResource::topic(Arc::clone(&topic.name)));
             }),
             R::Partition(record) => self.create_partition(record),
             R::PartitionChange(record) => self.change_partition(record),
             R::ClearElr(record) => self.clear_elr(record),
             R::Config(record) => self.set_config(record),
             R::RegisterBroker(record) => {
-                self.brokers
-                    .insert(record.broker_id, Arc::new(BrokerImage::from_record(record)));
+                self.brokers.insert(record.broker_id, Arc::new(BrokerImage::from_record(record)));
                 Some(())
             }
             R::UnregisterBroker(record) => self.unregister_broker(record),
@@ -131,13 +119,11 @@ impl MetadataImage {
                 self.scram.insert(key, Arc::new(record.clone()));
                 Some(())
             }
-            R::RemoveUserScramCredential(record) => self
-                .scram
-                .remove(&(record.mechanism, record.name.clone()))
-                .map(drop),
+            R::RemoveUserScramCredential(record) => {
+                self.scram.remove(&(record.mechanism, record.name.clone())).map(drop)
+            }
             R::DelegationToken(record) => {
-                self.tokens
-                    .insert(record.token_id.clone(), Arc::new(record.clone()));
+                self.tokens.insert(record.token_id.clone(), Arc::new(record.clone()));
                 Some(())
             }
             R::RemoveDelegationToken(record) => self.tokens.remove(&record.token_id).map(drop),
@@ -158,11 +144,7 @@ impl MetadataImage {
         }
         let name: Arc<str> = record.name.as_str().into();
         self.topic_ids.insert(Arc::clone(&name), record.topic_id);
-        let topic = TopicImage {
-            name,
-            id: record.topic_id,
-            partitions: Default::default(),
-        };
+        let topic = TopicImage { name, id: record.topic_id, partitions: Default::default() };
         self.topics.insert(record.topic_id, Arc::new(topic));
         Some(())
     }
@@ -179,9 +161,7 @@ impl MetadataImage {
         let before = Arc::clone(topic.partitions.get(&record.partition_id)?);
         let changed = Arc::new(before.merge(record));
         let name = TopicPartition::new(Arc::clone(&topic.name), record.partition_id);
-        Arc::make_mut(topic)
-            .partitions
-            .insert(record.partition_id, Arc::clone(&changed));
+        Arc::make_mut(topic).partitions.insert(record.partition_id, Arc::clone(&changed));
         self.note_move(record.topic_id, &name, &before, &changed);
         Some(())
     }
@@ -235,9 +215,7 @@ impl MetadataImage {
     }
 
     fn unregister_broker(&mut self, record: &UnregisterBrokerRecord) -> Option<()> {
-        self.brokers
-            .get(&record.broker_id)
-            .filter(|b| b.epoch == record.broker_epoch)?;
+        self.brokers.get(&record.broker_id).filter(|b| b.epoch == record.broker_epoch)?;
         self.brokers.remove(&record.broker_id).map(drop)
     }
 
@@ -269,9 +247,7 @@ impl MetadataImage {
                 broker.log_dirs.clone_from(&record.log_dirs);
             }
             if record.cordoned_log_dirs.is_some() {
-                broker
-                    .cordoned_log_dirs
-                    .clone_from(&record.cordoned_log_dirs);
+                broker.cordoned_log_dirs.clone_from(&record.cordoned_log_dirs);
             }
         })
     }
@@ -280,8 +256,7 @@ impl MetadataImage {
         if record.feature_level == 0 {
             self.features.remove(record.name.as_str());
         } else {
-            self.features
-                .insert(record.name.as_str().into(), record.feature_level);
+            self.features.insert(record.name.as_str().into(), record.feature_level);
         }
         Some(())
     }
@@ -314,9 +289,8 @@ impl MetadataImage {
 
 pub(super) fn quota_entity(record: &ClientQuotaRecord) -> super::QuotaEntity {
     let parts = record.entity.iter();
-    let mut entity: Vec<_> = parts
-        .map(|part| (part.entity_type.clone(), part.entity_name.clone()))
-        .collect();
+    let mut entity: Vec<_> =
+        parts.map(|part| (part.entity_type.clone(), part.entity_name.clone())).collect();
     entity.sort();
     entity
 }

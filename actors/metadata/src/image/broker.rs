@@ -68,9 +68,7 @@ impl BrokerImage {
 
     /// The endpoint of a listener.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
-        self.endpoints
-            .iter()
-            .find(|endpoint| endpoint.name == listener)
+        self.endpoints.iter().find(|endpoint| endpoint.name == listener)
     }
 }
 

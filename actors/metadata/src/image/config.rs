@@ -55,10 +55,7 @@ pub struct ConfigResource {
 impl ConfigResource {
     /// Names a resource.
     pub fn new(kind: ConfigResourceType, name: impl Into<Arc<str>>) -> Self {
-        Self {
-            kind,
-            name: name.into(),
-        }
+        Self { kind, name: name.into() }
     }
 
     /// A topic.

@@ -62,9 +62,7 @@ impl MetadataDelta {
         for item in before.configs.diff(&after.configs) {
             match item {
                 DiffItem::Add(resource, _)
-                | DiffItem::Update {
-                    new: (resource, _), ..
-                }
+                | DiffItem::Update { new: (resource, _), .. }
                 | DiffItem::Remove(resource, _) => delta.configs.push(resource.clone()),
             }
         }
@@ -93,10 +91,7 @@ impl MetadataDelta {
                     before: None,
                     partitions: topic.partitions.keys().copied().collect(),
                 }),
-                DiffItem::Update {
-                    old: (_, old),
-                    new: (_, new),
-                } => self.topics.push(TopicDelta {
+                DiffItem::Update { old: (_, old), new: (_, new) } => self.topics.push(TopicDelta {
                     topic: Arc::clone(new),
                     before: Some(Arc::clone(old)),
                     partitions: changed_partitions(old, new),
@@ -111,10 +106,7 @@ fn changed_partitions(old: &TopicImage, new: &TopicImage) -> Vec<PartitionId> {
     old.partitions
         .diff(&new.partitions)
         .filter_map(|item| match item {
-            DiffItem::Add(index, _)
-            | DiffItem::Update {
-                new: (index, _), ..
-            } => Some(*index),
+            DiffItem::Add(index, _) | DiffItem::Update { new: (index, _), .. } => Some(*index),
             // Kafka never removes a single partition.
             DiffItem::Remove(..) => None,
         })

@@ -101,10 +101,7 @@ impl PartitionImage {
 
     /// The log directory of a replica; `None` if the broker is no replica.
     pub fn directory(&self, broker: NodeId) -> Option<Uuid> {
-        let index = self
-            .replicas
-            .iter()
-            .position(|replica| *replica == broker)?;
+        let index = self.replicas.iter().position(|replica| *replica == broker)?;
         self.directories.get(index).copied()
     }
 
@@ -170,8 +167,7 @@ impl PartitionImage {
         }
         if let Some(directories) = &change.directories {
             next.directories.clone_from(directories);
-            next.directories
-                .resize(next.replicas.len(), directory::UNASSIGNED);
+            next.directories.resize(next.replicas.len(), directory::UNASSIGNED);
         }
         let lists = [
             (&mut next.isr, &change.isr),

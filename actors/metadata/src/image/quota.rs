@@ -67,9 +67,7 @@ impl MetadataImage {
         &self,
         filter: &QuotaFilter,
     ) -> impl Iterator<Item = (&QuotaEntity, &OrdMap<String, f64>)> {
-        self.quotas
-            .iter()
-            .filter(|(entity, _)| filter.wants(entity))
+        self.quotas.iter().filter(|(entity, _)| filter.wants(entity))
     }
 
     /// What is set for one entity under a key.
@@ -179,19 +177,12 @@ mod tests {
             (vec![("user", name("ann"))], true, vec![1.0]),
             (vec![("user", QuotaMatch::Default)], false, vec![2.0]),
             (vec![("user", QuotaMatch::Any)], true, vec![1.0, 2.0]),
-            (
-                vec![("user", QuotaMatch::Any), ("client-id", name("app"))],
-                true,
-                vec![3.0],
-            ),
+            (vec![("user", QuotaMatch::Any), ("client-id", name("app"))], true, vec![3.0]),
             (vec![("user", name("bob"))], false, vec![]),
         ];
         for (kinds, strict, expected) in table {
             let kinds = kinds.into_iter().map(|(kind, of)| (kind.to_owned(), of));
-            let filter = QuotaFilter {
-                kinds: kinds.collect(),
-                strict,
-            };
+            let filter = QuotaFilter { kinds: kinds.collect(), strict };
             let mut found: Vec<f64> = image.quotas(&filter).map(|(_, set)| set["rate"]).collect();
             found.sort_by(f64::total_cmp);
             assert_eq!(found, expected, "{filter:?}");

@@ -56,10 +56,6 @@ impl PartitionImage {
 
     /// Whether there are two or more replicas, not counting unfinished copies.
     pub fn is_replicated(&self) -> bool {
-        self.replicas
-            .iter()
-            .filter(|id| !self.is_unfinished_copy(**id))
-            .count()
-            > 1
+        self.replicas.iter().filter(|id| !self.is_unfinished_copy(**id)).count() > 1
     }
 }

@@ -55,20 +55,12 @@ impl MetadataImage {
     fn feature_records(&self, records: &mut Vec<MetadataRecord>) {
         let level = |name: &str, level: i16| {
             let name = name.to_owned();
-            FeatureLevelRecord {
-                name,
-                feature_level: level,
-                ..Default::default()
-            }
-            .into()
+            FeatureLevelRecord { name, feature_level: level, ..Default::default() }.into()
         };
         if self.metadata_version() != 0 {
             records.push(level(METADATA_VERSION_FEATURE, self.metadata_version()));
         }
-        let others = self
-            .features
-            .iter()
-            .filter(|(name, _)| &***name != METADATA_VERSION_FEATURE);
+        let others = self.features.iter().filter(|(name, _)| &***name != METADATA_VERSION_FEATURE);
         records.extend(others.map(|(name, feature_level)| level(name, *feature_level)));
     }
 

@@ -58,12 +58,7 @@ impl Removal {
         let broker = i32::from_be_bytes(take(bytes)?);
         let length = usize::from(u16::from_be_bytes(take(bytes)?));
         let name = std::str::from_utf8(bytes.split_off(..length)?).ok()?;
-        Some(Self {
-            index,
-            topic_id,
-            partition: TopicPartition::new(name, partition),
-            broker,
-        })
+        Some(Self { index, topic_id, partition: TopicPartition::new(name, partition), broker })
     }
 }
 
@@ -102,11 +97,7 @@ impl MetadataImage {
         before: &PartitionImage,
         after: &PartitionImage,
     ) {
-        for broker in before
-            .replicas
-            .iter()
-            .filter(|id| !after.replicas.contains(id))
-        {
+        for broker in before.replicas.iter().filter(|id| !after.replicas.contains(id)) {
             let is_earlier = |one: &Removal| {
                 one.broker == *broker && one.topic_id == topic_id && one.partition == *partition
             };
@@ -133,19 +124,10 @@ impl MetadataImage {
     pub(super) fn removal_records(&self, records: &mut Vec<MetadataRecord>) {
         for removals in Vec::from_iter(self.removals()).chunks(REMOVALS_PER_RECORD) {
             let mut bytes = Vec::new();
-            removals
-                .iter()
-                .for_each(|removal| removal.write(&mut bytes));
-            let unknown_tagged_fields = vec![RawTaggedField {
-                tag: REMOVALS_TAG,
-                value: bytes.into(),
-            }];
-            records.push(
-                NoOpRecord {
-                    unknown_tagged_fields,
-                }
-                .into(),
-            );
+            removals.iter().for_each(|removal| removal.write(&mut bytes));
+            let unknown_tagged_fields =
+                vec![RawTaggedField { tag: REMOVALS_TAG, value: bytes.into() }];
+            records.push(NoOpRecord { unknown_tagged_fields }.into());
         }
     }
 
@@ -173,11 +155,7 @@ mod tests {
 
     fn image_of(partitions: i32) -> MetadataImage {
         let mut image = MetadataImage::new("cluster");
-        let topic = TopicRecord {
-            name: "t".to_owned(),
-            topic_id: ID,
-            ..Default::default()
-        };
+        let topic = TopicRecord { name: "t".to_owned(), topic_id: ID, ..Default::default() };
         image.apply(&topic.into());
         for partition_id in 0..partitions {
             let partition = PartitionRecord {
@@ -194,10 +172,7 @@ mod tests {
     }
 
     fn apply(image: &mut MetadataImage, index: u64, record: impl Into<MetadataRecord>) {
-        assert_eq!(
-            image.apply_entry(&[record.into()], Position { index, term: 1 }),
-            0
-        );
+        assert_eq!(image.apply_entry(&[record.into()], Position { index, term: 1 }), 0);
     }
 
     fn move_to_2() -> PartitionChangeRecord {
@@ -212,10 +187,7 @@ mod tests {
     }
 
     fn deletion() -> RemoveTopicRecord {
-        RemoveTopicRecord {
-            topic_id: ID,
-            ..Default::default()
-        }
+        RemoveTopicRecord { topic_id: ID, ..Default::default() }
     }
 
     #[test]
@@ -226,11 +198,7 @@ mod tests {
         let removals = image.removals().map(|one| (one.index, one.broker));
         assert_eq!(Vec::from_iter(removals), [(5, 1), (9, 2)]);
         let bytes = snapshot::encode(&image).unwrap();
-        let fixture = [
-            &[0, 0, 0, 0, 0, 0, 0, 9][..],
-            &ID.0,
-            &[0, 0, 0, 0, 0, 0, 0, 2, 0, 1, b't'],
-        ];
+        let fixture = [&[0, 0, 0, 0, 0, 0, 0, 9][..], &ID.0, &[0, 0, 0, 0, 0, 0, 0, 2, 0, 1, b't']];
         assert!(bytes.ends_with(&fixture.concat()));
         assert_eq!(snapshot::decode(bytes).unwrap(), image);
     }
@@ -238,11 +206,8 @@ mod tests {
     #[test]
     fn a_move_after_an_unclean_election_proves_nothing() {
         let mut image = image_of(1);
-        let election = PartitionChangeRecord {
-            replicas: None,
-            leader_recovery_state: 1,
-            ..move_to_2()
-        };
+        let election =
+            PartitionChangeRecord { replicas: None, leader_recovery_state: 1, ..move_to_2() };
         apply(&mut image, 4, election);
         apply(&mut image, 5, move_to_2());
         assert_eq!(image.removals().count(), 0);

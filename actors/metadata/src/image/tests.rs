@@ -11,12 +11,7 @@ fn topic_id(n: u8) -> Uuid {
 }
 
 fn topic(n: u8) -> MetadataRecord {
-    TopicRecord {
-        name: format!("t{n}"),
-        topic_id: topic_id(n),
-        ..Default::default()
-    }
-    .into()
+    TopicRecord { name: format!("t{n}"), topic_id: topic_id(n), ..Default::default() }.into()
 }
 
 fn partition(n: u8, index: i32) -> MetadataRecord {
@@ -74,19 +69,9 @@ fn a_leader_change_raises_both_epochs_and_an_isr_change_only_one() {
     image.apply(&shrink.clone().into());
     let state = image.partition("t1", 0).unwrap();
     assert_eq!((state.leader_epoch, state.partition_epoch), (0, 1));
-    image.apply(
-        &PartitionChangeRecord {
-            leader: 1,
-            isr: None,
-            ..shrink
-        }
-        .into(),
-    );
+    image.apply(&PartitionChangeRecord { leader: 1, isr: None, ..shrink }.into());
     let state = image.partition("t1", 0).unwrap();
-    assert_eq!(
-        (state.leader, state.leader_epoch, state.partition_epoch),
-        (1, 1, 2)
-    );
+    assert_eq!((state.leader, state.leader_epoch, state.partition_epoch), (1, 1, 2));
 }
 
 #[test]
@@ -96,14 +81,8 @@ fn replicas_keep_their_directories_when_others_change() {
         directories: vec![topic_id(1), topic_id(2)],
         ..Default::default()
     };
-    let change = PartitionChangeRecord {
-        replicas: Some(vec![2, 3]),
-        ..Default::default()
-    };
-    assert_eq!(
-        base.merge(&change).directories,
-        [topic_id(2), directory::UNASSIGNED]
-    );
+    let change = PartitionChangeRecord { replicas: Some(vec![2, 3]), ..Default::default() };
+    assert_eq!(base.merge(&change).directories, [topic_id(2), directory::UNASSIGNED]);
 }
 
 #[test]
@@ -113,9 +92,7 @@ fn format_6_keeps_the_epoch_of_an_unclean_election_in_a_tagged_field() {
         leader_recovery_state,
         ..Default::default()
     };
-    let partition = PartitionImage::default()
-        .merge(&change(1, 1))
-        .merge(&change(2, 0));
+    let partition = PartitionImage::default().merge(&change(1, 1)).merge(&change(2, 0));
     assert_eq!(partition.unclean_epoch, Some(1));
     let record = partition.to_record(topic_id(1), 0);
     let field = &record.unknown_tagged_fields[0];
@@ -126,20 +103,10 @@ fn format_6_keeps_the_epoch_of_an_unclean_election_in_a_tagged_field() {
 #[test]
 fn removing_a_topic_removes_its_configuration_and_frees_its_name() {
     let mut image = image_of(&[topic(1), partition(1, 0), config("t1", "k", Some("v"))]);
-    image.apply(
-        &RemoveTopicRecord {
-            topic_id: topic_id(1),
-            ..Default::default()
-        }
-        .into(),
-    );
+    image.apply(&RemoveTopicRecord { topic_id: topic_id(1), ..Default::default() }.into());
     image.removals.clear();
     assert_eq!(image, image_of(&[]));
-    let again = TopicRecord {
-        name: "t1".into(),
-        topic_id: topic_id(2),
-        ..Default::default()
-    };
+    let again = TopicRecord { name: "t1".into(), topic_id: topic_id(2), ..Default::default() };
     assert_eq!(image.apply(&again.into()), Effect::Applied);
 }
 
@@ -150,28 +117,10 @@ fn a_record_about_nothing_changes_nothing() {
     for record in [
         partition(2, 0),
         topic(1),
-        PartitionChangeRecord {
-            topic_id: topic_id(1),
-            ..Default::default()
-        }
-        .into(),
-        RemoveTopicRecord {
-            topic_id: topic_id(7),
-            ..Default::default()
-        }
-        .into(),
-        UnregisterBrokerRecord {
-            broker_id: 1,
-            broker_epoch: 4,
-            ..Default::default()
-        }
-        .into(),
-        UnfenceBrokerRecord {
-            id: 1,
-            epoch: 6,
-            ..Default::default()
-        }
-        .into(),
+        PartitionChangeRecord { topic_id: topic_id(1), ..Default::default() }.into(),
+        RemoveTopicRecord { topic_id: topic_id(7), ..Default::default() }.into(),
+        UnregisterBrokerRecord { broker_id: 1, broker_epoch: 4, ..Default::default() }.into(),
+        UnfenceBrokerRecord { id: 1, epoch: 6, ..Default::default() }.into(),
         EndTransactionRecord::default().into(),
         AbortTransactionRecord::default().into(),
     ] {
@@ -195,13 +144,7 @@ fn the_records_of_a_bracket_count_together_or_not_at_all() {
 
 #[test]
 fn the_producer_id_mark_never_falls() {
-    let ids = |next| {
-        ProducerIdsRecord {
-            next_producer_id: next,
-            ..Default::default()
-        }
-        .into()
-    };
+    let ids = |next| ProducerIdsRecord { next_producer_id: next, ..Default::default() }.into();
     let mut image = image_of(&[ids(2000)]);
     assert_eq!(image.apply(&ids(1000)), Effect::Ignored);
     assert_eq!(image.next_producer_id(), 2000);
@@ -244,29 +187,14 @@ fn a_delta_names_what_changed_and_nothing_else() {
         ..Default::default()
     };
     after.apply(&change.into());
-    after.apply(
-        &RemoveTopicRecord {
-            topic_id: topic_id(2),
-            ..Default::default()
-        }
-        .into(),
-    );
+    after.apply(&RemoveTopicRecord { topic_id: topic_id(2), ..Default::default() }.into());
     after.apply(&topic(3));
     after.apply(&config("t1", "k", Some("v")));
     after.apply(
-        &UnregisterBrokerRecord {
-            broker_id: 2,
-            broker_epoch: 1,
-            ..Default::default()
-        }
-        .into(),
+        &UnregisterBrokerRecord { broker_id: 2, broker_epoch: 1, ..Default::default() }.into(),
     );
     let delta = MetadataDelta::between(&before, &after);
-    let names: Vec<_> = delta
-        .topics
-        .iter()
-        .map(|d| (&*d.topic.name, &d.partitions[..]))
-        .collect();
+    let names: Vec<_> = delta.topics.iter().map(|d| (&*d.topic.name, &d.partitions[..])).collect();
     assert_eq!(names, [("t1", &[1][..]), ("t3", &[][..])]);
     assert_eq!(&*delta.deleted_topics[0].name, "t2");
     assert_eq!((delta.brokers, delta.removed_brokers), (vec![], vec![2]));
@@ -276,9 +204,7 @@ fn a_delta_names_what_changed_and_nothing_else() {
 /// Maps of more than 64 entries have several nodes, and an unchanged node is shared between the images.
 #[test]
 fn a_delta_has_a_single_change_wherever_it_is_among_many_topics_and_partitions() {
-    let places = (1..=200)
-        .map(|n| (n, 0))
-        .chain((1..200).map(|index| (1, index)));
+    let places = (1..=200).map(|n| (n, 0)).chain((1..200).map(|index| (1, index)));
     let partitions = places.clone().map(|(n, index)| partition(n, index));
     let before = image_of(&(1..=200).map(topic).chain(partitions).collect::<Vec<_>>());
     for (n, index) in places {
@@ -301,14 +227,7 @@ fn any_record() -> impl Strategy<Value = MetadataRecord> {
     prop_oneof![
         (1..4u8).prop_map(topic),
         (1..4u8, 0..3i32).prop_map(|(t, p)| partition(t, p)),
-        (
-            1..4u8,
-            0..3i32,
-            -2..3i32,
-            prop::option::of(ids()),
-            prop::option::of(ids()),
-            ids()
-        )
+        (1..4u8, 0..3i32, -2..3i32, prop::option::of(ids()), prop::option::of(ids()), ids())
             .prop_map(|(t, p, leader, isr, replicas, elr)| {
                 PartitionChangeRecord {
                     topic_id: topic_id(t),
@@ -321,11 +240,8 @@ fn any_record() -> impl Strategy<Value = MetadataRecord> {
                 }
                 .into()
             }),
-        (1..4u8).prop_map(|t| RemoveTopicRecord {
-            topic_id: topic_id(t),
-            ..Default::default()
-        }
-        .into()),
+        (1..4u8)
+            .prop_map(|t| RemoveTopicRecord { topic_id: topic_id(t), ..Default::default() }.into()),
         ("t[1-3]", "[ab]", prop::option::of("[xy]")).prop_map(|(t, k, v)| config(
             &t,
             &k,
@@ -343,27 +259,13 @@ fn any_record() -> impl Strategy<Value = MetadataRecord> {
             .into()
         }),
         (1..4i32, 1..4i64).prop_map(|(broker_id, broker_epoch)| {
-            UnregisterBrokerRecord {
-                broker_id,
-                broker_epoch,
-                ..Default::default()
-            }
-            .into()
+            UnregisterBrokerRecord { broker_id, broker_epoch, ..Default::default() }.into()
         }),
         ("[fg]", 0..3i16).prop_map(|(name, feature_level)| {
-            FeatureLevelRecord {
-                name,
-                feature_level,
-                ..Default::default()
-            }
-            .into()
+            FeatureLevelRecord { name, feature_level, ..Default::default() }.into()
         }),
         (0..9i64).prop_map(|next_producer_id| {
-            ProducerIdsRecord {
-                next_producer_id,
-                ..Default::default()
-            }
-            .into()
+            ProducerIdsRecord { next_producer_id, ..Default::default() }.into()
         }),
         Just(BeginTransactionRecord::default().into()),
         Just(EndTransactionRecord::default().into()),
@@ -371,13 +273,7 @@ fn any_record() -> impl Strategy<Value = MetadataRecord> {
         Just(AbortTransactionRecord::default().into()),
         Just(ClearElrRecord::default().into()),
         (any::<bool>(), "[ab]").prop_map(|(remove, key)| {
-            ClientQuotaRecord {
-                key,
-                remove,
-                value: 1.5,
-                ..Default::default()
-            }
-            .into()
+            ClientQuotaRecord { key, remove, value: 1.5, ..Default::default() }.into()
         }),
     ]
 }

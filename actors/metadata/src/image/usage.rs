@@ -51,12 +51,8 @@ impl MetadataImage {
 
     /// The part of [`Self::estimated_bytes`] that deny rules take. This passes over all ACLs.
     pub fn deny_rule_bytes(&self) -> u64 {
-        let rules = self
-            .acls()
-            .filter(|acl| acl.permission_type == AclPermission::Deny.code());
-        rules
-            .filter_map(|acl| self.acl_bytes(acl.id))
-            .sum::<usize>() as u64
+        let rules = self.acls().filter(|acl| acl.permission_type == AclPermission::Deny.code());
+        rules.filter_map(|acl| self.acl_bytes(acl.id)).sum::<usize>() as u64
     }
 
     /// How many replicas are assigned to a node, including those that a reassignment adds or removes.
@@ -85,9 +81,7 @@ impl MetadataImage {
             R::ClientQuota(record) => {
                 let entity = quota_entity(record);
                 let names = text_bytes(entity.iter().filter_map(|(_, name)| name.as_deref()));
-                self.quotas
-                    .get(&entity)
-                    .map(|values| MAP_BYTES + values.len() * names)
+                self.quotas.get(&entity).map(|values| MAP_BYTES + values.len() * names)
             }
             R::AccessControlEntry(record) => self.acl_bytes(record.id),
             R::RemoveAccessControlEntry(record) => self.acl_bytes(record.id),
@@ -139,9 +133,7 @@ impl MetadataImage {
 
     fn token_bytes(&self, id: &str) -> Option<usize> {
         let token = self.delegation_token(id)?;
-        let principals = [&token.owner, &token.requester]
-            .into_iter()
-            .chain(&token.renewers);
+        let principals = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
         Some(ENTRY_BYTES + text_bytes(principals.map(String::as_str)))
     }
 }

@@ -81,21 +81,16 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(crate) fn new(mirror: &Mirror, copies: &[MirroredTopic], groups: &[MirroredGroup]) -> Self {
-        let selected = copies
-            .iter()
-            .filter(|copy| mirror.config.selects_topic(&copy.name));
-        let topics = copies
-            .iter()
-            .filter(|copy| !copy.state.is_read_only() && copy.partition_count > 0);
+        let selected = copies.iter().filter(|copy| mirror.config.selects_topic(&copy.name));
+        let topics =
+            copies.iter().filter(|copy| !copy.state.is_read_only() && copy.partition_count > 0);
         let groups = groups
             .iter()
             .filter(|group| !group.state.is_read_only() && group.source == mirror.source.id);
         let topics = topics.map(|copy| (Topic, copy.name.clone()));
         Self {
             config: Arc::clone(&mirror.config),
-            promoted: topics
-                .chain(groups.map(|group| (Group, group.id.clone())))
-                .collect(),
+            promoted: topics.chain(groups.map(|group| (Group, group.id.clone()))).collect(),
             is_finished: selected.map(|copy| copy.state.is_read_only()).max() == Some(false),
         }
     }
@@ -114,10 +109,7 @@ impl Scope {
 
     fn has_promoted(&self, acl: &Acl) -> bool {
         let first = if is_wildcard(acl) { "" } else { &acl.name };
-        let next = self
-            .promoted
-            .range((acl.resource_type, first.to_owned())..)
-            .next();
+        let next = self.promoted.range((acl.resource_type, first.to_owned())..).next();
         next.is_some_and(|(kind, name)| *kind == acl.resource_type && acl.covers(name))
     }
 }
@@ -209,10 +201,7 @@ impl Plan {
         protection: &Protection,
     ) -> Self {
         let (returning, copied) = (&copied.to_source, &copied.to_target);
-        let own = target
-            .keys()
-            .filter(|rule| !copied.contains(&rule.key()))
-            .filter_map(Rule::acl);
+        let own = target.keys().filter(|rule| !copied.contains(&rule.key())).filter_map(Rule::acl);
         let own = Vec::from_iter(own.filter(|acl| acl.permission == Allow));
         let admins = own.iter().filter(|acl| {
             acl.resource_type == Cluster
@@ -234,10 +223,7 @@ impl Plan {
             if !is_included {
                 continue;
             }
-            plan.unenforced.extend(
-                deny.filter(|_| is_missing || !protection.is_enforced)
-                    .cloned(),
-            );
+            plan.unenforced.extend(deny.filter(|_| is_missing || !protection.is_enforced).cloned());
             match rule.acl() {
                 Some(acl) if is_missing && scope.has_promoted(acl) => {
                     plan.withheld.push((acl.clone(), PROMOTED))
@@ -251,14 +237,11 @@ impl Plan {
                 Some(acl) if !is_missing && is_vital(acl, Allow) => {}
                 _ => {
                     plan.set.extend(is_missing.then(|| (rule.clone(), *limit)));
-                    plan.remember
-                        .extend(Some(rule.key()).filter(|key| !copied.contains(key)));
+                    plan.remember.extend(Some(rule.key()).filter(|key| !copied.contains(key)));
                 }
             }
         }
-        for rule in target
-            .keys()
-            .filter(|rule| !source.contains_key(*rule) && scope.includes(rule))
+        for rule in target.keys().filter(|rule| !source.contains_key(*rule) && scope.includes(rule))
         {
             let is_own = !copied.contains(&rule.key());
             match rule.acl() {
@@ -281,10 +264,7 @@ impl Plan {
     pub(super) fn report_withheld(&self, findings: &mut Findings) {
         for (acl, (reason, remedy)) in &self.withheld {
             let cause = format!("the change of the ACL `{acl}` is not copied, because {reason}");
-            findings.block(
-                &format!("acls:{}", acl.principal),
-                problem(None, cause, remedy),
-            );
+            findings.block(&format!("acls:{}", acl.principal), problem(None, cause, remedy));
         }
     }
 
@@ -318,16 +298,11 @@ impl Plan {
                 false => "restart the target's nodes without odeon.acl.mode=log",
             };
             let cause = format!("the target does not enforce the source's ACL `{acl}`");
-            findings.add(
-                &format!("acls:{}", acl.principal),
-                problem(None, cause, remedy),
-            );
+            findings.add(&format!("acls:{}", acl.principal), problem(None, cause, remedy));
         }
         for (rule, limit) in self.missing {
             missing.acls.extend(rule.acl().cloned());
-            missing
-                .quotas
-                .extend(limit.map(|limit| format!("{rule}={limit}")));
+            missing.quotas.extend(limit.map(|limit| format!("{rule}={limit}")));
         }
     }
 }

@@ -8,25 +8,16 @@ use proptest::test_runner::RngSeed;
 use super::*;
 
 fn allow(user: &str, operation: AclOperation, name: &str) -> Acl {
-    let kind = if name == "kafka-cluster" {
-        Cluster
-    } else {
-        Topic
-    };
+    let kind = if name == "kafka-cluster" { Cluster } else { Topic };
     Acl::allow(format!("User:{user}"), operation, kind, name)
 }
 
 fn rules(acls: &[Acl]) -> Rules {
-    acls.iter()
-        .map(|acl| (Rule::Acl(acl.clone()), None))
-        .collect()
+    acls.iter().map(|acl| (Rule::Acl(acl.clone()), None)).collect()
 }
 
 fn copier() -> Protection {
-    Protection {
-        copier: "User:mirror".to_owned(),
-        ..Protection::default()
-    }
+    Protection { copier: "User:mirror".to_owned(), ..Protection::default() }
 }
 
 fn vital() -> Vec<Acl> {
@@ -82,13 +73,7 @@ fn closing_the_source_of_a_promoted_topic_does_not_close_the_target() {
     let mut scope = Scope::default();
     scope.promoted.insert((Topic, "orders".to_owned()));
     let plan = |scope: &Scope| {
-        Plan::new(
-            &rules(&source),
-            &Rules::new(),
-            &Copied::default(),
-            scope,
-            &copier(),
-        )
+        Plan::new(&rules(&source), &Rules::new(), &Copied::default(), scope, &copier())
     };
     assert_eq!(plan(&scope).set, rules(&source[..1]));
     assert_eq!(plan(&scope).withheld.len(), 1);
@@ -98,10 +83,7 @@ fn closing_the_source_of_a_promoted_topic_does_not_close_the_target() {
 
 #[test]
 fn a_resource_that_is_open_without_acls_stays_open_to_the_copier() {
-    let protection = Protection {
-        allow_if_no_acl: true,
-        ..copier()
-    };
+    let protection = Protection { allow_if_no_acl: true, ..copier() };
     let plan = |own: &[Acl]| {
         Plan::new(
             &rules(&ordinary()),
@@ -122,10 +104,7 @@ fn the_stored_keys_of_copied_rules_do_not_change() {
         Kind::Acls.prefix("id") + &acl.key(),
         r#"access id acls [[2,3,3,3],"orders","User:alice","*"]"#
     );
-    let entity = [
-        ("user".to_owned(), None),
-        ("client-id".to_owned(), Some("a".to_owned())),
-    ];
+    let entity = [("user".to_owned(), None), ("client-id".to_owned(), Some("a".to_owned()))];
     let quota = Rule::Quota(entity.into(), "producer_byte_rate".to_owned());
     assert_eq!(
         Kind::Quotas.prefix("id") + &quota.key(),
@@ -136,21 +115,10 @@ fn the_stored_keys_of_copied_rules_do_not_change() {
 #[test]
 fn the_way_back_removes_what_the_standby_has_lost_but_keeps_administrators_and_uncopied_rules() {
     let mut shared = [vital(), ordinary()[..2].to_vec()].concat();
-    let copied = Copied {
-        to_source: rules(&shared).keys().map(Rule::key).collect(),
-        ..Copied::default()
-    };
+    let copied =
+        Copied { to_source: rules(&shared).keys().map(Rule::key).collect(), ..Copied::default() };
     shared.push(allow("local", Read, "orders"));
-    let plan = Plan::new(
-        &Rules::new(),
-        &rules(&shared),
-        &copied,
-        &Scope::default(),
-        &copier(),
-    );
+    let plan = Plan::new(&Rules::new(), &rules(&shared), &copied, &Scope::default(), &copier());
     assert_eq!(plan.remove, rules(&ordinary()[..2]));
-    assert_eq!(
-        Vec::from_iter(plan.withheld.iter().map(|(acl, _)| &acl.principal)),
-        ["User:root"]
-    );
+    assert_eq!(Vec::from_iter(plan.withheld.iter().map(|(acl, _)| &acl.principal)), ["User:root"]);
 }

@@ -8,17 +8,8 @@ use odeon_model::mirror::MirrorProblem;
 use crate::{MirrorConfig, MirroredTopic, problem};
 
 /// The kinds of problem that can be accepted.
-const KINDS: [&str; 9] = [
-    "acls",
-    "group",
-    "hidden",
-    "quotas",
-    "removed",
-    "replicas",
-    "settings",
-    "topic",
-    "unmatched",
-];
+const KINDS: [&str; 9] =
+    ["acls", "group", "hidden", "quotas", "removed", "replicas", "settings", "topic", "unmatched"];
 
 /// Validates a value of `--accept`.
 ///
@@ -28,10 +19,7 @@ pub fn parse_accepted(text: &str) -> Result<String, String> {
     if KINDS.contains(&kind(text)) {
         return Ok(text.to_owned());
     }
-    Err(format!(
-        "must be KIND or KIND:NAME, where KIND is one of {}",
-        KINDS.join(", ")
-    ))
+    Err(format!("must be KIND or KIND:NAME, where KIND is one of {}", KINDS.join(", ")))
 }
 
 fn kind(name: &str) -> &str {
@@ -52,10 +40,7 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub(crate) fn new(config: &Arc<MirrorConfig>) -> Self {
-        Self {
-            config: Arc::clone(config),
-            ..Self::default()
-        }
+        Self { config: Arc::clone(config), ..Self::default() }
     }
 
     pub(crate) fn accepts(&self, name: &str) -> bool {
@@ -95,10 +80,7 @@ impl Findings {
 
     /// The accepted problems, and then the other notes.
     pub(crate) fn all_notes(&self) -> Vec<String> {
-        let accepted = self
-            .accepted
-            .iter()
-            .map(|cause| format!("accepted: {cause}"));
+        let accepted = self.accepted.iter().map(|cause| format!("accepted: {cause}"));
         accepted.chain(self.notes.iter().cloned()).collect()
     }
 
@@ -148,10 +130,7 @@ mod tests {
         assert!(!findings.is_blocked && findings.accepted.len() == 2);
         findings.block("group:a'$b", problem(None, "", "wait"));
         assert!(findings.is_blocked);
-        assert_eq!(
-            findings.problems[0].remedy,
-            r"wait (or --accept 'group:a'\''$b')"
-        );
+        assert_eq!(findings.problems[0].remedy, r"wait (or --accept 'group:a'\''$b')");
         assert!(parse_accepted("groups:a").is_err());
     }
 }

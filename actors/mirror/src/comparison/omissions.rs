@@ -45,28 +45,22 @@ impl Comparison {
                 access::compare(mirror, kind, &source, &scope, true).await
             };
             match compared.await {
-                Ok(plan) => plan.report(
-                    kind,
-                    kind.is_copied(mirror),
-                    &mut self.findings,
-                    &mut missing,
-                ),
+                Ok(plan) => {
+                    plan.report(kind, kind.is_copied(mirror), &mut self.findings, &mut missing)
+                }
                 Err(error)
                     if scope.is_finished || kind == Kind::Quotas && !kind.is_copied(mirror) =>
                 {
                     self.findings.notes.push(kind.failure(&error).cause);
                 }
-                Err(error) => self
-                    .findings
-                    .add(&format!("hidden:{}", kind.name()), kind.failure(&error)),
+                Err(error) => {
+                    self.findings.add(&format!("hidden:{}", kind.name()), kind.failure(&error))
+                }
             }
         }
         match missing_users(mirror).await {
             Ok(users) => missing.users = users,
-            Err(error) => self
-                .findings
-                .notes
-                .push(format!("users were not compared: {error}")),
+            Err(error) => self.findings.notes.push(format!("users were not compared: {error}")),
         }
         if !scope.is_finished {
             self.check_hidden_topics(mirror, names).await?;
@@ -90,22 +84,15 @@ impl Comparison {
         let mut names = Vec::from_iter(names.iter().map(String::as_str));
         let metadata = mirror.source.metadata(names.clone()).await?;
         let denied = Some(ErrorCode::TopicAuthorizationFailed);
-        names.retain(|name| {
-            metadata
-                .topic(name)
-                .is_err_and(|error| error.code() == denied)
-        });
+        names.retain(|name| metadata.topic(name).is_err_and(|error| error.code() == denied));
         if !names.is_empty() {
             let example = names.iter().find(|name| **name != PROBE);
-            let example = example
-                .map(|name| format!(", such as '{name}'"))
-                .unwrap_or_default();
+            let example = example.map(|name| format!(", such as '{name}'")).unwrap_or_default();
             let cause = format!(
                 "the source hides the selected topics that the mirror may not describe{example}"
             );
             let remedy = "grant it Describe on all topics there, or narrow the properties topics and topics.exclude";
-            self.findings
-                .block("hidden:topics", problem(None, cause, remedy));
+            self.findings.block("hidden:topics", problem(None, cause, remedy));
         }
         Ok(())
     }
@@ -114,21 +101,13 @@ impl Comparison {
     async fn check_needed_topics(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
         const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
         let mut needed = BTreeMap::from([(SCHEMAS.to_owned(), "the records' schemas")]);
-        let queues = self
-            .groups
-            .iter()
-            .filter(|one| one.source.listed.kind == Share);
+        let queues = self.groups.iter().filter(|one| one.source.listed.kind == Share);
         let ids = Vec::from_iter(queues.map(|one| &*one.source.id));
-        let settings = mirror
-            .source
-            .admin()
-            .group_settings(&ids, &[DEAD_LETTERS])
-            .await?;
+        let settings = mirror.source.admin().group_settings(&ids, &[DEAD_LETTERS]).await?;
         // A group whose settings cannot be read is a problem already.
         for mut one in settings.into_values().flatten() {
             needed.extend(
-                one.remove(DEAD_LETTERS)
-                    .map(|name| (name, "a share group's dead letters")),
+                one.remove(DEAD_LETTERS).map(|name| (name, "a share group's dead letters")),
             );
         }
         needed.retain(|name, _| {
@@ -138,10 +117,7 @@ impl Comparison {
             if mirror.source.metadata([&*name]).await?.topic(&name).is_ok() {
                 let cause = format!("topic '{name}' is not selected, but has {content}");
                 let remedy = "add it to the property topics, or to topics.exclude if the target does not need it";
-                self.findings.block(
-                    &format!("topic:{name}"),
-                    problem(Some(&name), cause, remedy),
-                );
+                self.findings.block(&format!("topic:{name}"), problem(Some(&name), cause, remedy));
             }
         }
         Ok(())
@@ -149,10 +125,8 @@ impl Comparison {
 
     /// A group without positions is not copied, but its settings can decide where it starts.
     async fn check_unused_groups(&mut self, mirror: &Mirror) -> Result<(), ClientError> {
-        let request = ListConfigResourcesRequest {
-            resource_types: vec![GROUP],
-            ..Default::default()
-        };
+        let request =
+            ListConfigResourcesRequest { resource_types: vec![GROUP], ..Default::default() };
         let listed = match mirror.source.call(None, &request).await {
             // The request needs Kafka 4.1, as share groups do.
             Err(error) if !error.is_retriable() => return Ok(()),
@@ -164,18 +138,11 @@ impl Comparison {
             listed.error_code,
             None,
         );
-        self.findings
-            .notes
-            .extend(listing.err().map(|error| error.to_string()));
+        self.findings.notes.extend(listing.err().map(|error| error.to_string()));
         let listed = listed.config_resources;
         let mut ids = Vec::from_iter(listed.iter().map(|one| &*one.resource_name));
         ids.retain(|id| mirror.config.groups.contains(id) && !self.used_groups.contains(*id));
-        let mut current = mirror
-            .target
-            .endpoint
-            .admin()
-            .group_settings(&ids, &[])
-            .await?;
+        let mut current = mirror.target.endpoint.admin().group_settings(&ids, &[]).await?;
         for (id, wanted) in mirror.source.admin().group_settings(&ids, &[]).await? {
             let current = current.remove(&id).transpose()?.unwrap_or_default();
             match wanted {
@@ -188,8 +155,7 @@ impl Comparison {
                             "group '{id}' has no positions, so its {key}={value} is not copied"
                         );
                         let remedy = "set that at the target with `odeon group config`";
-                        self.findings
-                            .block(&format!("group:{id}"), problem(None, cause, remedy));
+                        self.findings.block(&format!("group:{id}"), problem(None, cause, remedy));
                     }
                 }
                 Err(error) => self.findings.notes.push(error.to_string()),

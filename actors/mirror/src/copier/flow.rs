@@ -109,10 +109,7 @@ impl Flow {
         Self {
             buffer_bytes: config.buffer_bytes,
             fetch_wait_ms: config.fetch_wait_ms,
-            rate: RateLimit {
-                bytes_per_second: config.bytes_per_second,
-                paid_at: Duration::ZERO,
-            },
+            rate: RateLimit { bytes_per_second: config.bytes_per_second, paid_at: Duration::ZERO },
             schemas: Schemas::Required,
             max_request_bytes: 0,
             partitions: BTreeMap::new(),
@@ -135,9 +132,7 @@ impl Flow {
         let mut earlier = std::mem::take(&mut self.partitions);
         for (name, topic) in &assignments.topics {
             for key in partitions(name, topic.partition_count) {
-                let kept = earlier
-                    .remove(&key)
-                    .filter(|one| one.topic.continues_as(topic));
+                let kept = earlier.remove(&key).filter(|one| one.topic.continues_as(topic));
                 let mut partition = kept.unwrap_or_else(|| Partition::new(Arc::clone(topic)));
                 partition.topic = Arc::clone(topic);
                 self.partitions.insert(key, partition);
@@ -161,12 +156,7 @@ impl Flow {
 
     /// Removes the offsets that have been reached. Fails if one never will be.
     pub(super) fn remove_reached(&self, ends: &mut Offsets) -> Result<(), Cause> {
-        ends.retain(|key, end| {
-            !self
-                .partitions
-                .get(key)
-                .is_some_and(|one| one.has_reached(*end))
-        });
+        ends.retain(|key, end| !self.partitions.get(key).is_some_and(|one| one.has_reached(*end)));
         match ends.keys().find(|key| !self.partitions.contains_key(*key)) {
             None => Ok(()),
             Some(key) => Err(match self.stopped.get(&key.topic) {
@@ -223,10 +213,7 @@ impl Flow {
                 return;
             }
         };
-        let batches = results
-            .values()
-            .flatten()
-            .filter_map(|data| data.records.as_ref());
+        let batches = results.values().flatten().filter_map(|data| data.records.as_ref());
         let bytes: usize = batches.map(|bytes| bytes.len()).sum();
         self.rate.charge(bytes, now.monotonic);
         if !throttle.is_zero() {
@@ -245,9 +232,7 @@ impl Flow {
             size_bytes: bytes + results.len() * ENTRY_BYTES,
         });
         self.responses.push(Arc::downgrade(&response));
-        let max_bytes = self
-            .max_request_bytes
-            .saturating_sub(2 * PARTITION_OVERHEAD);
+        let max_bytes = self.max_request_bytes.saturating_sub(2 * PARTITION_OVERHEAD);
         for (key, attempt) in fetch.attempts {
             let Some(result) = results.remove(&key) else {
                 continue;
@@ -266,8 +251,7 @@ impl Flow {
             if result.is_ok() {
                 self.copied_bytes += chunk.batches.len() as u64;
                 if !chunk.skipped.is_empty() {
-                    self.effects
-                        .push(Effect::Skipped(key.clone(), chunk.skipped.clone()));
+                    self.effects.push(Effect::Skipped(key.clone(), chunk.skipped.clone()));
                 }
             }
             match result {
@@ -308,10 +292,7 @@ impl Flow {
         now: Now,
         apply: impl FnOnce(&mut Partition, T) -> Result<(), Cause>,
     ) {
-        let Some(partition) = self
-            .partitions
-            .get_mut(key)
-            .filter(|one| one.attempt == attempt)
+        let Some(partition) = self.partitions.get_mut(key).filter(|one| one.attempt == attempt)
         else {
             return;
         };
@@ -321,14 +302,11 @@ impl Flow {
                 let cause = format!("partition {}: {cause}", key.partition);
                 self.partitions.retain(|other, _| other.topic != key.topic);
                 self.stopped.insert(Arc::clone(&key.topic), cause.clone());
-                self.effects
-                    .push(Effect::Stop(Arc::clone(&key.topic), cause));
+                self.effects.push(Effect::Stop(Arc::clone(&key.topic), cause));
             }
             Err(error) => {
-                let earlier = partition
-                    .failure
-                    .as_ref()
-                    .and_then(|failure| failure.error.as_ref()?.code());
+                let earlier =
+                    partition.failure.as_ref().and_then(|failure| failure.error.as_ref()?.code());
                 if error.code() != earlier && error.code().is_some_and(concerns_topic) {
                     self.effects.push(Effect::CompareTopics);
                 }
@@ -392,17 +370,11 @@ impl Flow {
 
 fn rejects_batches(code: ErrorCode) -> bool {
     use ErrorCode::{CorruptMessage, InvalidRecord, MessageTooLarge, RecordListTooLarge};
-    matches!(
-        code,
-        CorruptMessage | InvalidRecord | MessageTooLarge | RecordListTooLarge
-    )
+    matches!(code, CorruptMessage | InvalidRecord | MessageTooLarge | RecordListTooLarge)
 }
 
 fn concerns_topic(code: ErrorCode) -> bool {
     use ErrorCode::{InconsistentTopicId, UnknownTopicId, UnknownTopicOrPartition};
     code == mirror::WRONG_STATE
-        || matches!(
-            code,
-            InconsistentTopicId | UnknownTopicId | UnknownTopicOrPartition
-        )
+        || matches!(code, InconsistentTopicId | UnknownTopicId | UnknownTopicOrPartition)
 }

@@ -26,12 +26,7 @@ struct Search {
 
 impl Search {
     fn new(offsets: Range<Offset>) -> Self {
-        Self {
-            unread: offsets.clone(),
-            offsets,
-            found: None,
-            step: 1,
-        }
+        Self { unread: offsets.clone(), offsets, found: None, step: 1 }
     }
 
     fn next_offset(&self) -> Offset {
@@ -69,20 +64,15 @@ pub(crate) async fn differences(
     let names = Vec::from_iter(ranges.keys().map(|one| &*one.topic));
     let mut source = Reader::new(mirror, &mirror.source, names.clone()).await?;
     let mut target = Reader::new(mirror, &mirror.target.endpoint, names).await?;
-    let mut searches = Vec::from_iter(
-        ranges
-            .into_iter()
-            .map(|(one, range)| (one, Search::new(range))),
-    );
+    let mut searches =
+        Vec::from_iter(ranges.into_iter().map(|(one, range)| (one, Search::new(range))));
     for _ in 0..MAX_READS {
         searches.retain(|(one, search)| !search.unread.is_empty() && !results.contains_key(one));
         if searches.is_empty() {
             break;
         }
-        let offsets = searches
-            .iter()
-            .map(|(one, search)| (one.clone(), search.next_offset()))
-            .collect();
+        let offsets =
+            searches.iter().map(|(one, search)| (one.clone(), search.next_offset())).collect();
         let mut batches = source.read(&offsets, &|_| Some(Offset::MAX)).await;
         let (mut theirs, mut offsets) = (BTreeMap::new(), BTreeMap::new());
         for (one, search) in &mut searches {
@@ -98,9 +88,7 @@ pub(crate) async fn differences(
                 Err(error) => drop(results.insert(one.clone(), Err(error))),
             }
         }
-        let ours = target
-            .read(&offsets, &|one| offsets.get(one).copied())
-            .await;
+        let ours = target.read(&offsets, &|one| offsets.get(one).copied()).await;
         for ((one, ours), (theirs, search)) in ours.into_iter().zip(theirs.into_values()) {
             match ours.map(|ours| ours.map(|ours| compare(&ours, &theirs, search.offsets.end))) {
                 Ok(Some(Comparison::Unknown)) => {}
@@ -119,13 +107,8 @@ fn compare(ours: &Tail, theirs: &Tail, end: Offset) -> Comparison {
     // The copy lacks that record, and has a later one that the source lacks. A cleaner works from the start of a log,
     // so in one history, the source would have removed both.
     let are_disjoint = theirs.last_value == theirs.last_record
-        && ours
-            .last_value
-            .is_some_and(|offset| Some(offset) > theirs.last_value && offset < end);
-    match ours
-        .last_record
-        .map_or(Comparison::Unknown, |_| theirs.compare(ours))
-    {
+        && ours.last_value.is_some_and(|offset| Some(offset) > theirs.last_value && offset < end);
+    match ours.last_record.map_or(Comparison::Unknown, |_| theirs.compare(ours)) {
         Comparison::Unknown if are_disjoint => Comparison::Different,
         result => result,
     }
@@ -140,25 +123,17 @@ mod tests {
     fn batch(offset: Offset, value: Option<&[u8]>) -> Tail {
         let mut builder = BatchBuilder::new().base_offset(offset);
         builder.push(0, None, value, &[]).unwrap();
-        Tail::first_of(&builder.build().unwrap().into(), Some(Offset::MAX))
-            .unwrap()
-            .unwrap()
+        Tail::first_of(&builder.build().unwrap().into(), Some(Offset::MAX)).unwrap().unwrap()
     }
 
     #[test]
     fn a_search_finds_every_batch_backwards_across_gaps_of_any_size() {
         for (mask, scale) in (0..256).flat_map(|mask| [(mask, 1), (mask, 1_000_003)]) {
-            let mut log = Vec::from_iter(
-                (0..8)
-                    .filter(|bit| mask & (1 << bit) != 0)
-                    .map(|bit| bit * scale),
-            );
+            let mut log =
+                Vec::from_iter((0..8).filter(|bit| mask & (1 << bit) != 0).map(|bit| bit * scale));
             let (mut search, mut reads) = (Search::new(0..8 * scale), 0);
             while !search.unread.is_empty() {
-                let next = log
-                    .iter()
-                    .copied()
-                    .find(|offset| *offset >= search.next_offset());
+                let next = log.iter().copied().find(|offset| *offset >= search.next_offset());
                 if let Some(found) = search.advance(Some(batch(next.unwrap_or(8 * scale), None))) {
                     assert_eq!(found.last_record, log.pop());
                 }
@@ -172,9 +147,6 @@ mod tests {
     fn records_that_only_one_cluster_has_each_are_a_difference_unless_one_can_expire() {
         let of = |ours, theirs| compare(&batch(5, ours), &batch(3, theirs), 6);
         assert_eq!(of(Some(b"a"), Some(b"b")), Comparison::Different);
-        assert_eq!(
-            [of(None, Some(b"b")), of(Some(b"a"), None)],
-            [Comparison::Unknown; 2]
-        );
+        assert_eq!([of(None, Some(b"b")), of(Some(b"a"), None)], [Comparison::Unknown; 2]);
     }
 }

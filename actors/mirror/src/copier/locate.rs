@@ -64,16 +64,11 @@ impl Search {
 /// Returns one result for each partition.
 pub(super) async fn locate(mirror: &Mirror, wanted: &Wanted) -> PerPartition<Location> {
     let mut search = Search::default();
-    search
-        .found
-        .extend(wanted.keys().map(|one| (one.clone(), Location::default())));
+    search.found.extend(wanted.keys().map(|one| (one.clone(), Location::default())));
     let outcome = read_both(mirror, wanted, &mut search).await;
     let Search { found, mut failed } = search;
-    failed.extend(
-        found
-            .into_iter()
-            .map(|(one, location)| (one, outcome.clone().map(|()| location))),
-    );
+    failed
+        .extend(found.into_iter().map(|(one, location)| (one, outcome.clone().map(|()| location))));
     failed
 }
 
@@ -107,20 +102,14 @@ async fn read_copies(
 ) -> Result<(), ClientError> {
     let target = &mirror.target.endpoint;
     let mut probes = Vec::new();
-    for (partition, topic) in wanted
-        .iter()
-        .filter(|(one, _)| search.found.contains_key(*one))
-    {
+    for (partition, topic) in wanted.iter().filter(|(one, _)| search.found.contains_key(*one)) {
         probes.push(Append {
             partition: partition.clone(),
             tag: MirrorAppend::probe(topic.state, topic.source.clone()),
             batches: Bytes::new(),
         });
     }
-    search.update(
-        mirror.target.append_once(&probes).await?,
-        |location, end| location.end = end,
-    );
+    search.update(mirror.target.append_once(&probes).await?, |location, end| location.end = end);
     let reader = Reader::new(mirror, target, names(wanted)).await?;
     let leaders = leaders(&reader.metadata, wanted, |topic| topic.copy_id);
     search.update(leaders, |location, leader| location.target = leader.broker);
@@ -136,11 +125,8 @@ async fn read_copies(
 
 async fn read_sources(mirror: &Mirror, search: &mut Search) -> Result<(), ClientError> {
     let source = &mirror.source;
-    let leaders = search
-        .found
-        .iter()
-        .map(|(one, location)| (one.clone(), location.source))
-        .collect();
+    let leaders =
+        search.found.iter().map(|(one, location)| (one.clone(), location.source)).collect();
     let starts = source.offsets_once(&leaders, EARLIEST).await;
     search.update(starts, |location, start| location.source_start = start);
     let ends = source.offsets_once(&leaders, LATEST).await;
@@ -149,31 +135,18 @@ async fn read_sources(mirror: &Mirror, search: &mut Search) -> Result<(), Client
     let short = search.select(|location| location.source_end < location.end);
     if !short.is_empty() {
         // A deposed leader reports an end that is too low.
-        let ends = source
-            .offsets(&short, OffsetSpec::Latest, Isolation::ReadUncommitted)
-            .await;
+        let ends = source.offsets(&short, OffsetSpec::Latest, Isolation::ReadUncommitted).await;
         let ends = ends.map(|ends| ends.into_iter().map(|(one, end)| (one, Ok(end))).collect());
-        search.update(complete(short.iter(), ends), |location, end| {
-            location.source_end = end
-        });
+        search.update(complete(short.iter(), ends), |location, end| location.source_end = end);
     }
     let overtaken =
         search.select(|location| location.end > 0 && location.source_start > location.end);
     if !overtaken.is_empty() {
-        let open = mirror
-            .target
-            .endpoint
-            .admin()
-            .open_transactions(&overtaken)
-            .await;
+        let open = mirror.target.endpoint.admin().open_transactions(&overtaken).await;
         let open = overtaken.iter().map(|partition| {
             let all = open.as_ref().map_err(Clone::clone);
-            let own = all.map(|all| {
-                all.iter()
-                    .filter(|one| one.partition == *partition)
-                    .cloned()
-                    .collect()
-            });
+            let own = all
+                .map(|all| all.iter().filter(|one| one.partition == *partition).cloned().collect());
             (partition.clone(), own)
         });
         search.update(open.collect(), |location, open| location.open = open);

@@ -134,9 +134,7 @@ impl Partition {
     }
 
     pub(super) fn is_in_first_copy(&self) -> bool {
-        self.first
-            .as_ref()
-            .is_none_or(|first| self.copied < first.end)
+        self.first.as_ref().is_none_or(|first| self.copied < first.end)
     }
 
     pub(super) fn lag(&self) -> u64 {
@@ -153,8 +151,7 @@ impl Partition {
 
     /// Whether the source is known to have records for the next fetch.
     pub(super) fn has_unfetched(&self) -> bool {
-        self.fetch_offset()
-            .is_some_and(|offset| offset < self.source_end)
+        self.fetch_offset().is_some_and(|offset| offset < self.source_end)
     }
 
     pub(super) fn complete_ms(&self) -> i64 {
@@ -183,15 +180,9 @@ impl Partition {
     /// Drops what was fetched, and starts again after a backoff.
     pub(super) fn fail(&mut self, error: Option<ClientError>, now: Now) {
         let earlier = self.failure.take();
-        let count = earlier
-            .as_ref()
-            .map_or(1, |earlier| earlier.count.saturating_add(1));
+        let count = earlier.as_ref().map_or(1, |earlier| earlier.count.saturating_add(1));
         let since = earlier.and_then(|earlier| earlier.error.map(|_| earlier.since));
-        self.failure = Some(Failure {
-            since: since.unwrap_or(now.monotonic),
-            error,
-            count,
-        });
+        self.failure = Some(Failure { since: since.unwrap_or(now.monotonic), error, count });
         self.phase = Phase::Waiting(now.monotonic + RETRY.delay(count));
         self.attempt = 0;
         self.queued = None;
@@ -232,8 +223,7 @@ impl Partition {
     ) -> Result<(), Cause> {
         let mut batches = data.records.unwrap_or_default();
         self.source_end = self.source_end.max(data.high_watermark);
-        self.noted_end
-            .get_or_insert((self.source_end, response.requested_ms));
+        self.noted_end.get_or_insert((self.source_end, response.requested_ms));
         if !batches.is_empty() {
             self.served = response.number;
         }
@@ -324,11 +314,7 @@ impl Partition {
             tag: MirrorAppend {
                 expected_end: Some(end),
                 advance_to: offsets.end,
-                log_start: if starts_anew {
-                    start.min(offsets.end)
-                } else {
-                    0
-                },
+                log_start: if starts_anew { start.min(offsets.end) } else { 0 },
                 ..MirrorAppend::probe(self.topic.state, self.topic.source.clone())
             },
             batches,
@@ -398,12 +384,7 @@ impl Run {
             size += header.size_bytes();
             end = header.next_offset();
         }
-        Ok(Self {
-            batches: batches.slice(..size),
-            first,
-            end,
-            has_gaps,
-        })
+        Ok(Self { batches: batches.slice(..size), first, end, has_gaps })
     }
 }
 

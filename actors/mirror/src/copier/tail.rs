@@ -68,12 +68,7 @@ impl Tail {
             }
             hashes
         });
-        Ok(Some(Self {
-            header,
-            hashes,
-            last_record,
-            last_value,
-        }))
+        Ok(Some(Self { header, hashes, last_record, last_value }))
     }
 
     /// Compares this batch with the one that the other cluster returns for its last offset.
@@ -89,11 +84,7 @@ impl Tail {
         let (Some(ours), Some(theirs)) = (&self.hashes, &other.hashes) else {
             // The leader fills a gap at a copy's end with an empty batch.
             let is_filler = is_removed && ours.record_count == 0;
-            return if is_filler {
-                Comparison::Unknown
-            } else {
-                Comparison::Different
-            };
+            return if is_filler { Comparison::Unknown } else { Comparison::Different };
         };
         let mut result = Comparison::Unknown;
         for (offset, hash) in ours {
@@ -186,14 +177,9 @@ impl<'a> Reader<'a> {
                 // The broker has not committed the offset, or its remote storage is too slow. The caller retries.
                 let what = "read a batch within fetch.max.wait.ms".to_owned();
                 let late = rejection(what, ErrorCode::RequestTimedOut, None);
-                tails.extend(complete(
-                    fetch.partitions.iter().map(|(one, ..)| one),
-                    Err(late),
-                ));
+                tails.extend(complete(fetch.partitions.iter().map(|(one, ..)| one), Err(late)));
             }
-            fetch
-                .partitions
-                .retain(|(one, ..)| !tails.contains_key(one));
+            fetch.partitions.retain(|(one, ..)| !tails.contains_key(one));
         }
         tails
     }

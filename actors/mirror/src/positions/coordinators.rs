@@ -75,10 +75,7 @@ pub(crate) struct Coordinators {
 
 impl Coordinators {
     pub(crate) fn new(endpoint: &Endpoint) -> Self {
-        Self {
-            endpoint: endpoint.clone(),
-            known: Mutex::default(),
-        }
+        Self { endpoint: endpoint.clone(), known: Mutex::default() }
     }
 
     async fn call<R: Request>(
@@ -87,9 +84,7 @@ impl Coordinators {
         newest: i16,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        self.endpoint
-            .call_up_to(Some(broker), newest, request)
-            .await
+        self.endpoint.call_up_to(Some(broker), newest, request).await
     }
 
     /// Lists all groups that the client may describe. Fails if a coordinator is known to be offline.
@@ -119,10 +114,8 @@ impl Coordinators {
     async fn find(&self, ids: &[String]) -> Result<PerGroup<NodeId>, ClientError> {
         let mut found = PerGroup::new();
         for chunk in ids.chunks(RESOURCES_PER_REQUEST) {
-            let request = FindCoordinatorRequest {
-                coordinator_keys: chunk.to_vec(),
-                ..Default::default()
-            };
+            let request =
+                FindCoordinatorRequest { coordinator_keys: chunk.to_vec(), ..Default::default() };
             for one in self.endpoint.call(None, &request).await?.coordinators {
                 let action = "find the coordinator of group";
                 let checked = check(action, &one.key, one.error_code, one.error_message);
@@ -156,8 +149,7 @@ impl Coordinators {
         let mut fetches = Vec::new();
         for (broker, ids) in &consumers {
             fetches.extend(
-                ids.chunks(GROUPS_PER_FETCH)
-                    .map(|ids| self.fetch(*broker, ids, require_stable)),
+                ids.chunks(GROUPS_PER_FETCH).map(|ids| self.fetch(*broker, ids, require_stable)),
             );
         }
         for fetched in concurrently(fetches).await {
@@ -165,9 +157,7 @@ impl Coordinators {
         }
         results.extend(concurrently(shares).await);
         let groups = groups.into_iter().map(|(id, listed)| {
-            let result = results
-                .remove(&id)
-                .unwrap_or_else(|| Err(no_result(READ, &id)));
+            let result = results.remove(&id).unwrap_or_else(|| Err(no_result(READ, &id)));
             Group {
                 id,
                 listed,
@@ -184,22 +174,14 @@ impl Coordinators {
         ids: &[String],
         require_stable: bool,
     ) -> Result<PerGroup<Positions>, ClientError> {
-        let mut request = OffsetFetchRequest {
-            require_stable,
+        let mut request = OffsetFetchRequest { require_stable, ..Default::default() };
+        request.groups.extend(ids.iter().map(|id| OffsetFetchRequestGroup {
+            group_id: id.clone(),
+            topics: None,
             ..Default::default()
-        };
-        request
-            .groups
-            .extend(ids.iter().map(|id| OffsetFetchRequestGroup {
-                group_id: id.clone(),
-                topics: None,
-                ..Default::default()
-            }));
+        }));
         let groups = self.call(broker, OFFSETS_VERSION, &request).await?.groups;
-        Ok(groups
-            .into_iter()
-            .map(|one| (one.group_id.clone(), committed(one)))
-            .collect())
+        Ok(groups.into_iter().map(|one| (one.group_id.clone(), committed(one))).collect())
     }
 
     async fn start_offsets(&self, id: &str, broker: NodeId) -> Result<Positions, ClientError> {
@@ -236,12 +218,9 @@ impl Coordinators {
     ) -> Result<(), ClientError> {
         let send = |broker| async move {
             if kind == Kind::Share {
-                return self
-                    .send_starts(broker, alter_share(id, positions, expected))
-                    .await;
+                return self.send_starts(broker, alter_share(id, positions, expected)).await;
             }
-            self.send_commit(broker, offset_commit(id, positions, expected))
-                .await
+            self.send_commit(broker, offset_commit(id, positions, expected)).await
         };
         // A full coordinator has the same error code as one that has not seen the state yet, but needs no retry.
         let attempt = || async {
@@ -305,10 +284,7 @@ impl Coordinators {
         request: OffsetCommitRequest,
     ) -> Result<(), ClientError> {
         let topics = self.call(broker, OFFSETS_VERSION, &request).await?.topics;
-        let codes = topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .map(|one| one.error_code);
+        let codes = topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
         let count = request.topics.iter().map(|topic| topic.partitions.len());
         check_all(&request.group_id, codes.collect(), count.sum())
     }
@@ -318,16 +294,10 @@ impl Coordinators {
         broker: NodeId,
         request: AlterShareGroupOffsetsRequest,
     ) -> Result<(), ClientError> {
-        let (id, response) = (
-            &request.group_id,
-            self.call(broker, i16::MAX, &request).await?,
-        );
+        let (id, response) = (&request.group_id, self.call(broker, i16::MAX, &request).await?);
         check(WRITE, id, response.error_code, response.error_message)?;
-        let codes = response
-            .responses
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .map(|one| one.error_code);
+        let codes =
+            response.responses.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
         let count = request.topics.iter().map(|topic| topic.partitions.len());
         check_all(id, codes.collect(), count.sum())
     }
@@ -337,9 +307,7 @@ fn check_all(id: &str, codes: Vec<i16>, expected_count: usize) -> Result<(), Cli
     if codes.len() < expected_count {
         return Err(no_result(WRITE, id));
     }
-    codes
-        .iter()
-        .try_for_each(|code| check(WRITE, id, *code, None))
+    codes.iter().try_for_each(|code| check(WRITE, id, *code, None))
 }
 
 fn committed(group: OffsetFetchResponseGroup) -> Result<Positions, ClientError> {
@@ -352,10 +320,7 @@ fn committed(group: OffsetFetchResponseGroup) -> Result<Positions, ClientError> 
             let mut position = CommittedOffset::at(one.committed_offset);
             position.metadata = one.metadata.unwrap_or_default();
             if position.offset >= 0 {
-                positions.insert(
-                    TopicPartition::new(&*topic.name, one.partition_index),
-                    position,
-                );
+                positions.insert(TopicPartition::new(&*topic.name, one.partition_index), position);
             }
         }
     }
@@ -363,30 +328,21 @@ fn committed(group: OffsetFetchResponseGroup) -> Result<Positions, ClientError> 
 }
 
 fn tag(expected: MirrorState) -> Vec<RawTaggedField> {
-    vec![RawTaggedField {
-        tag: mirror::TAG,
-        value: expected.encode().into(),
-    }]
+    vec![RawTaggedField { tag: mirror::TAG, value: expected.encode().into() }]
 }
 
 fn offset_commit(id: &str, positions: &Positions, expected: MirrorState) -> OffsetCommitRequest {
     let topics = group(positions, |(partition, _)| partition.topic.to_string());
     let topics = topics.into_iter().map(|(name, positions)| {
         let partitions =
-            positions
-                .into_iter()
-                .map(|(one, position)| OffsetCommitRequestPartition {
-                    partition_index: one.partition,
-                    committed_offset: position.offset,
-                    committed_leader_epoch: position.leader_epoch,
-                    committed_metadata: Some(position.metadata.clone()),
-                    ..Default::default()
-                });
-        OffsetCommitRequestTopic {
-            name,
-            partitions: partitions.collect(),
-            ..Default::default()
-        }
+            positions.into_iter().map(|(one, position)| OffsetCommitRequestPartition {
+                partition_index: one.partition,
+                committed_offset: position.offset,
+                committed_leader_epoch: position.leader_epoch,
+                committed_metadata: Some(position.metadata.clone()),
+                ..Default::default()
+            });
+        OffsetCommitRequestTopic { name, partitions: partitions.collect(), ..Default::default() }
     });
     OffsetCommitRequest {
         group_id: id.to_owned(),
@@ -404,13 +360,11 @@ fn alter_share(
     let topics = group(positions, |(partition, _)| partition.topic.to_string());
     let topics = topics.into_iter().map(|(topic_name, positions)| {
         let partitions =
-            positions
-                .into_iter()
-                .map(|(one, position)| AlterShareGroupOffsetsRequestPartition {
-                    partition_index: one.partition,
-                    start_offset: position.offset,
-                    ..Default::default()
-                });
+            positions.into_iter().map(|(one, position)| AlterShareGroupOffsetsRequestPartition {
+                partition_index: one.partition,
+                start_offset: position.offset,
+                ..Default::default()
+            });
         AlterShareGroupOffsetsRequestTopic {
             topic_name,
             partitions: partitions.collect(),

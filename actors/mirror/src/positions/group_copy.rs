@@ -20,15 +20,13 @@ impl Bounds {
     /// Keeps the positions in these partitions, at most at their ends. A share group without a start offset gets the
     /// log start, because `latest` would skip its jobs.
     fn clip(&self, positions: Positions) -> Positions {
-        let clipped = positions
-            .into_iter()
-            .filter_map(|(partition, mut position)| {
-                if position.offset < 0 {
-                    position.offset = self.starts.get(&partition).copied().unwrap_or(0);
-                }
-                position.offset = position.offset.min(*self.ends.get(&partition)?);
-                Some((partition, position))
-            });
+        let clipped = positions.into_iter().filter_map(|(partition, mut position)| {
+            if position.offset < 0 {
+                position.offset = self.starts.get(&partition).copied().unwrap_or(0);
+            }
+            position.offset = position.offset.min(*self.ends.get(&partition)?);
+            Some((partition, position))
+        });
         clipped.collect()
     }
 }
@@ -63,14 +61,9 @@ impl Existing {
         let mirrored = self.mirrored.as_ref();
         let is_ours = mirrored.is_some_and(|one| one.source == source_id);
         let is_behind = positions.iter().any(|(partition, position)| {
-            self.positions()
-                .get(partition)
-                .is_none_or(|own| own.offset < position.offset)
+            self.positions().get(partition).is_none_or(|own| own.offset < position.offset)
         });
-        match (
-            mirrored.map(|one| one.state),
-            self.group.as_ref().map(|one| one.listed),
-        ) {
+        match (mirrored.map(|one| one.state), self.group.as_ref().map(|one| one.listed)) {
             (Some(state), _) if state.is_read_only() && is_ours => Owner::Mirror(state),
             (Some(state), _) if state.is_read_only() => {
                 Owner::Other("is a copy from another cluster")
@@ -119,10 +112,7 @@ impl GroupCopy {
 
     /// The partitions in which either cluster has a position.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &TopicPartition> + Clone {
-        self.source
-            .positions
-            .keys()
-            .chain(self.existing.positions().keys())
+        self.source.positions.keys().chain(self.existing.positions().keys())
     }
 
     /// Compares the positions within `bounds`. Returns whether the group concerns the mirror.
@@ -131,13 +121,11 @@ impl GroupCopy {
         let (wanted, current) = (&self.source.positions, self.existing.positions());
         self.owner = self.existing.owner(wanted, source_id, take_over);
         self.changed = wanted.clone();
-        self.changed
-            .retain(|one, position| current.get(one) != Some(&*position));
+        self.changed.retain(|one, position| current.get(one) != Some(&*position));
         let removed = current.iter().filter(|(one, position)| {
             position.offset >= 0 && bounds.ends.contains_key(*one) && !wanted.contains_key(*one)
         });
-        self.changed
-            .extend(removed.map(|(one, _)| (one.clone(), CommittedOffset::at(-1))));
+        self.changed.extend(removed.map(|(one, _)| (one.clone(), CommittedOffset::at(-1))));
         self.problem = self.obstacle();
         if self.problem.is_some() {
             self.changed.clear();
@@ -212,11 +200,7 @@ pub(crate) fn failure(error: &ClientError) -> MirrorProblem {
         }
         _ => "if this lasts, check the health of both clusters",
     };
-    problem(
-        None,
-        error,
-        &format!("{remedy}, or add the group to groups.exclude"),
-    )
+    problem(None, error, &format!("{remedy}, or add the group to groups.exclude"))
 }
 
 #[cfg(test)]
@@ -226,10 +210,7 @@ mod tests {
 
     fn positions(offsets: &[i64]) -> Positions {
         let position = |(index, offset): (i32, &i64)| {
-            (
-                TopicPartition::new("t", index),
-                CommittedOffset::at(*offset),
-            )
+            (TopicPartition::new("t", index), CommittedOffset::at(*offset))
         };
         (0..).zip(offsets).map(position).collect()
     }
@@ -237,10 +218,7 @@ mod tests {
     fn existing(state: &str, source: &str, has_members: Option<bool>) -> Existing {
         Existing {
             group: has_members.map(|has_members| Group {
-                listed: Listed {
-                    has_members,
-                    ..Listed::default()
-                },
+                listed: Listed { has_members, ..Listed::default() },
                 positions: positions(&[10]),
                 ..Group::default()
             }),
@@ -254,30 +232,19 @@ mod tests {
 
     #[test]
     fn positions_stay_within_the_copied_records_and_a_missing_start_is_the_log_start() {
-        let offsets = |offset| {
-            (0..3)
-                .map(|index| (TopicPartition::new("t", index), offset))
-                .collect()
-        };
-        let bounds = Bounds {
-            starts: offsets(3),
-            ends: offsets(20),
-        };
-        assert_eq!(
-            bounds.clip(positions(&[5, 21, -1, 7])),
-            positions(&[5, 20, 3])
-        );
+        let offsets =
+            |offset| (0..3).map(|index| (TopicPartition::new("t", index), offset)).collect();
+        let bounds = Bounds { starts: offsets(3), ends: offsets(20) };
+        assert_eq!(bounds.clip(positions(&[5, 21, -1, 7])), positions(&[5, 20, 3]));
     }
 
     #[test]
     fn only_take_over_claims_an_existing_group_and_never_one_in_use() {
         let owners = |existing: Existing| {
-            [false, true].map(
-                |take_over| match existing.owner(&positions(&[11]), "a", take_over) {
-                    Owner::Other(_) => None,
-                    owner => Some(owner),
-                },
-            )
+            [false, true].map(|take_over| match existing.owner(&positions(&[11]), "a", take_over) {
+                Owner::Other(_) => None,
+                owner => Some(owner),
+            })
         };
         let nobody = Some(Owner::Nobody);
         assert_eq!(owners(existing("", "", None)), [nobody, nobody]);
@@ -285,10 +252,7 @@ mod tests {
         assert_eq!(owners(existing("", "", Some(true))), [None, None]);
         assert_eq!(owners(existing("copying", "b", None)), [None, None]);
         assert_eq!(owners(existing("promoted", "a", None)), [None, None]);
-        assert_eq!(
-            owners(existing("promoted", "b", Some(false))),
-            [None, nobody]
-        );
+        assert_eq!(owners(existing("promoted", "b", Some(false))), [None, nobody]);
         assert_eq!(
             owners(existing("sealed", "a", None)),
             [Some(Owner::Mirror(MirrorState::Sealed)); 2]
@@ -298,10 +262,7 @@ mod tests {
     #[test]
     fn a_promoted_group_that_is_not_behind_is_no_conflict() {
         let promoted = existing("promoted", "a", Some(false));
-        assert_eq!(
-            promoted.owner(&positions(&[10]), "a", true),
-            Owner::Applications
-        );
+        assert_eq!(promoted.owner(&positions(&[10]), "a", true), Owner::Applications);
     }
 
     #[test]
@@ -309,14 +270,8 @@ mod tests {
         let plan = |error, topic: &str, kind| {
             let mut existing = existing("copying", "a", Some(false));
             existing.group.as_mut().unwrap().listed.kind = kind;
-            let mut copy = GroupCopy::new(
-                Group {
-                    error,
-                    ..Group::default()
-                },
-                existing,
-                Ok(Changes::new()),
-            );
+            let mut copy =
+                GroupCopy::new(Group { error, ..Group::default() }, existing, Ok(Changes::new()));
             let mut bounds = Bounds::default();
             bounds.ends.insert(TopicPartition::new(topic, 0), 20);
             assert!(copy.plan(&bounds, "a", false));
@@ -324,10 +279,7 @@ mod tests {
         };
         assert_eq!(plan(None, "t", Kind::Classic), (true, false));
         assert_eq!(plan(None, "other", Kind::Classic), (false, false));
-        assert_eq!(
-            plan(Some(ClientError::Closed), "t", Kind::Classic),
-            (false, true)
-        );
+        assert_eq!(plan(Some(ClientError::Closed), "t", Kind::Classic), (false, true));
         assert_eq!(plan(None, "t", Kind::Share), (false, true));
     }
 }

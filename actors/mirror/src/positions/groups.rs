@@ -123,10 +123,7 @@ impl Groups {
 
     /// Makes the mirror the writer of the groups that have none.
     pub(crate) async fn claim(&self, copies: &[GroupCopy]) -> Result<(), ClientError> {
-        let source = (
-            mirror::SOURCE.to_owned(),
-            Some(self.mirror.source.id.clone()),
-        );
+        let source = (mirror::SOURCE.to_owned(), Some(self.mirror.source.id.clone()));
         let changes = vec![state_change(MirrorState::Copying), source];
         let claims = Vec::from_iter(
             copies
@@ -159,35 +156,21 @@ impl Groups {
         if !copy.changed.is_empty() {
             Box::pin(self.target.commit(id, listed.kind, &copy.changed, expected)).await?;
         }
-        alter(
-            &self.mirror.target.endpoint,
-            GROUP,
-            copy.setting_changes().as_slice(),
-        )
-        .await
+        alter(&self.mirror.target.endpoint, GROUP, copy.setting_changes().as_slice()).await
     }
 }
 
 /// A share group's own settings, and the changed defaults of its brokers that decide when a record is given up.
 async fn queue_settings(source: &Endpoint, id: &str) -> (String, Result<ConfigMap, ClientError>) {
-    const INHERITED: [&str; 2] = [
-        "share.delivery.count.limit",
-        "share.record.lock.duration.ms",
-    ];
+    const INHERITED: [&str; 2] = ["share.delivery.count.limit", "share.record.lock.duration.ms"];
     let group = ConfigResource::Group(id.to_owned());
-    let settings = source
-        .admin()
-        .describe_configs(&group)
-        .await
-        .map(|mut all| {
-            all.retain(|one| {
-                one.source == ConfigSource::Group
-                    || one.source != ConfigSource::Default && INHERITED.contains(&&*one.name)
-            });
-            all.into_iter()
-                .filter_map(|one| Some((one.name, one.value?)))
-                .collect()
+    let settings = source.admin().describe_configs(&group).await.map(|mut all| {
+        all.retain(|one| {
+            one.source == ConfigSource::Group
+                || one.source != ConfigSource::Default && INHERITED.contains(&&*one.name)
         });
+        all.into_iter().filter_map(|one| Some((one.name, one.value?))).collect()
+    });
     (id.to_owned(), settings)
 }
 
@@ -199,9 +182,7 @@ fn differences(current: &ConfigMap, wanted: &ConfigMap) -> Changes {
     let mut all: BTreeMap<_, _> = current.keys().map(|key| (key, None)).collect();
     all.extend(wanted.iter().map(|(key, value)| (key, Some(value))));
     all.retain(|key, value| !key.starts_with(mirror::PREFIX) && current.get(*key) != *value);
-    all.into_iter()
-        .map(|(key, value)| (key.clone(), value.cloned()))
-        .collect()
+    all.into_iter().map(|(key, value)| (key.clone(), value.cloned())).collect()
 }
 
 #[cfg(test)]
@@ -212,10 +193,7 @@ mod tests {
     fn settings_follow_the_source_except_for_those_of_the_mirror() {
         let current = parse_properties("old=1\nsame=1\nodeon.mirror.state=copying").unwrap();
         let source = parse_properties("new=2\nsame=1\nodeon.mirror.state=promoted").unwrap();
-        let expected = [
-            ("new".to_owned(), Some("2".to_owned())),
-            ("old".to_owned(), None),
-        ];
+        let expected = [("new".to_owned(), Some("2".to_owned())), ("old".to_owned(), None)];
         assert_eq!(super::differences(&current, &source), expected);
     }
 }

@@ -54,18 +54,15 @@ impl Mismatch {
         let (cause, remedy) = match self {
             Self::NoCopy => ("has no copy", COPY),
             Self::FewerPartitions => ("has a partition without a copy", COPY),
-            Self::MorePartitions => (
-                "has more partitions at the target than at the source",
-                REPLACE,
-            ),
-            Self::Stopped => (
-                "is stopped",
-                "see `odeon mirror status`, or add it to topics.exclude",
-            ),
-            Self::Deleted => (
-                "was deleted at the source",
-                "delete the copy, or keep it with `failover --topic`",
-            ),
+            Self::MorePartitions => {
+                ("has more partitions at the target than at the source", REPLACE)
+            }
+            Self::Stopped => {
+                ("is stopped", "see `odeon mirror status`, or add it to topics.exclude")
+            }
+            Self::Deleted => {
+                ("was deleted at the source", "delete the copy, or keep it with `failover --topic`")
+            }
             Self::Invisible => (
                 "is not visible at the source",
                 "check the mirror's rights on it, or add it to topics.exclude",
@@ -82,34 +79,21 @@ pub(crate) fn mismatches(
     copies: &[MirroredTopic],
     is_wanted: impl Fn(&str) -> bool,
 ) -> Vec<(String, Mismatch)> {
-    let mut names: Vec<_> = source
-        .topics()
-        .iter()
-        .map(|topic| topic.name.to_string())
-        .collect();
+    let mut names: Vec<_> = source.topics().iter().map(|topic| topic.name.to_string()).collect();
     names.extend(copies.iter().map(|copy| copy.name.clone()));
     names.sort();
     names.dedup();
-    let found = names
-        .into_iter()
-        .filter(|name| is_wanted(name))
-        .filter_map(|name| {
-            let mismatch = Mismatch::of(
-                source.topic(&name).map(|topic| &**topic),
-                find(copies, &name),
-            )?;
-            Some((name, mismatch))
-        });
+    let found = names.into_iter().filter(|name| is_wanted(name)).filter_map(|name| {
+        let mismatch =
+            Mismatch::of(source.topic(&name).map(|topic| &**topic), find(copies, &name))?;
+        Some((name, mismatch))
+    });
     found.collect()
 }
 
 /// Finds a topic among those that are sorted by name.
 pub(crate) fn find<'a>(copies: &'a [MirroredTopic], name: &str) -> Option<&'a MirroredTopic> {
-    copies.get(
-        copies
-            .binary_search_by(|copy| copy.name.as_str().cmp(name))
-            .ok()?,
-    )
+    copies.get(copies.binary_search_by(|copy| copy.name.as_str().cmp(name)).ok()?)
 }
 
 #[cfg(test)]
@@ -126,10 +110,7 @@ pub(crate) mod tests {
             name: name.to_owned(),
             partition_count: 1,
             state,
-            source: MirrorSource {
-                cluster_id: "a".to_owned(),
-                topic_id: TopicId::ONE,
-            },
+            source: MirrorSource { cluster_id: "a".to_owned(), topic_id: TopicId::ONE },
             error: None,
         }
     }
@@ -154,27 +135,15 @@ pub(crate) mod tests {
     #[test]
     fn only_a_running_copy_of_the_same_topic_with_all_partitions_matches() {
         let (source, running) = (topic(TopicId::ONE, 1), copy("t", MirrorState::Copying));
-        let stopped = MirroredTopic {
-            error: Some("diverged".to_owned()),
-            ..running.clone()
-        };
+        let stopped = MirroredTopic { error: Some("diverged".to_owned()), ..running.clone() };
         let of = |source: &Topic| Mismatch::of(Some(source), Some(&running));
         assert_eq!(of(&source), None);
         assert_eq!(of(&topic(TopicId::ONE, 2)), Some(Mismatch::FewerPartitions));
         assert_eq!(of(&topic(TopicId::ZERO, 1)), Some(Mismatch::Recreated));
         assert_eq!(Mismatch::of(Some(&source), None), Some(Mismatch::NoCopy));
-        assert_eq!(
-            Mismatch::of(Some(&source), Some(&stopped)),
-            Some(Mismatch::Stopped)
-        );
+        assert_eq!(Mismatch::of(Some(&source), Some(&stopped)), Some(Mismatch::Stopped));
         assert_eq!(Mismatch::of(None, Some(&stopped)), Some(Mismatch::Deleted));
-        assert_eq!(
-            Mismatch::of(None, Some(&running)),
-            Some(Mismatch::Invisible)
-        );
-        assert_eq!(
-            Mismatch::of(None, Some(&copy("t", MirrorState::Promoted))),
-            None
-        );
+        assert_eq!(Mismatch::of(None, Some(&running)), Some(Mismatch::Invisible));
+        assert_eq!(Mismatch::of(None, Some(&copy("t", MirrorState::Promoted))), None);
     }
 }

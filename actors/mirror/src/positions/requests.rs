@@ -33,12 +33,8 @@ pub(crate) async fn alter(
 ) -> Result<(), ClientError> {
     let mut first = Ok(());
     for chunk in resources.chunks(RESOURCES_PER_REQUEST) {
-        first = first.and(
-            retry(endpoint, || {
-                alter_once(endpoint, resource_type, chunk, false)
-            })
-            .await,
-        );
+        first =
+            first.and(retry(endpoint, || alter_once(endpoint, resource_type, chunk, false)).await);
     }
     first
 }
@@ -62,10 +58,7 @@ async fn alter_once(
     validate_only: bool,
 ) -> Result<(), ClientError> {
     const ACTION: &str = "change the settings of";
-    let mut request = IncrementalAlterConfigsRequest {
-        validate_only,
-        ..Default::default()
-    };
+    let mut request = IncrementalAlterConfigsRequest { validate_only, ..Default::default() };
     for (name, changes) in resources {
         let configs = changes.iter().map(|(key, value)| AlterableConfig {
             name: key.clone(),
@@ -85,14 +78,7 @@ async fn alter_once(
         return Err(no_result(ACTION, name));
     }
     let mut results = results.into_iter();
-    results.try_for_each(|one| {
-        check(
-            ACTION,
-            &one.resource_name,
-            one.error_code,
-            one.error_message,
-        )
-    })
+    results.try_for_each(|one| check(ACTION, &one.resource_name, one.error_code, one.error_message))
 }
 
 /// Repeats an idempotent operation until the API timeout, and briefly after [`mirror::WRONG_STATE`].
@@ -122,10 +108,7 @@ pub(crate) async fn retry<T, F: Future<Output = Result<T, ClientError>>>(
 
 /// Runs a bounded number of requests at a time, and returns their results in order.
 pub(crate) async fn concurrently<F: Future>(requests: Vec<F>) -> Vec<F::Output> {
-    stream::iter(requests)
-        .buffered(CONCURRENT_REQUESTS)
-        .collect()
-        .await
+    stream::iter(requests).buffered(CONCURRENT_REQUESTS).collect().await
 }
 
 pub(crate) fn check(
@@ -137,18 +120,10 @@ pub(crate) fn check(
     if code == 0 {
         return Ok(());
     }
-    Err(rejection(
-        format!("{action} '{name}'"),
-        ErrorCode::from_code(code),
-        message,
-    ))
+    Err(rejection(format!("{action} '{name}'"), ErrorCode::from_code(code), message))
 }
 
 pub(super) fn no_result(action: &str, name: &str) -> ClientError {
     let message = "the broker's response has no result for it".to_owned();
-    rejection(
-        format!("{action} '{name}'"),
-        ErrorCode::UnknownServerError,
-        Some(message),
-    )
+    rejection(format!("{action} '{name}'"), ErrorCode::UnknownServerError, Some(message))
 }

@@ -24,9 +24,7 @@ pub(super) fn require_equal(
     found: &Offsets,
     (cause, remedy): (&str, &str),
 ) {
-    let differing = found
-        .iter()
-        .filter(|(one, offset)| expected.get(*one) != Some(*offset));
+    let differing = found.iter().filter(|(one, offset)| expected.get(*one) != Some(*offset));
     for topic in BTreeSet::from_iter(differing.map(|(one, _)| &one.topic)) {
         findings.require(format!("topic '{topic}' {cause}"), remedy);
     }
@@ -38,10 +36,7 @@ impl Comparison {
     }
 
     pub(super) fn group_ids(&self) -> Vec<String> {
-        self.groups
-            .iter()
-            .map(|copy| copy.source.id.clone())
-            .collect()
+        self.groups.iter().map(|copy| copy.source.id.clone()).collect()
     }
 
     /// Adds what has changed at the source since the `first` comparison.
@@ -51,16 +46,12 @@ impl Comparison {
         require_equal(&mut self.findings, &first.at_source.ends, &ends, GROWS);
         if self.topic_names() != first.topic_names() || self.group_ids() != first.group_ids() {
             let cause = "topics or groups were added or removed meanwhile";
-            return self
-                .findings
-                .require(cause.to_owned(), "run the command again");
+            return self.findings.require(cause.to_owned(), "run the command again");
         }
         for (now, before) in self.groups.iter().zip(&first.groups) {
             if now.source.positions != before.source.positions && !now.source.listed.has_members {
-                let cause = format!(
-                    "group '{}' still commits offsets at the source",
-                    now.source.id
-                );
+                let cause =
+                    format!("group '{}' still commits offsets at the source", now.source.id);
                 self.findings.require(cause, "stop its consumers there");
             }
         }
@@ -81,17 +72,12 @@ impl Comparison {
             ("has records that are not copied yet", remedy),
         );
         for copy in &self.groups {
-            if copy
-                .changed
-                .keys()
-                .any(|one| !copy.existing.positions().contains_key(one))
-            {
+            if copy.changed.keys().any(|one| !copy.existing.positions().contains_key(one)) {
                 let id = &copy.source.id;
                 let cause = format!(
                     "group '{id}' has new positions, which may not fit into odeon.limit.groups.bytes"
                 );
-                self.findings
-                    .add(&format!("group:{id}"), problem(None, cause, remedy));
+                self.findings.add(&format!("group:{id}"), problem(None, cause, remedy));
             }
         }
     }
@@ -103,16 +89,8 @@ impl Promoter<'_> {
         let mirror = self.mirror;
         let mut found = Box::pin(Comparison::read(mirror, &self.groups, self.part, true)).await?;
         for (topic, mismatch) in &found.mismatches {
-            let add = if mismatch.may_pass() {
-                Findings::add
-            } else {
-                Findings::block
-            };
-            add(
-                &mut found.findings,
-                &format!("topic:{topic}"),
-                mismatch.problem(topic),
-            );
+            let add = if mismatch.may_pass() { Findings::add } else { Findings::block };
+            add(&mut found.findings, &format!("topic:{topic}"), mismatch.problem(topic));
         }
         let (partitions, ends) = (found.partitions(), &found.at_source.ends);
         let mut stable = mirror
@@ -120,10 +98,8 @@ impl Promoter<'_> {
             .offsets(&partitions, OffsetSpec::Latest, Isolation::ReadCommitted)
             .await?;
         stable.retain(|one, offset| Some(&*offset) < ends.get(one));
-        let open = (
-            "has an open transaction at the source",
-            "stop its producer, and wait until it ends",
-        );
+        let open =
+            ("has an open transaction at the source", "stop its producer, and wait until it ends");
         require_equal(&mut found.findings, ends, &stable, open);
         for outdated in outdated_settings(mirror, &found.topics).await? {
             found.findings.add_for_topic("settings", outdated);
@@ -132,15 +108,9 @@ impl Promoter<'_> {
             found.findings.require(cause, "check --topic and --group");
             found.findings.is_blocked = true;
         }
-        for copy in found
-            .groups
-            .iter()
-            .filter(|copy| copy.source.listed.has_members)
-        {
+        for copy in found.groups.iter().filter(|copy| copy.source.listed.has_members) {
             let cause = format!("group '{}' has members at the source", copy.source.id);
-            found
-                .findings
-                .require(cause, "stop them, and wait until they have left");
+            found.findings.require(cause, "stop them, and wait until they have left");
         }
         Ok(found)
     }
@@ -149,9 +119,7 @@ impl Promoter<'_> {
         let (config, mut causes) = (&self.mirror.config, Vec::new());
         for name in &self.part.topics {
             if find(&found.copies, name).is_none() || !config.selects_topic(name) {
-                causes.push(format!(
-                    "topic '{name}' is not one that this mirror has copied"
-                ));
+                causes.push(format!("topic '{name}' is not one that this mirror has copied"));
             }
         }
         let mut known = found.group_ids();
@@ -193,12 +161,7 @@ impl Promoter<'_> {
         if let Owner::Mirror(state) = copy.owner {
             self.confirm(copy, state).await?;
         }
-        validate(
-            &self.mirror.target.endpoint,
-            GROUP,
-            copy.setting_changes().as_slice(),
-        )
-        .await
+        validate(&self.mirror.target.endpoint, GROUP, copy.setting_changes().as_slice()).await
     }
 
     async fn rehearse_topics(&self, found: &mut Comparison) -> Result<(), MirrorError> {
@@ -244,10 +207,7 @@ mod tests {
             Vec::from_iter(last.findings.problems.into_iter().map(|one| one.cause))
         };
         assert!(causes(comparison(5, 9)).is_empty());
-        assert_eq!(
-            causes(comparison(6, 5)),
-            ["topic 'a' still grows at the source"]
-        );
+        assert_eq!(causes(comparison(6, 5)), ["topic 'a' still grows at the source"]);
 
         let mut with_new_topic = comparison(5, 5);
         with_new_topic.topics.push(copy("c", MirrorState::Copying));

@@ -53,9 +53,7 @@ impl Part {
         copies: &[MirroredTopic],
     ) -> bool {
         let reads = |topics: &[MirroredTopic]| {
-            let mut found = partitions
-                .clone()
-                .filter_map(|one| find(topics, &one.topic));
+            let mut found = partitions.clone().filter_map(|one| find(topics, &one.topic));
             found.any(|copy| copy.state.is_read_only())
         };
         self.groups.contains(id) || reads(chosen) || self.is_all() && !reads(copies)
@@ -94,9 +92,7 @@ pub(crate) async fn finish(
     ends: &Offsets,
 ) -> Result<(), ClientError> {
     set_states(target, &[], groups, MirrorState::Promoted).await?;
-    let changes = topics
-        .iter()
-        .map(|topic| (topic.name.clone(), promotion(topic, ends)));
+    let changes = topics.iter().map(|topic| (topic.name.clone(), promotion(topic, ends)));
     let (schemas, others): (Vec<_>, Vec<_>) = changes.partition(|(name, _)| name == SCHEMAS);
     alter(&target.endpoint, TOPIC, &others).await?;
     alter(&target.endpoint, TOPIC, &schemas).await
@@ -162,16 +158,11 @@ pub(crate) async fn grown_sources(
     }
     let ends = mirror.source_offsets(&all, OffsetSpec::Latest).await?;
     let names = Vec::from_iter(counts.keys().copied());
-    for (name, settings) in mirror
-        .target
-        .endpoint
-        .admin()
-        .topics_configs(&names, &[PROMOTED_END])
-        .await?
+    for (name, settings) in
+        mirror.target.endpoint.admin().topics_configs(&names, &[PROMOTED_END]).await?
     {
-        let promoted_end = own(&settings?)
-            .get(PROMOTED_END)
-            .and_then(|end| end.trim().parse::<Offset>().ok());
+        let promoted_end =
+            own(&settings?).get(PROMOTED_END).and_then(|end| end.trim().parse::<Offset>().ok());
         let end = counts.get(&*name).map(|count| total(&ends, &name, *count));
         if promoted_end.is_some() && end > promoted_end {
             let cause = format!("the source of topic '{name}' has grown beyond its promoted copy");
@@ -216,19 +207,15 @@ mod tests {
             copy("a", MirrorState::Promoted),
             copy("b", MirrorState::Copying),
         ];
-        assert_eq!(
-            left_without_schemas(&copies[..1], copies.iter()),
-            Some(&copies[2])
-        );
+        assert_eq!(left_without_schemas(&copies[..1], copies.iter()), Some(&copies[2]));
         assert_eq!(left_without_schemas(&copies, copies.iter()), None);
         assert_eq!(left_without_schemas(&copies[2..], copies.iter()), None);
     }
 
     #[test]
     fn a_promotion_stores_the_topics_own_end_and_hands_only_schemas_to_the_registry() {
-        let ends = [("a", 7), (SCHEMAS, 3)]
-            .map(|(name, end)| (TopicPartition::new(name, 0), end))
-            .into();
+        let ends =
+            [("a", 7), (SCHEMAS, 3)].map(|(name, end)| (TopicPartition::new(name, 0), end)).into();
         let of = |name| BTreeMap::from_iter(promotion(&copy(name, MirrorState::Sealed), &ends));
         assert_eq!(of("a")[PROMOTED_END].as_deref(), Some("7"));
         let is_owned = |name| of(name).contains_key("odeon.registry.owner");

@@ -81,12 +81,8 @@ struct Sampler {
 }
 
 pub(crate) async fn run(mirror: Mirror, copier: Copier, progress: Progress) {
-    let mut sampler = Sampler {
-        mirror,
-        searches: BTreeMap::new(),
-        budget_bytes: 0,
-        problems: Vec::new(),
-    };
+    let mut sampler =
+        Sampler { mirror, searches: BTreeMap::new(), budget_bytes: 0, problems: Vec::new() };
     let mut has_failed = false;
     loop {
         sampler.mirror.clock().sleep(INTERVAL).await;
@@ -106,11 +102,7 @@ pub(crate) async fn run(mirror: Mirror, copier: Copier, progress: Progress) {
 
 impl Sampler {
     fn fail(&mut self, topic: Option<&str>, error: &ClientError) {
-        if self
-            .problems
-            .iter()
-            .all(|one| one.topic.as_deref() != topic)
-        {
+        if self.problems.iter().all(|one| one.topic.as_deref() != topic) {
             let action = "follow the source's compaction, so the copy keeps growing";
             self.problems.push(request_problem(topic, action, error));
         }
@@ -119,18 +111,10 @@ impl Sampler {
     async fn round(&mut self, assignments: &Assignments) -> Result<(), ClientError> {
         let (topics, source) = (&assignments.topics, self.mirror.source.clone());
         self.searches.retain(|key, search| {
-            topics
-                .get(&*key.topic)
-                .is_some_and(|topic| topic.copy_id == search.copy_id)
+            topics.get(&*key.topic).is_some_and(|topic| topic.copy_id == search.copy_id)
         });
         let compacted = Vec::from_iter(topics.iter().filter(|(_, topic)| topic.is_rewritten));
-        if compacted.is_empty()
-            || self
-                .mirror
-                .config
-                .topic_configs
-                .contains_key("cleanup.policy")
-        {
+        if compacted.is_empty() || self.mirror.config.topic_configs.contains_key("cleanup.policy") {
             return Ok(());
         }
         let names = Vec::from_iter(compacted.iter().map(|(name, _)| name.as_str()));
@@ -153,13 +137,7 @@ impl Sampler {
                 search.waited += 1;
                 if *end != search.end || search.waited >= search.backoff {
                     let unknown = end - search.compacted.max(*start);
-                    due.push((
-                        unknown.saturating_mul(search.waited),
-                        key,
-                        leader,
-                        *start,
-                        *end,
-                    ));
+                    due.push((unknown.saturating_mul(search.waited), key, leader, *start, *end));
                 }
             }
         }
@@ -174,10 +152,7 @@ impl Sampler {
                 self.fail(Some(&key.topic), &error);
             }
         }
-        let found = self
-            .searches
-            .iter()
-            .filter(|(_, one)| one.compacted > one.stored);
+        let found = self.searches.iter().filter(|(_, one)| one.compacted > one.stored);
         let found = BTreeSet::from_iter(found.map(|(key, _)| key.topic.clone()));
         let names = Vec::from_iter(found.iter().map(|name| &**name));
         for names in names.chunks(survey::TOPICS_PER_SURVEY) {
@@ -198,11 +173,7 @@ impl Sampler {
         end: Offset,
     ) -> Result<(), ClientError> {
         let search = self.searches.entry(key.clone()).or_default();
-        let backoff = if search.end == end {
-            search.backoff + search.backoff / 2 + 1
-        } else {
-            0
-        };
+        let backoff = if search.end == end { search.backoff + search.backoff / 2 + 1 } else { 0 };
         (search.end, search.waited, search.backoff) = (end, 0, backoff.min(MAX_IDLE_ROUNDS));
         let mut misses = 0;
         while misses < MAX_MISSES
@@ -215,16 +186,8 @@ impl Sampler {
                 max_bytes: SAMPLE_BYTES.into(),
                 max_wait_ms: 0,
             };
-            let result = self
-                .mirror
-                .source
-                .fetch(leader.broker, &fetch)
-                .await?
-                .remove(key);
-            let batches = result
-                .transpose()?
-                .and_then(|data| data.records)
-                .unwrap_or_default();
+            let result = self.mirror.source.fetch(leader.broker, &fetch).await?.remove(key);
+            let batches = result.transpose()?.and_then(|data| data.records).unwrap_or_default();
             let cost = batches.len().max(SAMPLE_BYTES.into());
             self.budget_bytes = self.budget_bytes.saturating_sub(cost);
             match compacted_to(offset, batches) {
@@ -244,11 +207,7 @@ impl Sampler {
         };
         // A pass fixes when its tombstones expire, so a raised period must arrive first.
         if copy.number(DELETE_RETENTION) < source.number(DELETE_RETENTION)
-            && !self
-                .mirror
-                .config
-                .topic_configs
-                .contains_key(DELETE_RETENTION)
+            && !self.mirror.config.topic_configs.contains_key(DELETE_RETENTION)
         {
             return Ok(());
         }
@@ -256,11 +215,7 @@ impl Sampler {
         let (mut offsets, mut has_news) = (Vec::new(), false);
         for key in partitions(&pair.name, copy.partition_count) {
             let mut offset = stored.next().unwrap_or(0);
-            if let Some(search) = self
-                .searches
-                .get_mut(&key)
-                .filter(|one| one.copy_id == copy.id)
-            {
+            if let Some(search) = self.searches.get_mut(&key).filter(|one| one.copy_id == copy.id) {
                 has_news |= search.compacted > offset;
                 (search.stored, search.compacted) = (offset, search.compacted.max(offset));
                 offset = search.compacted;

@@ -29,9 +29,7 @@ pub(super) struct Side {
 
 impl Side {
     pub(super) fn is_compacted(&self) -> bool {
-        self.effective
-            .get("cleanup.policy")
-            .is_some_and(|policy| policy.contains("compact"))
+        self.effective.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
     }
 
     pub(super) fn number(&self, key: &str) -> Option<i64> {
@@ -169,10 +167,7 @@ impl Planner<'_> {
             let remedy = "check the direction of the mirror; to reverse it, promote the source's topic first";
             Some(("the source's topic is still a copy of it", Some(remedy)))
         } else if !self.config.take_over {
-            Some((
-                "it has the same origin",
-                Some("add --take-over to continue it"),
-            ))
+            Some(("it has the same origin", Some("add --take-over to continue it")))
         } else if copy.partition_count > source.partition_count {
             Some(("it has more partitions than the source's", None))
         } else {
@@ -185,20 +180,14 @@ impl Planner<'_> {
         [
             (mirror::STATE, MirrorState::Copying.to_string()),
             (mirror::SOURCE, self.source_of(source).to_string()),
-            (
-                mirror::ORIGIN,
-                origin_of(&source.own, source.id).to_string(),
-            ),
+            (mirror::ORIGIN, origin_of(&source.own, source.id).to_string()),
             (mirror::COMPLETE_MS, complete_ms.to_string()),
         ]
         .map(|(key, value)| (key.to_owned(), value))
     }
 
     fn source_of(&self, source: &Side) -> MirrorSource {
-        MirrorSource {
-            cluster_id: self.source_id.to_owned(),
-            topic_id: source.id,
-        }
+        MirrorSource { cluster_id: self.source_id.to_owned(), topic_id: source.id }
     }
 
     pub(super) fn assignment(&self, name: &str, source: &Side, copy: &Side) -> Assignment {
@@ -236,10 +225,9 @@ impl Planner<'_> {
                 .ours(copy)
                 .filter(|(state, followed)| state.is_read_only() && *followed == source.id);
             let ours = ours.filter(|_| !copy.own.contains_key(mirror::ERROR));
-            return Ok(ours.map(|(state, _)| Assignment {
-                state,
-                ..self.assignment(name, source, copy)
-            }));
+            return Ok(
+                ours.map(|(state, _)| Assignment { state, ..self.assignment(name, source, copy) })
+            );
         };
         match (pair.source.clone()?, pair.copy.clone()?) {
             (Some(source), Some(copy)) if self.source_of(&source) == given.source => {
@@ -249,9 +237,7 @@ impl Planner<'_> {
                     ..self.assignment(name, &source, &copy)
                 }))
             }
-            _ => Err(MirrorError::Rejected(format!(
-                "topic '{name}' was deleted or recreated"
-            ))),
+            _ => Err(MirrorError::Rejected(format!("topic '{name}' was deleted or recreated"))),
         }
     }
 
@@ -279,9 +265,7 @@ impl Planner<'_> {
     /// Whether records must wait for `_schemas`, which is selected.
     pub(super) fn schemas(&self, pair: &Pair) -> Schemas {
         let copy = pair.copy.as_ref().ok().and_then(Option::as_ref);
-        let state = copy
-            .and_then(|copy| self.ours(copy))
-            .map(|(state, _)| state);
+        let state = copy.and_then(|copy| self.ours(copy)).map(|(state, _)| state);
         let is_stopped = copy.is_some_and(|copy| copy.own.contains_key(mirror::ERROR));
         match (state, &pair.source) {
             (Some(MirrorState::Promoted), _) => Schemas::Ignored,
@@ -299,10 +283,7 @@ pub(super) fn refresh(topic: &Assignment, complete_ms: Option<i64>) -> Option<Co
     let interval_ms = (topic.delete_retention_ms? / 4).max(MIN_REFRESH_MS);
     let complete_ms =
         complete_ms.filter(|time| time.saturating_sub(topic.complete_ms) >= interval_ms)?;
-    Some(ConfigChange::Set(
-        mirror::COMPLETE_MS.to_owned(),
-        complete_ms.to_string(),
-    ))
+    Some(ConfigChange::Set(mirror::COMPLETE_MS.to_owned(), complete_ms.to_string()))
 }
 
 /// Whether a change waits until a compacted copy has caught up. Raising `delete.retention.ms` at the source, or
@@ -316,9 +297,7 @@ pub(super) fn is_deferred(
     let age_ms = now_ms.saturating_sub(complete_ms.unwrap_or(topic.complete_ms));
     matches!(change, ConfigChange::Set(key, value)
         if key == DELETE_RETENTION || (key == "cleanup.policy" && !value.contains("compact")))
-        && topic
-            .delete_retention_ms
-            .is_some_and(|period_ms| age_ms > period_ms.max(MIN_REFRESH_MS))
+        && topic.delete_retention_ms.is_some_and(|period_ms| age_ms > period_ms.max(MIN_REFRESH_MS))
 }
 
 pub(super) fn name_taken(name: &str, cause: &str, remedy: Option<&str>) -> MirrorProblem {

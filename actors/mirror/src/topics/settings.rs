@@ -54,18 +54,14 @@ impl Desired {
                 desired.add(key, value);
             }
         }
-        for key in [
-            "min.insync.replicas",
-            "odeon.acks.durability",
-            "unclean.leader.election.enable",
-        ] {
+        for key in
+            ["min.insync.replicas", "odeon.acks.durability", "unclean.leader.election.enable"]
+        {
             let local = copy.and_then(|copy| copy.effective.get(key));
             if let Some((value, local)) = source.own.get(key).zip(local)
                 && !is_same(key, value, local)
             {
-                desired
-                    .ignored
-                    .push(format!("{key}={value} (the copy has {local})"));
+                desired.ignored.push(format!("{key}={value} (the copy has {local})"));
             }
         }
         desired.settings.extend(overrides.clone());
@@ -78,8 +74,7 @@ impl Desired {
 
     fn add(&mut self, key: &str, value: &str) {
         let Some(definition) = find_topic(key) else {
-            self.ignored
-                .push(format!("{key}={value} (Odeon has no such setting)"));
+            self.ignored.push(format!("{key}={value} (Odeon has no such setting)"));
             return;
         };
         if let Err(error) = validate(definition, value) {
@@ -87,8 +82,7 @@ impl Desired {
             return;
         }
         if review_setting(definition, value).is_some() {
-            self.ignored
-                .push(format!("{key}={value} (it has no effect in Odeon)"));
+            self.ignored.push(format!("{key}={value} (it has no effect in Odeon)"));
         }
         self.settings.insert(key.to_owned(), value.to_owned());
     }
@@ -97,18 +91,12 @@ impl Desired {
     pub(super) fn changes(&self, copy: &Side) -> Vec<ConfigChange> {
         let mut changes = Vec::new();
         for (key, value) in &self.settings {
-            if !copy
-                .own
-                .get(key)
-                .is_some_and(|current| is_same(key, current, value))
-            {
+            if !copy.own.get(key).is_some_and(|current| is_same(key, current, value)) {
                 changes.push(ConfigChange::Set(key.clone(), value.clone()));
             }
         }
-        let extra = copy
-            .own
-            .keys()
-            .filter(|key| !is_local(key) && !self.settings.contains_key(*key));
+        let extra =
+            copy.own.keys().filter(|key| !is_local(key) && !self.settings.contains_key(*key));
         changes.extend(extra.cloned().map(ConfigChange::Unset));
         changes
     }
@@ -120,10 +108,7 @@ pub(super) fn translate_timestamps(mut side: Side) -> Side {
     const DIFFERENCE: &str = "message.timestamp.difference.max.ms";
     if let Some(difference) = side.effective.remove(DIFFERENCE) {
         side.own.remove(DIFFERENCE);
-        for key in [
-            "message.timestamp.after.max.ms",
-            "message.timestamp.before.max.ms",
-        ] {
+        for key in ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"] {
             if side.number(key).is_none_or(|limit| limit == i64::MAX) {
                 side.effective.insert(key.to_owned(), difference.clone());
             }

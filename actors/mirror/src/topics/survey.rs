@@ -21,20 +21,13 @@ const BROKER_RESOURCE: i8 = 4;
 const DEFAULT_REQUEST_BYTES: usize = 100 * 1024 * 1024;
 
 pub(super) async fn pairs(mirror: &Mirror, names: &[&str]) -> Result<Vec<Pair>, ClientError> {
-    let both = try_join(
-        sides(&mirror.source, names),
-        sides(&mirror.target.endpoint, names),
-    );
+    let both = try_join(sides(&mirror.source, names), sides(&mirror.target.endpoint, names));
     let (sources, copies) = both.await?;
-    let pairs = names
-        .iter()
-        .zip(sources)
-        .zip(copies)
-        .map(|((name, source), copy)| Pair {
-            name: (*name).to_owned(),
-            source,
-            copy,
-        });
+    let pairs = names.iter().zip(sources).zip(copies).map(|((name, source), copy)| Pair {
+        name: (*name).to_owned(),
+        source,
+        copy,
+    });
     Ok(pairs.collect())
 }
 
@@ -47,28 +40,21 @@ async fn sides(
     let mut existing = names.to_vec();
     existing.retain(|name| metadata.topic(name).is_ok());
     let mut settings = BTreeMap::from_iter(cluster.admin().topics_configs(&existing, &[]).await?);
-    let sides = names.iter().map(
-        |name| match (metadata.topic(name), settings.remove(*name)) {
-            (Ok(topic), Some(settings)) => settings.map(|all| {
-                let replicas = topic.partitions.iter().map(|one| one.replicas.len());
-                Some(translate_timestamps(Side {
-                    // A partition that is being reassigned has more.
-                    replication_factor: replicas.min().and_then(|count| count.try_into().ok()),
-                    id: topic.id,
-                    partition_count: partition_count(topic),
-                    own: own(&all),
-                    effective: all
-                        .into_iter()
-                        .filter_map(|one| Some((one.name, one.value?)))
-                        .collect(),
-                }))
-            }),
-            (Err(error), _) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => {
-                Err(error)
-            }
-            _ => Ok(None),
-        },
-    );
+    let sides = names.iter().map(|name| match (metadata.topic(name), settings.remove(*name)) {
+        (Ok(topic), Some(settings)) => settings.map(|all| {
+            let replicas = topic.partitions.iter().map(|one| one.replicas.len());
+            Some(translate_timestamps(Side {
+                // A partition that is being reassigned has more.
+                replication_factor: replicas.min().and_then(|count| count.try_into().ok()),
+                id: topic.id,
+                partition_count: partition_count(topic),
+                own: own(&all),
+                effective: all.into_iter().filter_map(|one| Some((one.name, one.value?))).collect(),
+            }))
+        }),
+        (Err(error), _) if error.code() != Some(ErrorCode::UnknownTopicOrPartition) => Err(error),
+        _ => Ok(None),
+    });
     Ok(sides.collect())
 }
 
@@ -88,13 +74,8 @@ pub(super) async fn max_request_bytes(target: &Endpoint) -> usize {
         };
         calls.push(async move { target.call(Some(broker), &request).await });
     }
-    let results = join_all(calls)
-        .await
-        .into_iter()
-        .flatten()
-        .flat_map(|response| response.results);
-    let limits = results
-        .flat_map(|result| result.configs)
-        .filter_map(|config| config.value?.parse().ok());
+    let results = join_all(calls).await.into_iter().flatten().flat_map(|response| response.results);
+    let limits =
+        results.flat_map(|result| result.configs).filter_map(|config| config.value?.parse().ok());
     limits.min().unwrap_or(DEFAULT_REQUEST_BYTES)
 }

@@ -25,23 +25,16 @@ pub(super) async fn check(
             "its partition {index} has an open transaction"
         )));
     }
-    let starts = target
-        .offsets(&all, OffsetSpec::Earliest, isolation)
-        .await?;
+    let starts = target.offsets(&all, OffsetSpec::Earliest, isolation).await?;
     let mut ends = target.offsets(&all, OffsetSpec::Latest, isolation).await?;
-    let source_ends = mirror
-        .source
-        .offsets(&all, OffsetSpec::Latest, isolation)
-        .await?;
+    let source_ends = mirror.source.offsets(&all, OffsetSpec::Latest, isolation).await?;
     let uncopied = |partition: &TopicPartition| {
         let index = partition.partition;
         MirrorError::Rejected(format!(
             "its partition {index} ends with records that the source does not have"
         ))
     };
-    if let Some((partition, _)) = ends
-        .iter()
-        .find(|(one, end)| source_ends.get(*one) < Some(*end))
+    if let Some((partition, _)) = ends.iter().find(|(one, end)| source_ends.get(*one) < Some(*end))
     {
         return Err(uncopied(partition));
     }

@@ -12,10 +12,7 @@ use crate::copier::Schemas;
 use crate::endpoint::rejection;
 
 fn map(text: &str) -> ConfigMap {
-    parse_properties(&text.replace(' ', "\n"))
-        .unwrap()
-        .into_iter()
-        .collect()
+    parse_properties(&text.replace(' ', "\n")).unwrap().into_iter().collect()
 }
 
 fn side(id: u8, own: &str, defaults: &str) -> Side {
@@ -38,19 +35,11 @@ fn copy(cluster: &str, state: &str, more: &str) -> Side {
 }
 
 fn planner(config: &MirrorConfig) -> Planner<'_> {
-    Planner {
-        source_id: "a",
-        target_id: "b",
-        config,
-    }
+    Planner { source_id: "a", target_id: "b", config }
 }
 
 fn denied() -> Result<Option<Side>, ClientError> {
-    Err(rejection(
-        "t".to_owned(),
-        ErrorCode::TopicAuthorizationFailed,
-        None,
-    ))
+    Err(rejection("t".to_owned(), ErrorCode::TopicAuthorizationFailed, None))
 }
 
 fn pair(source: Result<Option<Side>, ClientError>, copy: Option<Side>) -> Pair {
@@ -62,10 +51,7 @@ fn pair(source: Result<Option<Side>, ClientError>, copy: Option<Side>) -> Pair {
 fn only_a_deleted_recreated_or_shrunken_source_stops_a_copy_and_only_while_it_is_copying() {
     let config = MirrorConfig::default();
     let planner = planner(&config);
-    let shrunken = Side {
-        partition_count: 1,
-        ..side(1, "", "")
-    };
+    let shrunken = Side { partition_count: 1, ..side(1, "", "") };
     for source in [None, Some(side(3, "", "")), Some(shrunken)] {
         let with = |state| pair(Ok(source.clone()), Some(copy("a", state, "")));
         assert!(matches!(planner.step(&with("copying")), Step::Stop { .. }));
@@ -83,14 +69,8 @@ fn only_a_deleted_recreated_or_shrunken_source_stops_a_copy_and_only_while_it_is
 #[test]
 fn a_topic_is_taken_over_only_on_request_with_the_same_origin_and_after_its_copy_was_promoted() {
     let takes = |take_over, source, own| {
-        let config = MirrorConfig {
-            take_over,
-            ..MirrorConfig::default()
-        };
-        matches!(
-            planner(&config).step(&pair(Ok(Some(source)), Some(own))),
-            Step::TakeOver { .. }
-        )
+        let config = MirrorConfig { take_over, ..MirrorConfig::default() };
+        matches!(planner(&config).step(&pair(Ok(Some(source)), Some(own))), Step::TakeOver { .. })
     };
     assert!(takes(true, copy("b", "promoted", ""), side(1, "", "")));
     assert!(!takes(false, copy("b", "promoted", ""), side(1, "", "")));
@@ -107,10 +87,7 @@ fn no_remedy_deletes_the_original_of_a_copy_or_the_copy_of_a_recovered_source() 
     let recovered = pair(Ok(Some(side(1, "", ""))), Some(copy("c", "copying", "")));
     for pair in [reversed, recovered] {
         let step = planner(&config).step(&pair);
-        assert!(
-            matches!(&step, Step::Problem(one) if !one.remedy.contains("delete")),
-            "{step:?}"
-        );
+        assert!(matches!(&step, Step::Problem(one) if !one.remedy.contains("delete")), "{step:?}");
     }
 }
 
@@ -122,16 +99,10 @@ fn records_wait_for_schemas_that_cannot_be_copied_but_not_for_those_that_the_sou
     for (pair, expected) in [
         (pair(source(), Some(side(3, "", ""))), Schemas::Required),
         (pair(source(), stopped()), Schemas::Required),
-        (
-            pair(denied(), Some(copy("a", "copying", ""))),
-            Schemas::Required,
-        ),
+        (pair(denied(), Some(copy("a", "copying", ""))), Schemas::Required),
         (pair(denied(), None), Schemas::Absent),
         (pair(Ok(None), stopped()), Schemas::Absent),
-        (
-            pair(source(), Some(copy("a", "promoted", ""))),
-            Schemas::Ignored,
-        ),
+        (pair(source(), Some(copy("a", "promoted", ""))), Schemas::Ignored),
     ] {
         assert_eq!(planner(&config).schemas(&pair), expected, "{pair:?}");
     }
@@ -140,21 +111,14 @@ fn records_wait_for_schemas_that_cannot_be_copied_but_not_for_those_that_the_sou
 #[test]
 fn a_copy_gets_effective_settings_but_no_local_ones_and_the_rest_is_named() {
     let own = "min.insync.replicas=2 odeon.registry.owner=true flush.ms=5 segment.bytes=100 message.format.version=3.0";
-    let source = side(
-        1,
-        own,
-        "retention.ms=-1 retention.bytes=7 segment.ms=604800000 max.message.bytes=9",
-    );
+    let source =
+        side(1, own, "retention.ms=-1 retention.bytes=7 segment.ms=604800000 max.message.bytes=9");
     let desired = Desired::new(&source, None, &map("retention.bytes=8"));
     assert_eq!(
         desired.settings,
         map("flush.ms=5 max.message.bytes=9 retention.bytes=8 retention.ms=-1")
     );
-    let keys: Vec<_> = desired
-        .ignored
-        .iter()
-        .map(|text| text.split('=').next().unwrap())
-        .collect();
+    let keys: Vec<_> = desired.ignored.iter().map(|text| text.split('=').next().unwrap()).collect();
     assert_eq!(keys, ["message.format.version", "segment.bytes"]);
 }
 
@@ -173,19 +137,12 @@ fn the_time_of_completeness_is_stored_four_times_in_a_retention_period() {
 fn a_raised_delete_retention_counts_only_once_the_copy_has_caught_up() {
     let config = MirrorConfig::default();
     let source = side(1, "cleanup.policy=compact delete.retention.ms=900000", "");
-    let copy = copy(
-        "a",
-        "copying",
-        "cleanup.policy=compact delete.retention.ms=100000",
-    );
+    let copy = copy("a", "copying", "cleanup.policy=compact delete.retention.ms=100000");
     let topic = planner(&config).assignment("t", &source, &copy);
     assert_eq!(topic.delete_retention_ms, Some(100_000));
     let changes = Desired::new(&source, Some(&copy), &ConfigMap::new()).changes(&copy);
     let waits = |complete_ms| is_deferred(&changes[0], &topic, complete_ms, 500_000);
-    assert_eq!(
-        [None, Some(399_999), Some(400_000)].map(waits),
-        [true, true, false]
-    );
+    assert_eq!([None, Some(399_999), Some(400_000)].map(waits), [true, true, false]);
 }
 
 #[test]
@@ -198,11 +155,7 @@ fn the_timestamp_limit_of_an_older_kafka_applies_where_no_newer_one_is_set() {
     for (own, defaults, expected) in [
         ("", "<difference>MAX", "<after>MAX"),
         ("<difference>5", "", "<after>5 <before>5"),
-        (
-            "<difference>5 <after>7",
-            "<before>MAX",
-            "<after>7 <before>5",
-        ),
+        ("<difference>5 <after>7", "<before>MAX", "<after>7 <before>5"),
     ] {
         let source = translate_timestamps(side(1, &expand(own), &expand(defaults)));
         let desired = Desired::new(&source, None, &ConfigMap::new());
@@ -221,22 +174,12 @@ fn the_stored_settings_of_a_copy_keep_their_form() {
     assert_eq!(read(stored), Some(vec![7, 0]));
     assert_eq!(read(&mirror::encode_compacted(Uuid([3; 16]), &[7])), None);
 
-    let marked = copy(
-        "a",
-        "copying",
-        "odeon.mirror.overrides=cleanup.policy,retention.ms",
-    );
+    let marked = copy("a", "copying", "odeon.mirror.overrides=cleanup.policy,retention.ms");
     let overrides = map("retention.ms=5 segment.ms=9 cleanup.policy=delete");
     assert_eq!(mark_overrides(&marked, &overrides, false), None);
-    assert!(matches!(
-        mark_overrides(&marked, &map(""), false),
-        Some(ConfigChange::Unset(_))
-    ));
+    assert!(matches!(mark_overrides(&marked, &map(""), false), Some(ConfigChange::Unset(_))));
     for (settings, had_own_policy) in [
-        (
-            "cleanup.policy=compact odeon.mirror.overrides=cleanup.policy",
-            false,
-        ),
+        ("cleanup.policy=compact odeon.mirror.overrides=cleanup.policy", false),
         ("odeon.mirror.overrides=retention.ms,was.compacted", false),
         ("cleanup.policy=compact", true),
     ] {
@@ -249,27 +192,17 @@ fn the_stored_settings_of_a_copy_keep_their_form() {
     assert_eq!(mirror::split_error("a").0, "a");
 }
 
-const KEYS: [&str; 5] = [
-    "retention.ms",
-    "segment.ms",
-    "delete.retention.ms",
-    "flush.ms",
-    "min.insync.replicas",
-];
+const KEYS: [&str; 5] =
+    ["retention.ms", "segment.ms", "delete.retention.ms", "flush.ms", "min.insync.replicas"];
 
 fn any_side() -> impl Strategy<Value = (Side, ConfigMap)> {
     proptest::array::uniform5((1..3, proptest::option::of(1..4))).prop_map(|values| {
         let (mut side, mut defaults) = (Side::default(), ConfigMap::new());
         for (key, (default, own)) in KEYS.into_iter().zip(values) {
             defaults.insert(key.to_owned(), format!("{default}"));
-            side.own
-                .extend(own.map(|own| (key.to_owned(), format!("{own}"))));
+            side.own.extend(own.map(|own| (key.to_owned(), format!("{own}"))));
         }
-        side.effective = defaults
-            .clone()
-            .into_iter()
-            .chain(side.own.clone())
-            .collect();
+        side.effective = defaults.clone().into_iter().chain(side.own.clone()).collect();
         (side, defaults)
     })
 }

@@ -27,10 +27,7 @@ impl Agenda {
 
     /// The logs to check now.
     pub(super) fn due(&self, now_ms: i64) -> Vec<TopicPartition> {
-        let due = self
-            .next_checks
-            .iter()
-            .filter(|(_, at_ms)| **at_ms <= now_ms);
+        let due = self.next_checks.iter().filter(|(_, at_ms)| **at_ms <= now_ms);
         let idle = due.filter(|(partition, _)| !self.running.contains(*partition));
         idle.map(|(partition, _)| partition.clone()).collect()
     }
@@ -47,10 +44,9 @@ impl Agenda {
             self.uncleanable.remove(&partition);
             match dirt {
                 Some(dirt) if dirt.is_due => due.push((partition, dirt)),
-                Some(Dirt {
-                    look_again_ms: Some(at_ms),
-                    ..
-                }) => drop(self.next_checks.insert(partition, at_ms)),
+                Some(Dirt { look_again_ms: Some(at_ms), .. }) => {
+                    drop(self.next_checks.insert(partition, at_ms))
+                }
                 _ => drop(self.next_checks.remove(&partition)),
             }
         }
@@ -69,8 +65,7 @@ impl Agenda {
             Some(_) => self.uncleanable.insert(partition.clone()),
             None => self.uncleanable.remove(&partition),
         };
-        self.next_checks
-            .insert(partition, retry_ms.unwrap_or(now_ms));
+        self.next_checks.insert(partition, retry_ms.unwrap_or(now_ms));
     }
 }
 
@@ -112,16 +107,9 @@ mod tests {
         ];
         assert_eq!(chosen(&mut agenda, seen), [1, 2]);
         assert_eq!(agenda.due(11), [name(0)], "two may run, and the rest waits");
-        assert_eq!(
-            chosen(&mut agenda, vec![(name(0), dirt(60, None))]),
-            [0i32; 0]
-        );
+        assert_eq!(chosen(&mut agenda, vec![(name(0), dirt(60, None))]), [0i32; 0]);
         agenda.ended(name(1), None, 20);
-        assert_eq!(
-            agenda.due(20),
-            [name(0), name(1)],
-            "there may be more in it"
-        );
+        assert_eq!(agenda.due(20), [name(0), name(1)], "there may be more in it");
         assert_eq!(agenda.due(500), [name(0), name(1), name(3)]);
     }
 
@@ -135,11 +123,7 @@ mod tests {
         agenda.ended(name(0), Some(900), 5);
         agenda.ended(name(1), None, 5);
         agenda.note(name(0), 6);
-        assert_eq!(
-            agenda.due(6),
-            [name(1)],
-            "new records do not end the backoff"
-        );
+        assert_eq!(agenda.due(6), [name(1)], "new records do not end the backoff");
         assert_eq!(agenda.due(900), [name(0), name(1)]);
         agenda.choose(vec![(name(0), None)], 2);
         agenda.note(name(0), 901);

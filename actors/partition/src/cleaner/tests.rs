@@ -34,10 +34,7 @@ async fn a_failed_check_is_retried_after_the_backoff_unless_the_log_is_closed() 
     for (is_closed, retries) in [(false, 1), (true, 0)] {
         let mut cleaner = cleaner();
         let log = new_writer(&cleaner.arguments.logs).log();
-        log.set_config(LogConfig {
-            compact: true,
-            ..LogConfig::default()
-        });
+        log.set_config(LogConfig { compact: true, ..LogConfig::default() });
         match is_closed {
             true => log.close().unwrap(),
             false => log.directory().fail("a disk error"),
@@ -56,23 +53,12 @@ async fn a_compaction_that_keeps_failing_is_a_stall_until_its_log_is_deleted() {
     cleaner.arguments.stalls = Stalls::new(clock.clone());
     let log = new_writer(&cleaner.arguments.logs).log();
     for _ in 0..2 {
-        let trouble = Trouble {
-            why: "a key is too large".to_owned(),
-            retry: RETRY,
-        };
+        let trouble = Trouble { why: "a key is too large".to_owned(), retry: RETRY };
         cleaner.ended(log.partition().clone(), Some(trouble));
         clock.advance(Duration::from_secs(15));
     }
-    assert_eq!(
-        cleaner.arguments.stalls.reports()[0].cause,
-        "t-0: a key is too large"
-    );
-    assert!(
-        cleaner
-            .agenda
-            .due(cleaner.arguments.clock.now_ms() + 3_599_999)
-            .is_empty()
-    );
+    assert_eq!(cleaner.arguments.stalls.reports()[0].cause, "t-0: a key is too large");
+    assert!(cleaner.agenda.due(cleaner.arguments.clock.now_ms() + 3_599_999).is_empty());
     cleaner.arguments.logs.delete(log.partition()).unwrap();
     cleaner.check().await;
     assert!(cleaner.arguments.stalls.reports().is_empty());

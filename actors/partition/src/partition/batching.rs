@@ -50,9 +50,7 @@ impl Rounds {
         while self.previous == 0 && !self.waiters.is_empty() {
             self.round += 1;
             self.previous = std::mem::take(&mut self.current);
-            let due = self
-                .waiters
-                .partition_point(|(last, _)| *last <= self.round);
+            let due = self.waiters.partition_point(|(last, _)| *last <= self.round);
             self.waiters.drain(..due);
         }
     }
@@ -85,10 +83,7 @@ impl Drop for Expiry {
         let mut rounds = lock(&self.0.0);
         rounds.has_timer = false;
         if !rounds.waiters.is_empty() {
-            *rounds = Rounds {
-                round: rounds.round + ROUNDS,
-                ..Rounds::default()
-            };
+            *rounds = Rounds { round: rounds.round + ROUNDS, ..Rounds::default() };
         }
     }
 }
@@ -97,10 +92,7 @@ impl Batcher {
     pub(crate) fn ticket(&self) -> Ticket {
         let mut rounds = lock(&self.0);
         rounds.current += 1;
-        Ticket {
-            batcher: self.clone(),
-            round: rounds.round,
-        }
+        Ticket { batcher: self.clone(), round: rounds.round }
     }
 
     /// Returns a ticket for work on records of this size, unless they are large.

@@ -61,10 +61,7 @@ pub(crate) struct Guards {
 
 impl Guards {
     pub(crate) fn new(leader_epoch: LeaderEpoch) -> Self {
-        Self {
-            leader_epoch,
-            ..Self::default()
-        }
+        Self { leader_epoch, ..Self::default() }
     }
 
     /// A leader begins with what its log says. What others have been given is void.
@@ -122,10 +119,7 @@ impl Guards {
         if is_behind(*asked, first) {
             *asked = first;
         }
-        Ok(Some(Guard {
-            leader_epoch: self.leader_epoch,
-            given_at: self.now,
-        }))
+        Ok(Some(Guard { leader_epoch: self.leader_epoch, given_at: self.now }))
     }
 
     /// What a guard is worth that a batch brings back.
@@ -147,11 +141,8 @@ impl Guards {
     pub(crate) fn staged(&mut self, batch: &BatchHeader) {
         let (id, epoch) = (batch.producer_id, batch.producer_epoch);
         self.asked.remove(&(id, epoch));
-        let producer = self.producers.entry(id).or_insert(Producer {
-            epoch,
-            is_open: false,
-            valid_from: 0,
-        });
+        let producer =
+            self.producers.entry(id).or_insert(Producer { epoch, is_open: false, valid_from: 0 });
         producer.epoch = epoch;
         producer.is_open = true;
     }
@@ -170,11 +161,7 @@ impl Guards {
             epoch
         };
         self.asked.remove(&(id, over));
-        let ended = Producer {
-            epoch,
-            is_open: false,
-            valid_from,
-        };
+        let ended = Producer { epoch, is_open: false, valid_from };
         self.producers.insert(id, ended);
     }
 }

@@ -60,16 +60,8 @@ impl IsrChanger {
         clock: SharedClock,
     ) -> Self {
         let queue = Mutex::default();
-        let inner = Inner {
-            node_id,
-            controller,
-            image,
-            clock,
-            queue,
-        };
-        Self {
-            inner: Arc::new(inner),
-        }
+        let inner = Inner { node_id, controller, image, clock, queue };
+        Self { inner: Arc::new(inner) }
     }
 
     /// Whether a broker may join an ISR under an epoch, as far as this node knows.
@@ -114,10 +106,7 @@ impl IsrChanger {
 
     /// Requests the completion of a reassignment that waits only for a leader which cannot start on this node.
     pub fn hand_off(&self, topic_id: TopicId, index: i32, partition: &PartitionImage) {
-        if partition
-            .replica_changes()
-            .can_complete(partition.replicas.len(), &partition.isr)
-        {
+        if partition.replica_changes().can_complete(partition.replicas.len(), &partition.isr) {
             let alteration = PartitionAlteration {
                 topic_id,
                 partition: index,
@@ -155,9 +144,7 @@ impl IsrChanger {
     async fn send_batch(&self, waiting: Vec<Waiting>) {
         let inner = &self.inner;
         let image = inner.image.get();
-        let broker_epoch = image
-            .broker(inner.node_id)
-            .map_or(-1, |broker| broker.epoch);
+        let broker_epoch = image.broker(inner.node_id).map_or(-1, |broker| broker.epoch);
         let partitions = waiting.iter().map(|one| one.alteration.clone());
         let request = AlterPartition {
             broker_id: inner.node_id,

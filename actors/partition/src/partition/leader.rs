@@ -44,11 +44,8 @@ pub use restarts::Restarts;
 /// that a partition on a broken disk does not stop the others. It resigns after several restarts in a minute.
 pub fn child(mut arguments: LeaderArguments) -> (ChildSpec, LeaderHandle) {
     let slot = Slot::new(arguments.clock.clone());
-    let handle = LeaderHandle::new(
-        slot.clone(),
-        arguments.settings.clone(),
-        arguments.batcher.clone(),
-    );
+    let handle =
+        LeaderHandle::new(slot.clone(), arguments.settings.clone(), arguments.batcher.clone());
     arguments.handle = Some(handle.clone());
     let name = format!("{}-{}", arguments.view.topic, arguments.view.partition);
     let spec = ChildSpec::actor(name, Restart::Permanent, &slot, move || {

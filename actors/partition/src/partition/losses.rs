@@ -39,13 +39,9 @@ pub fn of_replica(routing: &RoutingTable, log: &Log) -> Vec<RecordLoss> {
     let conflict = view.and_then(|view| view.loss.conflict());
     let loss = |kind| move |offsets| RecordLoss::new(log.partition().clone(), kind, offsets);
     let lost = log.lost_ranges().into_iter().map(loss(LossKind::Lost));
-    lost.chain(
-        log.damage()
-            .map(|from| from..from)
-            .map(loss(LossKind::Corrupt)),
-    )
-    .chain(conflict.map(loss(LossKind::Conflict)))
-    .collect()
+    lost.chain(log.damage().map(|from| from..from).map(loss(LossKind::Corrupt)))
+        .chain(conflict.map(loss(LossKind::Conflict)))
+        .collect()
 }
 
 /// Clears a replica's recorded losses, and permits it to discard the records that block it. It does so in the
@@ -57,16 +53,10 @@ pub fn accept(routing: &RoutingTable, log: &Log) -> Result<(), LogError> {
     log.clear_lost_ranges()?;
     let (topic_id, partition) = (log.topic_id(), log.partition().partition);
     if let Some(route) = routing.get(topic_id, partition) {
-        route
-            .view
-            .loss
-            .is_accepted
-            .store(log.damage().is_some(), Ordering::Release);
+        route.view.loss.is_accepted.store(log.damage().is_some(), Ordering::Release);
         route.leader.check_isr();
     } else if let Some(view) = routing.view(topic_id, partition) {
-        view.loss
-            .is_accepted
-            .store(view.loss.conflict().is_some(), Ordering::Release);
+        view.loss.is_accepted.store(view.loss.conflict().is_some(), Ordering::Release);
     }
     Ok(())
 }

@@ -30,11 +30,7 @@ pub struct BatchId {
 
 impl BatchId {
     /// For a write that no producer retries.
-    pub(crate) const NONE: Self = Self {
-        producer_id: -1,
-        epoch: -1,
-        sequence: -1,
-    };
+    pub(crate) const NONE: Self = Self { producer_id: -1, epoch: -1, sequence: -1 };
 }
 
 impl From<&BatchHeader> for BatchId {
@@ -117,25 +113,17 @@ impl RejectedBatches {
     ///
     /// A doubtful batch is rejected once. A producer retries in order, so no batch before it is left if it comes again.
     pub(crate) fn admits(&self, first: FirstBatch<'_>, now: Duration) -> bool {
-        let FirstBatch {
-            batch, partition, ..
-        } = first;
+        let FirstBatch { batch, partition, .. } = first;
         let key = |topic: String| (batch.producer_id, partition, topic);
         let keys = [key(first.topic.to_owned()), key(first.topic_id.to_string())];
         let max_age = first.expiration.min(RETRIED_WITHIN);
         let mut table = lock(&self.0);
-        if keys
-            .iter()
-            .any(|key| table.awaits_earlier(key, batch, max_age, now))
-        {
+        if keys.iter().any(|key| table.awaits_earlier(key, batch, max_age, now)) {
             return false;
         }
         let mut is_retry = false;
         for key in &keys {
-            is_retry |= table
-                .earliest
-                .remove(key)
-                .is_some_and(|(rejected, _)| rejected == batch);
+            is_retry |= table.earliest.remove(key).is_some_and(|(rejected, _)| rejected == batch);
         }
         let [key, _] = keys;
         batch.sequence <= 0 || is_retry || !first.is_doubtful || !table.insert(key, batch, now)
@@ -151,11 +139,7 @@ mod tests {
     const ID: TopicId = Uuid([7; 16]);
 
     fn batch(sequence: i32) -> BatchId {
-        BatchId {
-            producer_id: 42,
-            epoch: 0,
-            sequence,
-        }
+        BatchId { producer_id: 42, epoch: 0, sequence }
     }
 
     fn first(sequence: i32) -> FirstBatch<'static> {
@@ -170,10 +154,7 @@ mod tests {
     }
 
     fn doubtful(sequence: i32) -> FirstBatch<'static> {
-        FirstBatch {
-            is_doubtful: true,
-            ..first(sequence)
-        }
+        FirstBatch { is_doubtful: true, ..first(sequence) }
     }
 
     fn at(seconds: u64) -> Duration {
@@ -182,11 +163,7 @@ mod tests {
 
     #[test]
     fn later_batches_wait_for_the_retry_of_a_rejected_one() {
-        for (topic, sequence) in [
-            ("t".to_owned(), 0),
-            (ID.to_string(), 0),
-            ("t".to_owned(), 70),
-        ] {
+        for (topic, sequence) in [("t".to_owned(), 0), (ID.to_string(), 0), ("t".to_owned(), 70)] {
             let rejected = RejectedBatches::default();
             rejected.note(&topic, 0, batch(sequence), at(0));
             rejected.note("t", 0, batch(sequence + 1), at(0));
@@ -202,10 +179,7 @@ mod tests {
         assert!(rejected.admits(first(9), at(0)));
         rejected.note("t", 0, batch(3), at(0));
         rejected.note("other", 0, batch(3), at(5));
-        let expired = FirstBatch {
-            expiration: at(5),
-            ..first(9)
-        };
+        let expired = FirstBatch { expiration: at(5), ..first(9) };
         assert!(rejected.admits(expired, at(5)));
         rejected.note("t", 0, batch(3), at(10));
         assert!(rejected.admits(first(9), at(40)));

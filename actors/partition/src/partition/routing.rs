@@ -112,9 +112,7 @@ impl RoutingTable {
 
     /// The route to a partition, `None` when this node does not lead it.
     pub fn get(&self, topic_id: TopicId, partition: PartitionId) -> Option<Route> {
-        self.routes
-            .get(&(topic_id, partition))
-            .map(|route| route.value().clone())
+        self.routes.get(&(topic_id, partition)).map(|route| route.value().clone())
     }
 
     /// The view of a partition, `None` when this node does not lead it. Cheaper than [`RoutingTable::get`].
@@ -135,11 +133,7 @@ impl RoutingTable {
 
     /// All routes, sorted by topic id and partition.
     pub fn all(&self) -> Vec<Route> {
-        let mut all: Vec<Route> = self
-            .routes
-            .iter()
-            .map(|route| route.value().clone())
-            .collect();
+        let mut all: Vec<Route> = self.routes.iter().map(|route| route.value().clone()).collect();
         all.sort_by_key(|route| (route.view.topic_id, route.view.partition));
         all
     }
@@ -156,9 +150,7 @@ impl RoutingTable {
 
     /// The follower of a partition, if this node follows it.
     pub fn follower(&self, topic_id: TopicId, partition: PartitionId) -> Option<Followed> {
-        self.followed
-            .get(&(topic_id, partition))
-            .map(|followed| followed.value().clone())
+        self.followed.get(&(topic_id, partition)).map(|followed| followed.value().clone())
     }
 
     /// The view of a partition that this node leads or follows.
@@ -170,9 +162,7 @@ impl RoutingTable {
     /// All followers, sorted by topic id and partition.
     pub fn followers(&self) -> Vec<Followed> {
         let entries = self.followed.iter();
-        let mut all: Vec<_> = entries
-            .map(|one| (*one.key(), one.value().clone()))
-            .collect();
+        let mut all: Vec<_> = entries.map(|one| (*one.key(), one.value().clone())).collect();
         all.sort_by_key(|(key, _)| *key);
         all.into_iter().map(|(_, followed)| followed).collect()
     }
@@ -180,9 +170,7 @@ impl RoutingTable {
     /// The followers whose leader is on the given node.
     pub(crate) fn followers_of(&self, leader: NodeId) -> Vec<FollowerHandle> {
         let all = self.followers().into_iter();
-        all.filter(|followed| followed.leader == leader)
-            .map(|followed| followed.follower)
-            .collect()
+        all.filter(|followed| followed.leader == leader).map(|followed| followed.follower).collect()
     }
 
     /// Adds a followed partition.

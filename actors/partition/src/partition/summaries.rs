@@ -64,11 +64,7 @@ impl Summaries {
     }
 
     fn with_log(clock: SharedClock, log: fn(Event, &Summary)) -> Self {
-        Self(Arc::new(Inner {
-            clock,
-            pending: Mutex::default(),
-            log,
-        }))
+        Self(Arc::new(Inner { clock, pending: Mutex::default(), log }))
     }
 
     /// Counts an event of one partition. `example` names the partition, and may add a few details.

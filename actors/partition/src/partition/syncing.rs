@@ -117,12 +117,7 @@ where
         Journaled::No => {}
         Journaled::Queued => return Ok(true),
         Journaled::Commit(commit) => {
-            spawn(run_commits(
-                commit,
-                blocking,
-                batcher.clone(),
-                clock.clone(),
-            ));
+            spawn(run_commits(commit, blocking, batcher.clone(), clock.clone()));
             return Ok(true);
         }
     }

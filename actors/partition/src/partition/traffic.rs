@@ -91,10 +91,7 @@ impl Traffic {
             });
             topics.prune_at = topics.by_id.len() * 2 + 1;
         }
-        let new = || TopicTraffic {
-            is_internal: is_internal(name),
-            ..TopicTraffic::default()
-        };
+        let new = || TopicTraffic { is_internal: is_internal(name), ..TopicTraffic::default() };
         let topic = topics.by_id.entry(id).or_insert_with(|| Arc::new(new()));
         Arc::clone(topic)
     }
@@ -132,10 +129,7 @@ mod tests {
             topic.fetched(3);
         }
         let total = traffic.total();
-        assert_eq!(
-            (total.bytes_in, total.records_in, total.bytes_out),
-            (1_000, 200, 300)
-        );
+        assert_eq!((total.bytes_in, total.records_in, total.bytes_out), (1_000, 200, 300));
         assert!(locks::lock(&traffic.0).by_id.len() <= 3);
         assert_eq!(traffic.of(Uuid([255; 16])).unwrap().bytes_in, 1_000);
     }

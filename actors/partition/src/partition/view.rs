@@ -103,11 +103,7 @@ impl PartitionView {
     /// The validation rules for a batch that arrives at `now_ms` in this version of Produce.
     pub fn rules(&self, now_ms: i64, api_version: i16) -> ValidationRules {
         let rules = *locks::read(&self.rules);
-        ValidationRules {
-            now_ms,
-            api_version,
-            ..rules
-        }
+        ValidationRules { now_ms, api_version, ..rules }
     }
 
     /// Returns a guard if a transactional batch needs verification, or `None` if its transaction is already open in
@@ -135,9 +131,7 @@ impl PartitionView {
 
     /// The offset after the last record that consumers may read.
     pub fn high_watermark(&self) -> Offset {
-        self.high_watermark
-            .load(Ordering::Acquire)
-            .max(self.reader.view().log_start())
+        self.high_watermark.load(Ordering::Acquire).max(self.reader.view().log_start())
     }
 
     /// The offset after the last record that `read_committed` consumers may read. All transactions before it are
@@ -170,10 +164,7 @@ impl PartitionView {
 
     /// Applies the topic's lists of throttled replicas.
     pub fn throttle(&self, node: NodeId, config: &TopicConfig) {
-        let sides = [
-            &config.leader_throttled_replicas,
-            &config.follower_throttled_replicas,
-        ];
+        let sides = [&config.leader_throttled_replicas, &config.follower_throttled_replicas];
         for (is_throttled, replicas) in self.throttled.iter().zip(sides) {
             let includes = replicas.includes(self.partition, node);
             is_throttled.store(includes, Ordering::Relaxed);

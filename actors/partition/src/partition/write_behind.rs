@@ -33,11 +33,7 @@ pub(super) struct WriteBehind {
 
 impl WriteBehind {
     pub(super) fn new(now: Duration) -> Self {
-        Self {
-            synced_at: now,
-            written_at: None,
-            busy_since: None,
-        }
+        Self { synced_at: now, written_at: None, busy_since: None }
     }
 
     /// A sync begins, for whatever reason.
@@ -113,10 +109,7 @@ mod tests {
     #[test]
     fn a_closed_segment_is_due_at_once_and_a_little_after_minutes() {
         let mut behind = WriteBehind::new(Duration::ZERO);
-        let closed = Backlog {
-            size_bytes: 1,
-            has_closed: true,
-        };
+        let closed = Backlog { size_bytes: 1, has_closed: true };
         assert!(behind.is_due(closed, Duration::ZERO));
         behind.sync_begins(BURST);
         assert!(!behind.is_overdue(LAZY));

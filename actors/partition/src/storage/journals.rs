@@ -33,10 +33,7 @@ async fn sync_segments(arguments: StorageArguments, dir: Arc<DirState>) {
     due.register(dir.sync_due());
     loop {
         let (logs, state) = (arguments.logs.clone(), dir.clone());
-        let continues = arguments
-            .blocking
-            .run(move || logs.sync_journaled(&state))
-            .await;
+        let continues = arguments.blocking.run(move || logs.sync_journaled(&state)).await;
         tokio::select! {
             biased;
             () = &mut rotation => {
@@ -56,11 +53,7 @@ async fn write_tails(arguments: StorageArguments, dir: Arc<DirState>) {
     loop {
         arguments.clock.sleep(TAIL_INTERVAL).await;
         let dir = dir.clone();
-        if !arguments
-            .blocking
-            .run(move || dir.write_oldest_tails())
-            .await
-        {
+        if !arguments.blocking.run(move || dir.write_oldest_tails()).await {
             added.wait().await;
         }
     }

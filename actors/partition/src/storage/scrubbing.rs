@@ -61,15 +61,10 @@ impl Scrubbing {
         if let Some((partition, left)) = parse_position(position) {
             scrubbing.is_bookmarked = true;
             scrubbing.begin_round(manager);
-            while scrubbing
-                .current()
-                .is_some_and(|log| *log.partition() < partition)
-            {
+            while scrubbing.current().is_some_and(|log| *log.partition() < partition) {
                 scrubbing.pass_log();
             }
-            let is_same = scrubbing
-                .current()
-                .is_some_and(|log| *log.partition() == partition);
+            let is_same = scrubbing.current().is_some_and(|log| *log.partition() == partition);
             scrubbing.left = is_same.then_some(left);
         }
         scrubbing
@@ -80,13 +75,8 @@ impl Scrubbing {
     }
 
     fn begin_round(&mut self, manager: &LogManager) {
-        let logs = manager
-            .logs()
-            .into_iter()
-            .filter(|log| !offsets(log).is_empty());
-        self.logs = logs
-            .map(|log| (log.clone(), log.reader().size_bytes()))
-            .collect();
+        let logs = manager.logs().into_iter().filter(|log| !offsets(log).is_empty());
+        self.logs = logs.map(|log| (log.clone(), log.reader().size_bytes())).collect();
         self.total_bytes = self.logs.iter().map(|(_, bytes)| bytes).sum();
         self.passed_bytes = 0;
         self.round_bytes = ROUND_BYTES;
@@ -148,10 +138,7 @@ impl Scrubbing {
         let mut is_due = self.is_bookmarked;
         if let Some(log) = self.current() {
             let (name, left) = (log.partition(), self.left.clone().unwrap_or(offsets(log)));
-            line += &format!(
-                " {} {} {} {}",
-                name.topic, name.partition, left.start, left.end
-            );
+            line += &format!(" {} {} {} {}", name.topic, name.partition, left.start, left.end);
             is_due = self.steps.is_power_of_two() || self.steps.is_multiple_of(STEPS_PER_BOOKMARK);
         }
         if let Some(dir) = home(manager).filter(|_| is_due) {
@@ -172,10 +159,7 @@ impl Scrubbing {
                 self.passed_bytes as f64 + *bytes as f64 * self.left.as_ref().map_or(0.0, share);
             verified / self.total_bytes.max(1) as f64
         });
-        ScrubProgress {
-            ratio,
-            completed_ms: self.completed_ms,
-        }
+        ScrubProgress { ratio, completed_ms: self.completed_ms }
     }
 }
 
@@ -190,8 +174,5 @@ fn home(manager: &LogManager) -> Option<&Arc<DirState>> {
 fn parse_position(text: &str) -> Option<(TopicPartition, Range<Offset>)> {
     let mut words = text.split(' ');
     let partition = TopicPartition::new(words.next()?, words.next()?.parse().ok()?);
-    Some((
-        partition,
-        words.next()?.parse().ok()?..words.next()?.parse().ok()?,
-    ))
+    Some((partition, words.next()?.parse().ok()?..words.next()?.parse().ok()?))
 }

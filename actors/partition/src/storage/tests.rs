@@ -32,17 +32,12 @@ async fn a_deleted_log_goes_when_its_delay_has_passed() {
         (Storage, arguments.clone())
     });
     let options = SupervisorOptions::new("root", clock.clone());
-    let _root = Supervisor::start_root(options, vec![storage])
-        .await
-        .unwrap();
+    let _root = Supervisor::start_root(options, vec![storage]).await.unwrap();
 
     // The later one first.
     for (partition, delay_s) in [(0, 60), (1, 5)] {
         let partition = TopicPartition::new("t", partition);
-        let config = LogConfig {
-            file_delete_delay_ms: delay_s * 1000,
-            ..LogConfig::default()
-        };
+        let config = LogConfig { file_delete_delay_ms: delay_s * 1000, ..LogConfig::default() };
         logs.create(&partition, Uuid::ONE, config).unwrap();
         logs.delete(&partition).unwrap();
     }
@@ -95,11 +90,7 @@ fn a_round_reaches_the_last_log_despite_restarts_and_a_log_that_grows_faster_tha
         writer.complete_sync(synced).unwrap();
     };
     let mut busy = new_writer(&logs);
-    let last = logs.create(
-        &TopicPartition::new("z", 0),
-        Uuid::ONE,
-        LogConfig::default(),
-    );
+    let last = logs.create(&TopicPartition::new("z", 0), Uuid::ONE, LogConfig::default());
     append(&mut last.unwrap().take_lease(busy.lease()).unwrap(), 1);
     append(&mut busy, 4);
     let file = Path::new(DIR).join("z-0/00000000000000000000.log");
@@ -116,8 +107,7 @@ fn a_round_reaches_the_last_log_despite_restarts_and_a_log_that_grows_faster_tha
     assert_eq!((steps[0], steps[4]), ((0, 0.2), (1, 1.0)));
     assert_eq!(Scrubbing::resume(&logs).progress().completed_ms, Some(5));
     assert_eq!(
-        logs.bookmark(&busy.log().directory(), odeon_log::Bookmark::Scrubbing)
-            .unwrap(),
+        logs.bookmark(&busy.log().directory(), odeon_log::Bookmark::Scrubbing).unwrap(),
         "5"
     );
 }

@@ -27,12 +27,8 @@ pub(super) fn decide(own: &Standing, answers: &BTreeMap<i32, Standing>) -> Verdi
         }
         Ok(_) => {}
     }
-    let missing: Vec<i32> = own
-        .voters
-        .iter()
-        .filter(|id| !answers.contains_key(id))
-        .copied()
-        .collect();
+    let missing: Vec<i32> =
+        own.voters.iter().filter(|id| !answers.contains_key(id)).copied().collect();
     if !missing.is_empty() || own.voters.iter().min() != Some(&own.node_id) {
         return Verdict::Wait(missing);
     }

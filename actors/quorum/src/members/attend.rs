@@ -63,10 +63,7 @@ impl Attendant {
         self.tell(&metrics);
         let own = self.members.shared.own;
         let members = metrics.membership_config.membership();
-        let follow = Question::Follow {
-            replica: own,
-            endpoint: self.endpoint.clone(),
-        };
+        let follow = Question::Follow { replica: own, endpoint: self.endpoint.clone() };
         let recorded = members.get_node(&own);
         let has_moved =
             !self.endpoint.is_empty() && recorded.is_some_and(|at| at.0 != self.endpoint);
@@ -89,11 +86,7 @@ impl Attendant {
             // The entries that it lacks may give this node's vote to another directory id.
             let is_current = metrics.cluster_committed.is_some()
                 && metrics.last_applied >= metrics.cluster_committed;
-            return if self.is_known && !is_current {
-                Ok(RETRY)
-            } else {
-                Ok(IDLE)
-            };
+            return if self.is_known && !is_current { Ok(RETRY) } else { Ok(IDLE) };
         }
         if !self.history_checked && members.voter_ids().next().is_some() {
             let leader = match self.members.ask(Question::Describe).await {
@@ -152,10 +145,7 @@ impl Attendant {
             if gone.is_empty() {
                 return;
             }
-            tracing::info!(
-                ?gone,
-                "removing unresponsive observers from the metadata quorum"
-            );
+            tracing::info!(?gone, "removing unresponsive observers from the metadata quorum");
             ChangeMembers::RemoveNodes(gone.into_iter().collect())
         };
         // A change in progress may be the reason for the joint membership.

@@ -23,9 +23,7 @@ impl JoinFailures {
     pub(super) fn current(&self, own_id: i32, now: Duration) -> BTreeMap<i32, String> {
         let recent = self.others.iter().filter(|(_, (_, at))| now < *at + LAPSE);
         let recent = recent.map(|(node, (cause, _))| (*node, cause.clone()));
-        recent
-            .chain(self.own.clone().map(|cause| (own_id, cause)))
-            .collect()
+        recent.chain(self.own.clone().map(|cause| (own_id, cause))).collect()
     }
 }
 

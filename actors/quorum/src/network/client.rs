@@ -43,25 +43,11 @@ impl Network {
     /// Queries the replica that runs on `node` now, whatever its directory id. Returns `None` without a response.
     pub(crate) async fn report_of(&self, node: i32, deadline: Duration) -> Option<Report> {
         let standing = ask(&*self.peers, node, deadline).await?;
-        let target = ReplicaId {
-            node_id: node,
-            directory_id: standing.directory_id,
-        };
-        let mut client = Client {
-            network: self.clone(),
-            target,
-            window: Window::default(),
-        };
+        let target = ReplicaId { node_id: node, directory_id: standing.directory_id };
+        let mut client = Client { network: self.clone(), target, window: Window::default() };
         // A pre-vote changes nothing, and every release responds to it with its vote and its last entry.
-        let ballot = Ballot {
-            vote: Vote::new(0, self.own).into(),
-            last: None,
-            transfer: false,
-        };
-        let response = client
-            .ballot(Request::PreVote(ballot), deadline)
-            .await
-            .ok()?;
+        let ballot = Ballot { vote: Vote::new(0, self.own).into(), last: None, transfer: false };
+        let response = client.ballot(Request::PreVote(ballot), deadline).await.ok()?;
         Some(Report {
             term: response.vote.leader_id.term,
             last: response.last_log_id.filter(|_| !standing.is_learner),
@@ -74,11 +60,7 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: ReplicaId, _: &Endpoint) -> Client {
-        Client {
-            network: self.clone(),
-            target,
-            window: Window::default(),
-        }
+        Client { network: self.clone(), target, window: Window::default() }
     }
 }
 
@@ -113,20 +95,13 @@ impl Client {
         let (size_bytes, started) = (bytes.len(), clock.monotonic());
         let answer = peers.call(self.target.node_id, bytes, deadline).await;
         match answer {
-            Ok(_) => self
-                .window
-                .measured(size_bytes, clock.monotonic().saturating_sub(started)),
+            Ok(_) => self.window.measured(size_bytes, clock.monotonic().saturating_sub(started)),
             Err(_) => self.window = Window::default(),
         }
         let bytes = answer.map_err(|error| {
             let (id, target) = (self.network.own, self.target);
             match error.timed_out {
-                true => RPCError::Timeout(Timeout {
-                    action,
-                    id,
-                    target,
-                    timeout: deadline,
-                }),
+                true => RPCError::Timeout(Timeout { action, id, target, timeout: deadline }),
                 false => unreachable(error),
             }
         })?;
@@ -142,15 +117,9 @@ impl Client {
         deadline: Duration,
     ) -> Result<VoteResponse<Types>, CallError> {
         match self.call(request, RPCTypes::Vote, deadline).await? {
-            Reply::Voted {
-                vote,
-                granted,
-                last,
-            } => Ok(VoteResponse::new(
-                Vote::from(vote),
-                last.map(Into::into),
-                granted,
-            )),
+            Reply::Voted { vote, granted, last } => {
+                Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), granted))
+            }
             other => Err(unexpected(&other)),
         }
     }
@@ -167,9 +136,7 @@ impl Client {
         let mut offset = 0;
         let mut restarts = 0;
         loop {
-            let end = data
-                .len()
-                .min(offset + CHUNK_BYTES.min(self.window.size_bytes()));
+            let end = data.len().min(offset + CHUNK_BYTES.min(self.window.size_bytes()));
             let chunk = Chunk {
                 vote: vote.into(),
                 meta: meta.clone(),
@@ -178,10 +145,7 @@ impl Client {
                 data: data.slice(offset..end),
             };
             let request = Request::Snapshot(chunk);
-            match self
-                .call(request, RPCTypes::InstallSnapshot, deadline)
-                .await?
-            {
+            match self.call(request, RPCTypes::InstallSnapshot, deadline).await? {
                 Reply::Installed { vote } => return Ok(SnapshotResponse::new(vote.into())),
                 Reply::Wanted { offset: wanted } => {
                     let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
@@ -200,9 +164,7 @@ impl Client {
 }
 
 fn unexpected(reply: &Reply) -> CallError {
-    RPCError::Network(NetworkError::from_string(format!(
-        "unexpected response: {reply:?}"
-    )))
+    RPCError::Network(NetworkError::from_string(format!("unexpected response: {reply:?}")))
 }
 
 impl RaftNetworkV2<Types> for Client {
@@ -224,10 +186,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc.entries.truncate(count);
         let last = rpc.entries.last().map(|entry| entry.log_id);
         let deadline = option.soft_ttl();
-        match self
-            .call(rpc.into(), RPCTypes::AppendEntries, deadline)
-            .await?
-        {
+        match self.call(rpc.into(), RPCTypes::AppendEntries, deadline).await? {
             Reply::Appended(reply) => Ok(match AppendEntriesResponse::<Types>::from(reply) {
                 AppendEntriesResponse::Success if is_partial => {
                     AppendEntriesResponse::PartialSuccess(last)
@@ -243,8 +202,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, CallError> {
-        self.ballot(Request::Vote(Ballot::from(rpc)), option.soft_ttl())
-            .await
+        self.ballot(Request::Vote(Ballot::from(rpc)), option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -252,8 +210,7 @@ impl RaftNetworkV2<Types> for Client {
         rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, CallError> {
-        self.ballot(Request::PreVote(Ballot::from(rpc)), option.soft_ttl())
-            .await
+        self.ballot(Request::PreVote(Ballot::from(rpc)), option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -276,10 +233,7 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, CallError> {
         let deadline = option.soft_ttl();
-        match self
-            .call(rpc.into(), RPCTypes::TransferLeader, deadline)
-            .await?
-        {
+        match self.call(rpc.into(), RPCTypes::TransferLeader, deadline).await? {
             Reply::Transferred { accepted: true } => Ok(Ok(())),
             Reply::Transferred { accepted: false } => {
                 Err(unreachable("the leadership transfer was rejected"))

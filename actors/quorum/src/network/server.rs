@@ -103,25 +103,18 @@ impl Server {
         }
         match envelope.request {
             Request::Append { .. } | Request::Snapshot(_) if !self.guard.may_follow() => {
-                self.heard
-                    .note(envelope.from.node_id, self.clock.monotonic());
+                self.heard.note(envelope.from.node_id, self.clock.monotonic());
                 Err(RESTARTED.into())
             }
             Request::Transfer { to, .. } if to == self.own && !self.guard.may_stand() => {
                 Err(RESTARTED.into())
             }
-            Request::Append {
-                vote,
-                prev,
-                entries,
-                commit,
-            } => {
+            Request::Append { vote, prev, entries, commit } => {
                 let rpc = append_request(vote, prev, entries, commit)?;
                 self.check_history(&rpc)?;
                 let response = self.raft.append_entries(rpc).await;
                 let reply = Reply::Appended(response.map_err(text)?.into());
-                self.heard
-                    .note(envelope.from.node_id, self.clock.monotonic());
+                self.heard.note(envelope.from.node_id, self.clock.monotonic());
                 Ok(reply)
             }
             Request::Vote(ballot) => self.vote(ballot).await,
@@ -136,9 +129,7 @@ impl Server {
             Request::Transfer { vote, to, last } => {
                 let rpc = TransferLeaderRequest::new(vote.into(), to, last.map(Into::into));
                 let response = self.raft.handle_transfer_leader(rpc).await.map_err(text)?;
-                Ok(Reply::Transferred {
-                    accepted: response.is_ok(),
-                })
+                Ok(Reply::Transferred { accepted: response.is_ok() })
             }
         }
     }
@@ -151,10 +142,8 @@ impl Server {
         let Some(applied) = metrics.last_applied.filter(|_| is_current) else {
             return Ok(());
         };
-        let mut ids = rpc
-            .prev_log_id
-            .into_iter()
-            .chain(rpc.entries.iter().map(|entry| entry.log_id));
+        let mut ids =
+            rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
         let Some(replaced) = ids.find(|id| id.index <= applied.index && *id > applied) else {
             return Ok(());
         };
@@ -218,34 +207,18 @@ impl Server {
             Err(offset) => return Ok(Reply::Wanted { offset }),
         };
         let meta = SnapshotMeta::try_from(incoming.meta)?;
-        let snapshot = Snapshot {
-            meta,
-            snapshot: Bytes::from(incoming.data),
-        };
+        let snapshot = Snapshot { meta, snapshot: Bytes::from(incoming.data) };
         let installed = self.raft.install_full_snapshot(vote.into(), snapshot).await;
-        installed
-            .map(|reply| Reply::Installed {
-                vote: reply.vote.into(),
-            })
-            .map_err(text)
+        installed.map(|reply| Reply::Installed { vote: reply.vote.into() }).map_err(text)
     }
 
     /// Returns the snapshot after its last chunk, and before that the next expected offset.
     fn add(&self, from: ReplicaId, chunk: Chunk) -> Result<Result<Incoming, u64>, String> {
-        let Chunk {
-            vote,
-            meta,
-            offset,
-            total,
-            data,
-        } = chunk;
+        let Chunk { vote, meta, offset, total, data } = chunk;
         if total > self.max_snapshot_bytes {
             return Err(format!("a snapshot of {total} bytes is too large"));
         }
-        if offset
-            .checked_add(data.len() as u64)
-            .is_none_or(|end| end > total)
-        {
+        if offset.checked_add(data.len() as u64).is_none_or(|end| end > total) {
             return Err("a chunk extends past the end of its snapshot".into());
         }
         let mut slot = self.incoming();
@@ -255,13 +228,7 @@ impl Server {
         });
         if !same || offset == 0 {
             // Grown as the bytes arrive, not as they are announced.
-            *slot = Some(Incoming {
-                from,
-                vote,
-                meta,
-                total,
-                data: Vec::new(),
-            });
+            *slot = Some(Incoming { from, vote, meta, total, data: Vec::new() });
         }
         let Some(incoming) = slot.as_mut() else {
             return Ok(Err(0));

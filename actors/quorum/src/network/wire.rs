@@ -43,10 +43,7 @@ pub(crate) struct Inquiry {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Question {
     /// To let a replica follow, in place of others of the same node that have no vote.
-    Follow {
-        replica: ReplicaId,
-        endpoint: String,
-    },
+    Follow { replica: ReplicaId, endpoint: String },
     /// To let a follower vote, in place of another one of the same node.
     Join { replica: ReplicaId },
     /// To let a follower vote.
@@ -208,10 +205,7 @@ pub(super) fn append_request(
         }
         expected = Some(entry.log_id.index.saturating_add(1));
     }
-    let entries = entries
-        .into_iter()
-        .map(StoredEntry::into_entry)
-        .collect::<Result<_, _>>()?;
+    let entries = entries.into_iter().map(StoredEntry::into_entry).collect::<Result<_, _>>()?;
     Ok(AppendEntriesRequest {
         vote: vote.into(),
         prev_log_id: prev.map(Into::into),

@@ -74,9 +74,7 @@ pub(super) fn engine_config(
         max_payload_entries: 1_024,
         ..Config::default()
     };
-    config
-        .validate()
-        .map_err(|error| StartError::Config(error.to_string()))
+    config.validate().map_err(|error| StartError::Config(error.to_string()))
 }
 
 impl Quorum {
@@ -85,11 +83,7 @@ impl Quorum {
         let engine = |error: &dyn fmt::Display| StartError::Engine(error.to_string());
         let raft = &self.shared.parts.raft;
         let own = self.shared.parts.own;
-        if !raft
-            .is_initialized()
-            .await
-            .map_err(|fatal| engine(&fatal))?
-        {
+        if !raft.is_initialized().await.map_err(|fatal| engine(&fatal))? {
             let members: BTreeMap<ReplicaId, Endpoint> = voters
                 .iter()
                 .map(|voter| (voter.replica(), Endpoint(voter.endpoint.clone())))
@@ -111,10 +105,7 @@ impl Quorum {
             state.await.map_err(|fatal| engine(&fatal))?
         };
         if alone {
-            raft.trigger()
-                .elect(false)
-                .await
-                .map_err(|fatal| engine(&fatal))?;
+            raft.trigger().elect(false).await.map_err(|fatal| engine(&fatal))?;
         }
         Ok(())
     }

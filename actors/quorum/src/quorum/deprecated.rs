@@ -72,13 +72,7 @@ impl Quorum {
     /// When this node does not lead, or cannot be sure of it.
     #[deprecated(note = "propose an empty entry, which also confirms the leadership")]
     pub async fn read_index(&self) -> Result<u64, ReadError> {
-        match self
-            .shared
-            .parts
-            .raft
-            .ensure_linearizable(ReadPolicy::ReadIndex)
-            .await
-        {
+        match self.shared.parts.raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
             Ok(read) => Ok(read.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 let leader = forward.leader_id.map(|leader| leader.node_id);

@@ -60,13 +60,7 @@ impl Quorum {
     /// # Errors
     /// When the replica has ended.
     pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), Stopped> {
-        self.shared
-            .parts
-            .raft
-            .trigger()
-            .transfer_leader(to)
-            .await
-            .map_err(|_| Stopped)
+        self.shared.parts.raft.trigger().transfer_leader(to).await.map_err(|_| Stopped)
     }
 
     /// Offers the lead, if this node has it, to the voter that is furthest, and waits a little for it
@@ -84,10 +78,7 @@ impl Quorum {
         let Some(heir) = others.max_by_key(|voter| voter.log_end_offset) else {
             return;
         };
-        let heir = ReplicaId {
-            node_id: heir.node_id,
-            directory_id: heir.directory_id,
-        };
+        let heir = ReplicaId { node_id: heir.node_id, directory_id: heir.directory_id };
         if self.transfer_leader(heir).await.is_err() {
             return;
         }

@@ -62,8 +62,5 @@ fn turn(voters: impl Iterator<Item = ReplicaId>, own: ReplicaId, dead: i32) -> O
     let mut living: Vec<ReplicaId> = voters.filter(|voter| voter.node_id != dead).collect();
     living.sort_unstable();
     let before = living.iter().position(|voter| *voter == own)?;
-    Some((
-        u32::try_from(before).ok()?,
-        u32::try_from(living.len()).ok()?,
-    ))
+    Some((u32::try_from(before).ok()?, u32::try_from(living.len()).ok()?))
 }

@@ -55,9 +55,7 @@ impl Survey {
     /// Starts with the term and the voters in the replica's own files.
     pub(super) fn new(own: ReplicaId, term: u64, voters: &[ReplicaId], timeout: Duration) -> Self {
         let others = voters.iter().filter(|voter| voter.node_id != own.node_id);
-        let peers: BTreeMap<_, _> = others
-            .map(|voter| (voter.node_id, Peer::default()))
-            .collect();
+        let peers: BTreeMap<_, _> = others.map(|voter| (voter.node_id, Peer::default())).collect();
         let is_voter = voters.contains(&own);
         Self {
             own: own.node_id,
@@ -89,11 +87,7 @@ impl Survey {
     ) -> Option<Promised> {
         if has_leader || reports.len() + usize::from(self.is_voter) >= self.majority {
             for (node, peer) in &mut self.peers {
-                let factor = if self.loading.contains(node) {
-                    LOADING_FACTOR
-                } else {
-                    1
-                };
+                let factor = if self.loading.contains(node) { LOADING_FACTOR } else { 1 };
                 peer.unresponsive_for += elapsed / factor;
             }
         }

@@ -18,19 +18,14 @@ use crate::types::{LogId, log_id};
 pub(super) const FILE_NAME: &str = "raft-end";
 
 fn encode(last: LogId) -> Vec<u8> {
-    let mut bytes = [last.leader_id.term, last.index]
-        .map(u64::to_le_bytes)
-        .concat();
+    let mut bytes = [last.leader_id.term, last.index].map(u64::to_le_bytes).concat();
     bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
     bytes
 }
 
 fn decode(bytes: &[u8]) -> Option<LogId> {
     let (term, rest) = bytes.split_first_chunk()?;
-    let last = log_id(
-        u64::from_le_bytes(*term),
-        u64::from_le_bytes(*rest.first_chunk()?),
-    );
+    let last = log_id(u64::from_le_bytes(*term), u64::from_le_bytes(*rest.first_chunk()?));
     bytes.starts_with(&encode(last)).then_some(last)
 }
 

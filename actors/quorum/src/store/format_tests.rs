@@ -34,20 +34,12 @@ const SNAPSHOT: &str = concat!(
 const END: &str = "020000000000000007000000000000002f67de61";
 
 fn bytes(hex: &str) -> Vec<u8> {
-    let digits = hex
-        .as_bytes()
-        .chunks(2)
-        .map(|pair| std::str::from_utf8(pair).unwrap());
-    digits
-        .map(|pair| u8::from_str_radix(pair, 16).unwrap())
-        .collect()
+    let digits = hex.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
+    digits.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
 }
 
 fn replica() -> ReplicaId {
-    ReplicaId {
-        node_id: 7,
-        directory_id: Uuid([9; 16]),
-    }
+    ReplicaId { node_id: 7, directory_id: Uuid([9; 16]) }
 }
 
 #[tokio::test]
@@ -70,28 +62,16 @@ async fn the_files_of_version_0_1_are_read() {
     let ids: Vec<LogId> = entries.iter().map(|entry| entry.log_id).collect();
     assert_eq!(ids, [log_id(1, 5), log_id(2, 6), log_id(2, 7)]);
     assert_eq!(entries[0].payload, EntryPayload::Blank);
-    let EntryPayload::Normal(proposal) = &entries[1].payload else {
-        panic!("{:?}", entries[1])
-    };
-    assert_eq!(
-        (&proposal.entry[..], proposal.expected_term),
-        (&b"text"[..], 2)
-    );
+    let EntryPayload::Normal(proposal) = &entries[1].payload else { panic!("{:?}", entries[1]) };
+    assert_eq!((&proposal.entry[..], proposal.expected_term), (&b"text"[..], 2));
     assert_eq!(entries[2].payload, EntryPayload::Membership(voters.clone()));
     assert_eq!(store.purged(), Some(log_id(2, 4)));
     let vote = store.read_vote().await.unwrap();
     assert_eq!(vote, Some(Vote::new_committed(3, replica())));
 
-    let (meta, data) = SnapshotStore::open(disk, dir)
-        .unwrap()
-        .load()
-        .unwrap()
-        .unwrap();
+    let (meta, data) = SnapshotStore::open(disk, dir).unwrap().load().unwrap().unwrap();
     assert_eq!(meta.last_log_id, Some(log_id(2, 6)));
-    assert_eq!(
-        meta.last_membership,
-        MembershipAt::new(Some(log_id(1, 0)), voters)
-    );
+    assert_eq!(meta.last_membership, MembershipAt::new(Some(log_id(1, 0)), voters));
     assert_eq!(&data[..], b"state");
 }
 

@@ -40,10 +40,7 @@ pub(super) fn encode(out: &mut Vec<u8>, base: u64, position: u64, body: &Body) -
     rmp_serde::encode::write_named(out, body).map_err(io::Error::other)?;
     let bytes = out.get(start + HEAD_BYTES..).unwrap_or_default();
     if bytes.len() > MAX_BODY_BYTES {
-        return Err(io::Error::other(format!(
-            "an entry of {} bytes is too large",
-            bytes.len()
-        )));
+        return Err(io::Error::other(format!("an entry of {} bytes is too large", bytes.len())));
     }
     let sum = checksum(base, position, bytes);
     let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
@@ -59,9 +56,7 @@ pub(super) fn encode(out: &mut Vec<u8>, base: u64, position: u64, body: &Body) -
 /// there is none.
 pub(super) fn decode(file: &[u8], base: u64, position: u64) -> Result<(Body, u32), &'static str> {
     let start = usize::try_from(position).map_err(|_| "a position past the end of the file")?;
-    let rest = file
-        .get(start..)
-        .ok_or("a position past the end of the file")?;
+    let rest = file.get(start..).ok_or("a position past the end of the file")?;
     decode_frame(rest, base, position)
 }
 
@@ -72,9 +67,7 @@ pub(super) fn decode_frame(
     position: u64,
 ) -> Result<(Body, u32), &'static str> {
     let (len, rest) = rest.split_first_chunk::<4>().ok_or("a truncated length")?;
-    let (sum, rest) = rest
-        .split_first_chunk::<4>()
-        .ok_or("a truncated checksum")?;
+    let (sum, rest) = rest.split_first_chunk::<4>().ok_or("a truncated checksum")?;
     let len = u32::from_le_bytes(*len) as usize;
     if len == 0 || len > MAX_BODY_BYTES {
         return Err("an invalid length");

@@ -47,24 +47,18 @@ impl HardState {
                 format!("{} is corrupt: {what}", path.display()),
             )
         };
-        let rest = bytes
-            .strip_prefix(MAGIC)
-            .ok_or_else(|| broken("wrong magic bytes"))?;
-        let (len, rest) = rest
-            .split_first_chunk::<4>()
-            .ok_or_else(|| broken("the file is truncated"))?;
-        let (sum, body) = rest
-            .split_first_chunk::<4>()
-            .ok_or_else(|| broken("the file is truncated"))?;
+        let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| broken("wrong magic bytes"))?;
+        let (len, rest) =
+            rest.split_first_chunk::<4>().ok_or_else(|| broken("the file is truncated"))?;
+        let (sum, body) =
+            rest.split_first_chunk::<4>().ok_or_else(|| broken("the file is truncated"))?;
         if body.len() != u32::from_le_bytes(*len) as usize {
             return Err(broken("wrong length"));
         }
         if crc32fast::hash(body) != u32::from_le_bytes(*sum) {
             return Err(broken("checksum mismatch"));
         }
-        rmp_serde::from_slice(body)
-            .map(Some)
-            .map_err(|error| broken(&error.to_string()))
+        rmp_serde::from_slice(body).map(Some).map_err(|error| broken(&error.to_string()))
     }
 
     /// Replaces the file; durable on return.

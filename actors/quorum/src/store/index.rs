@@ -46,11 +46,7 @@ pub(super) struct Index {
 #[derive(Debug)]
 pub(super) enum Located {
     Cached(Entry),
-    OnDisk {
-        id: LogId,
-        place: Place,
-        file: Arc<dyn DiskFile>,
-    },
+    OnDisk { id: LogId, place: Place, file: Arc<dyn DiskFile> },
 }
 
 /// The approximate size of an entry, in bytes.
@@ -64,10 +60,7 @@ pub(crate) fn weight(entry: &Entry) -> usize {
 
 impl Index {
     pub(super) fn new(max_cached_bytes: usize) -> Self {
-        Self {
-            max_cached_bytes,
-            ..Self::default()
-        }
+        Self { max_cached_bytes, ..Self::default() }
     }
 
     pub(super) fn last(&self) -> Option<LogId> {
@@ -95,12 +88,7 @@ impl Index {
         }
         let bytes = weight(&entry);
         self.cached_bytes += bytes;
-        self.slots.push_back(Slot {
-            id,
-            entry: Some(entry),
-            place,
-            bytes,
-        });
+        self.slots.push_back(Slot { id, entry: Some(entry), place, bytes });
         self.evict();
         Ok(())
     }
@@ -189,12 +177,7 @@ impl Index {
         let skip = usize::try_from(start.saturating_sub(first)).unwrap_or(usize::MAX);
         let mut found = Vec::new();
         let mut bytes = 0_usize;
-        for slot in self
-            .slots
-            .iter()
-            .skip(skip)
-            .take_while(|slot| range.contains(&slot.id.index))
-        {
+        for slot in self.slots.iter().skip(skip).take_while(|slot| range.contains(&slot.id.index)) {
             bytes = bytes.saturating_add(slot.bytes);
             if !found.is_empty() && bytes > max_bytes {
                 break;
@@ -211,11 +194,7 @@ impl Index {
         let lost = || io::Error::other(format!("entry {} has no position on disk", slot.id.index));
         let place = slot.place.ok_or_else(lost)?;
         let file = self.files.get(&place.base).ok_or_else(lost)?;
-        Ok(Located::OnDisk {
-            id: slot.id,
-            place,
-            file: Arc::clone(file),
-        })
+        Ok(Located::OnDisk { id: slot.id, place, file: Arc::clone(file) })
     }
 }
 

@@ -33,9 +33,7 @@ pub struct Contents {
 /// The log is corrupt or cannot be read.
 pub fn read(disk: &SharedDisk, dir: &Path) -> io::Result<Contents> {
     let mut index = Index::new(0);
-    index.purged = read_state(disk, dir)?
-        .and_then(|state| state.purged)
-        .map(Into::into);
+    index.purged = read_state(disk, dir)?.and_then(|state| state.purged).map(Into::into);
     let (meta, snapshot) = snapshot::verify(disk, dir, index.purged)?.unzip();
     let covered = meta.and_then(|meta| meta.last_log_id);
     let mut entries = Vec::new();
@@ -47,15 +45,8 @@ pub fn read(disk: &SharedDisk, dir: &Path) -> io::Result<Contents> {
             entries.push(proposal.entry.clone());
         }
     })?;
-    let last = index
-        .last()
-        .max(covered)
-        .map(|id| (id.leader_id.term, id.index));
-    Ok(Contents {
-        snapshot,
-        entries,
-        last,
-    })
+    let last = index.last().max(covered).map(|id| (id.leader_id.term, id.index));
+    Ok(Contents { snapshot, entries, last })
 }
 
 /// Durably creates a log that consists of `snapshot` in the empty directory `dir`.
@@ -88,9 +79,7 @@ pub fn create(
         }
         None => Membership::default(),
     };
-    let meta = SnapshotMeta {
-        last_log_id,
-        last_membership: MembershipAt::new(last_log_id, members),
-    };
+    let meta =
+        SnapshotMeta { last_log_id, last_membership: MembershipAt::new(last_log_id, members) };
     SnapshotStore::open(disk.clone(), dir)?.save(&meta, snapshot)
 }

@@ -37,15 +37,9 @@ fn open(disk: &SimDisk) -> Result<LogStore, OpenError> {
 
 fn entry(term: u64, index: u64) -> Entry {
     let entry = Bytes::from(format!("entry {index} of term {term}"));
-    let proposal = Proposal {
-        expected_term: term,
-        entry,
-    };
+    let proposal = Proposal { expected_term: term, entry };
     let log_id = log_id(term, index);
-    Entry {
-        log_id,
-        payload: EntryPayload::Normal(proposal),
-    }
+    Entry { log_id, payload: EntryPayload::Normal(proposal) }
 }
 
 /// What a log holds.
@@ -75,11 +69,7 @@ impl Held {
             Step::Append(entries) => held.entries.extend(entries),
             Step::Truncate(after) => held.entries.retain(|(_, index)| index <= after),
             Step::Purge(upto) => {
-                held.purged = held
-                    .entries
-                    .iter()
-                    .copied()
-                    .find(|(_, index)| index == upto);
+                held.purged = held.entries.iter().copied().find(|(_, index)| index == upto);
                 held.entries.retain(|(_, index)| index > upto);
             }
             Step::Vote(term) => held.vote = Some(*term),
@@ -149,18 +139,13 @@ fn perform(store: &mut LogStore, held: &Held, step: &Step) -> Result<(), String>
 fn read_back(store: &mut LogStore) -> Held {
     let entries = now(store.try_get_log_entries(..)).unwrap();
     for found in &entries {
-        assert_eq!(
-            *found,
-            entry(found.log_id.leader_id.term, found.log_id.index)
-        );
+        assert_eq!(*found, entry(found.log_id.leader_id.term, found.log_id.index));
     }
     let pair = |id: LogId| (id.leader_id.term, id.index);
     Held {
         purged: store.purged().map(pair),
         entries: entries.iter().map(|entry| pair(entry.log_id)).collect(),
-        vote: now(store.read_vote())
-            .unwrap()
-            .map(|vote| vote.leader_id.term),
+        vote: now(store.read_vote()).unwrap().map(|vote| vote.leader_id.term),
     }
 }
 
@@ -208,9 +193,7 @@ fn live(seed: u64, death: u64, bug: Option<IgnoredSync>) -> Result<bool, String>
             None => found == held,
         };
         if !allowed {
-            return Err(format!(
-                "life {life}: {held:?}, then {interrupted:?}, left {found:?}"
-            ));
+            return Err(format!("life {life}: {held:?}, then {interrupted:?}, left {found:?}"));
         }
         held = found;
     }
@@ -226,10 +209,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
         while live(seed, death, None).unwrap_or_else(|why| panic!("{seed}/{death}: {why}")) {
             death += 1;
         }
-        assert!(
-            death > 60,
-            "the disk died at each of many operations, not {death}"
-        );
+        assert!(death > 60, "the disk died at each of many operations, not {death}");
     }
 }
 

@@ -24,9 +24,7 @@ pub(super) fn corrupt(path: &Path, what: &str) -> io::Error {
 /// Whether any log or snapshot file is in `dir`.
 pub(super) fn holds_anything(disk: &SharedDisk, dir: &Path) -> io::Result<bool> {
     let names = disk.read_dir(dir)?;
-    Ok(names
-        .iter()
-        .any(|entry| entry.name.ends_with(SUFFIX) || entry.name.ends_with(".snapshot")))
+    Ok(names.iter().any(|entry| entry.name.ends_with(SUFFIX) || entry.name.ends_with(".snapshot")))
 }
 
 /// Whether `dir` has a snapshot or a valid entry. This is a quick check that does not validate the log.
@@ -106,10 +104,7 @@ pub(super) fn scan(
                     return Err(corrupt(&path, &what));
                 }
             };
-            let entry = body
-                .entry
-                .into_entry()
-                .map_err(|why| corrupt(&path, &why))?;
+            let entry = body.entry.into_entry().map_err(|why| corrupt(&path, &why))?;
             let number = entry.log_id.index;
             if number != last.map_or(base, |last| last + 1) {
                 return Err(corrupt(&path, &format!("entry {number} is out of order")));
@@ -117,14 +112,7 @@ pub(super) fn scan(
             if index.purged.is_none_or(|purged| number > purged.index) {
                 check_follows(index, &entry).map_err(|why| corrupt(&path, &why))?;
                 visit(&entry);
-                index.push(
-                    entry,
-                    Some(Place {
-                        base,
-                        position,
-                        len,
-                    }),
-                )?;
+                index.push(entry, Some(Place { base, position, len }))?;
             }
             last = Some(number);
             durable = durable.max(body.synced.min(position));
@@ -132,18 +120,8 @@ pub(super) fn scan(
         }
         let from = usize::try_from(durable).map_err(io::Error::other)?;
         let to = usize::try_from(position).map_err(io::Error::other)?;
-        let unsynced = bytes
-            .get(from..to)
-            .filter(|_| is_last)
-            .unwrap_or_default()
-            .to_vec();
-        segments.push(Scanned {
-            base,
-            last,
-            len: position,
-            unsynced,
-            torn,
-        });
+        let unsynced = bytes.get(from..to).filter(|_| is_last).unwrap_or_default().to_vec();
+        segments.push(Scanned { base, last, len: position, unsynced, torn });
     }
     Ok(segments)
 }
@@ -151,15 +129,9 @@ pub(super) fn scan(
 fn check_follows(index: &Index, entry: &Entry) -> Result<(), String> {
     let (id, expected) = (entry.log_id, index.last().map_or(0, |last| last.index + 1));
     if id.index != expected {
-        return Err(format!(
-            "expected entry {expected}, but found entry {}",
-            id.index
-        ));
+        return Err(format!("expected entry {expected}, but found entry {}", id.index));
     }
-    if index
-        .last_held()
-        .is_some_and(|last| id.leader_id < last.leader_id)
-    {
+    if index.last_held().is_some_and(|last| id.leader_id < last.leader_id) {
         return Err("an entry has a lower term than the one before it".to_owned());
     }
     Ok(())
@@ -199,14 +171,7 @@ pub(super) fn recover(
             file.sync_data()?;
         }
         index.files.insert(base, file.clone());
-        segments.push(Segment {
-            base,
-            last,
-            path,
-            file,
-            len,
-            synced: len,
-        });
+        segments.push(Segment { base, last, path, file, len, synced: len });
     }
     disk.sync_dir(dir)?;
     Ok(segments)

@@ -32,11 +32,7 @@ fn replica() -> ReplicaId {
 
 fn open_at(disk: SharedDisk, dir: &Path, segment_bytes: u64) -> Result<LogStore, OpenError> {
     // No cache: everything is read from the files.
-    let options = StoreOptions {
-        segment_bytes,
-        cache_bytes: 0,
-        ..StoreOptions::default()
-    };
+    let options = StoreOptions { segment_bytes, cache_bytes: 0, ..StoreOptions::default() };
     LogStore::open(disk, dir, "cluster", replica(), options)
 }
 
@@ -66,23 +62,14 @@ impl StoreBuilder<Types, LogStore, Machine> for Builder {
 
 #[test]
 fn the_store_passes_the_librarys_own_suite() {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(Suite::test_all(Builder)).unwrap();
 }
 
 fn entry(term: u64, index: u64, text: &str) -> Entry {
     let entry = Bytes::copy_from_slice(text.as_bytes());
-    let payload = EntryPayload::Normal(Proposal {
-        expected_term: term,
-        entry,
-    });
-    Entry {
-        log_id: log_id(term, index),
-        payload,
-    }
+    let payload = EntryPayload::Normal(Proposal { expected_term: term, entry });
+    Entry { log_id: log_id(term, index), payload }
 }
 
 async fn append(store: &mut LogStore, indexes: std::ops::Range<u64>, term: u64) {
@@ -92,10 +79,7 @@ async fn append(store: &mut LogStore, indexes: std::ops::Range<u64>, term: u64) 
 
 async fn held(store: &mut LogStore) -> Vec<(u64, u64)> {
     let entries = store.try_get_log_entries(..).await.unwrap();
-    entries
-        .iter()
-        .map(|entry| (entry.log_id.index, entry.log_id.leader_id.term))
-        .collect()
+    entries.iter().map(|entry| (entry.log_id.index, entry.log_id.leader_id.term)).collect()
 }
 
 fn expected(indexes: std::ops::Range<u64>, term: u64) -> Vec<(u64, u64)> {
@@ -104,10 +88,7 @@ fn expected(indexes: std::ops::Range<u64>, term: u64) -> Vec<(u64, u64)> {
 
 fn last_segment(dir: &Path) -> PathBuf {
     let names = RealDisk.read_dir(dir).unwrap();
-    let last = names
-        .iter()
-        .rfind(|entry| entry.name.ends_with(".raft"))
-        .unwrap();
+    let last = names.iter().rfind(|entry| entry.name.ends_with(".raft")).unwrap();
     dir.join(&last.name)
 }
 
@@ -134,10 +115,7 @@ async fn entries_votes_truncations_and_purges_survive_a_restart() {
     assert_eq!(state.last_purged_log_id, Some(log_id(1, 19)));
     assert_eq!(state.last_log_id, Some(log_id(2, 59)));
     append(&mut store, 60..61, 4).await;
-    assert_eq!(
-        store.get_log_state().await.unwrap().last_log_id,
-        Some(log_id(4, 60))
-    );
+    assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(log_id(4, 60)));
 }
 
 #[tokio::test]
@@ -146,10 +124,7 @@ async fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_there() {
     let mut store = open(dir.path());
     append(&mut store, 0..10, 1).await;
     store.purge(log_id(2, 99)).await.unwrap();
-    assert_eq!(
-        store.get_log_state().await.unwrap().last_log_id,
-        Some(log_id(2, 99))
-    );
+    assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(log_id(2, 99)));
     append(&mut store, 100..105, 2).await;
     drop(store);
     assert_eq!(held(&mut open(dir.path())).await, expected(100..105, 2));
@@ -185,21 +160,11 @@ async fn a_torn_tail_is_cut_at_every_byte() {
         );
     }
     let mut store = open_at(Arc::new(RealDisk), dir.path(), 1 << 20).unwrap();
-    let next = store
-        .get_log_state()
-        .await
-        .unwrap()
-        .last_log_id
-        .unwrap()
-        .index
-        + 1;
+    let next = store.get_log_state().await.unwrap().last_log_id.unwrap().index + 1;
     append(&mut store, next..next + 2, 2).await;
     drop(store);
     let mut store = open_at(Arc::new(RealDisk), dir.path(), 1 << 20).unwrap();
-    assert_eq!(
-        store.get_log_state().await.unwrap().last_log_id,
-        Some(log_id(2, next + 1))
-    );
+    assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(log_id(2, next + 1)));
     assert_eq!(held(&mut store).await.len() as u64, next + 2);
 }
 
@@ -207,8 +172,7 @@ fn flip(path: &Path, position: u64) {
     let file = RealDisk.open(path, OpenMode::ReadWrite).unwrap();
     let mut byte = [0];
     file.read_at(&mut byte, position).unwrap();
-    file.write_all_at(&[IoSlice::new(&[byte[0] ^ 0x40])], position)
-        .unwrap();
+    file.write_all_at(&[IoSlice::new(&[byte[0] ^ 0x40])], position).unwrap();
 }
 
 #[tokio::test]
@@ -226,9 +190,7 @@ async fn damage_to_what_was_durable_is_refused_and_damage_to_the_last_write_is_c
         flip(&path, position);
         let opened = open_at(Arc::new(RealDisk), dir.path(), 1 << 20);
         if position < durable {
-            let Err(OpenError::Io(error)) = opened else {
-                panic!("byte {position} is missed")
-            };
+            let Err(OpenError::Io(error)) = opened else { panic!("byte {position} is missed") };
             assert!(error.to_string().contains("corrupt"), "{error}");
         } else {
             let found = held(&mut opened.unwrap()).await;
@@ -253,10 +215,7 @@ async fn a_missing_segment_is_refused() {
     }
     drop(store);
     let names = RealDisk.read_dir(dir.path()).unwrap();
-    let segments: Vec<_> = names
-        .iter()
-        .filter(|entry| entry.name.ends_with(".raft"))
-        .collect();
+    let segments: Vec<_> = names.iter().filter(|entry| entry.name.ends_with(".raft")).collect();
     assert!(segments.len() > 4, "{segments:?}");
     for victim in [0, segments.len() / 2] {
         let path = dir.path().join(&segments[victim].name);
@@ -273,10 +232,7 @@ async fn a_read_for_a_message_stops_at_its_size() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open_at(Arc::new(RealDisk), dir.path(), 1 << 20).unwrap();
     let big = "x".repeat(100 * 1024);
-    store
-        .blocking_append((0..5).map(|index| entry(1, index, &big)))
-        .await
-        .unwrap();
+    store.blocking_append((0..5).map(|index| entry(1, index, &big))).await.unwrap();
     assert_eq!(store.limited_get_log_entries(0, 5).await.unwrap().len(), 1);
     assert_eq!(store.limited_get_log_entries(4, 5).await.unwrap().len(), 1);
     assert_eq!(store.try_get_log_entries(0..5).await.unwrap().len(), 5);
@@ -314,10 +270,7 @@ async fn the_machine_skips_an_entry_of_another_term() {
     }
     let entries = [entry(2, 0, "a"), stale, entry(2, 2, "b")].map(|entry| Ok((entry, None)));
     use openraft::storage::RaftStateMachine;
-    machine
-        .apply(futures_util::stream::iter(entries))
-        .await
-        .unwrap();
+    machine.apply(futures_util::stream::iter(entries)).await.unwrap();
     assert_eq!(recorder.texts(), ["a", "b"]);
     assert_eq!(recorder.0.lock().unwrap().last, Some((2, 2)));
 }

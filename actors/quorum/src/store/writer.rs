@@ -190,33 +190,18 @@ impl Writer {
 
     /// Writes and syncs as many entries as fit into the last segment.
     fn append_to_last_segment(&mut self) -> io::Result<()> {
-        let segment = self
-            .segments
-            .back_mut()
-            .ok_or_else(|| io::Error::other("no segment"))?;
+        let segment = self.segments.back_mut().ok_or_else(|| io::Error::other("no segment"))?;
         let (base, mut placed, mut bytes) = (segment.base, Vec::new(), Vec::new());
         for entry in &self.unwritten {
             let position = segment.len + bytes.len() as u64;
             if position >= self.segment_bytes && !placed.is_empty() {
                 break;
             }
-            let body = Body {
-                synced: segment.synced,
-                entry: StoredEntry::from(entry.clone()),
-            };
+            let body = Body { synced: segment.synced, entry: StoredEntry::from(entry.clone()) };
             let len = frame::encode(&mut bytes, base, position, &body)?;
-            placed.push((
-                entry.log_id,
-                Place {
-                    base,
-                    position,
-                    len,
-                },
-            ));
+            placed.push((entry.log_id, Place { base, position, len }));
         }
-        let written = segment
-            .file
-            .write_all_at(&[IoSlice::new(&bytes)], segment.len);
+        let written = segment.file.write_all_at(&[IoSlice::new(&bytes)], segment.len);
         if let Err(error) = written.and_then(|()| segment.file.sync_data()) {
             if is_out_of_space(&error) {
                 // The retry writes everything again, so it does not rely on pages whose sync failed.
@@ -248,14 +233,7 @@ impl Writer {
             return Err(error);
         }
         lock(&self.index).files.insert(base, Arc::clone(&file));
-        self.segments.push_back(Segment {
-            base,
-            last: base,
-            path,
-            file,
-            len: 0,
-            synced: 0,
-        });
+        self.segments.push_back(Segment { base, last: base, path, file, len: 0, synced: 0 });
         Ok(())
     }
 
@@ -300,11 +278,7 @@ impl Writer {
     }
 
     fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        if self
-            .state
-            .purged
-            .is_some_and(|purged| purged.index >= upto.index)
-        {
+        if self.state.purged.is_some_and(|purged| purged.index >= upto.index) {
             return Ok(());
         }
         // Noted before anything is removed: a start in between finds a log that is longer than
@@ -315,11 +289,7 @@ impl Writer {
         self.state = state;
         lock(&self.index).purge(upto);
         let mut removed = false;
-        while let Some(segment) = self
-            .segments
-            .front()
-            .filter(|first| first.last <= upto.index)
-        {
+        while let Some(segment) = self.segments.front().filter(|first| first.last <= upto.index) {
             lock(&self.index).files.remove(&segment.base);
             self.disk.remove_file(&segment.path)?;
             self.segments.pop_front();
@@ -362,23 +332,21 @@ impl Desk {
     /// Starts the writer's thread. It ends after the last handle is dropped and all changes are performed.
     pub(super) fn thread(mut writer: Writer) -> io::Result<Self> {
         let (sender, receiver) = mpsc::channel::<(Change, DoneBox)>();
-        std::thread::Builder::new()
-            .name("raft-log".into())
-            .spawn(move || {
-                odeon_kernel::system::prefer_this_thread();
-                loop {
-                    let first = match writer.is_stalled() {
-                        true => receiver.recv_timeout(SPACE_BACKOFF),
-                        false => receiver.recv().map_err(RecvTimeoutError::from),
-                    };
-                    if matches!(first, Err(RecvTimeoutError::Disconnected)) {
-                        break;
-                    }
-                    let group = first.into_iter().chain(receiver.try_iter());
-                    writer.perform(group.take(MAX_GROUP));
-                    writer.space.reserve.fill();
+        std::thread::Builder::new().name("raft-log".into()).spawn(move || {
+            odeon_kernel::system::prefer_this_thread();
+            loop {
+                let first = match writer.is_stalled() {
+                    true => receiver.recv_timeout(SPACE_BACKOFF),
+                    false => receiver.recv().map_err(RecvTimeoutError::from),
+                };
+                if matches!(first, Err(RecvTimeoutError::Disconnected)) {
+                    break;
                 }
-            })?;
+                let group = first.into_iter().chain(receiver.try_iter());
+                writer.perform(group.take(MAX_GROUP));
+                writer.space.reserve.fill();
+            }
+        })?;
         Ok(Self::Thread(sender))
     }
 

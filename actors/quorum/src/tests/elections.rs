@@ -25,11 +25,7 @@ fn voters_that_know_their_leader_dead_wait_for_no_time_out() {
             let [leader, lagging, current] = cluster.roles(seed).await;
             let before = cluster.leader();
             cluster.quorums[&current].node_died(lagging).await;
-            assert_eq!(
-                cluster.leader(),
-                before,
-                "a follower's exit starts no election"
-            );
+            assert_eq!(cluster.leader(), before, "a follower's exit starts no election");
             if seed % 3 > 0 {
                 cluster.network.cut(leader, lagging, Cut::Silent);
                 cluster.write("second").await;

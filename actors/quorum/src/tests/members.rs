@@ -11,10 +11,7 @@ use super::three::{Cluster, NODES, texts};
 use crate::{MemberError, QuorumStatus, ReplicaId};
 
 fn replica(node_id: i32) -> ReplicaId {
-    ReplicaId {
-        node_id,
-        directory_id: directory(node_id),
-    }
+    ReplicaId { node_id, directory_id: directory(node_id) }
 }
 
 impl Cluster {
@@ -94,10 +91,7 @@ async fn a_voter_that_lost_its_disk_votes_as_another_and_only_once_it_has_caught
     assert_eq!(observers(&status), [0_i32; 0]);
     cluster.settle(lost, &texts(0..5)).await;
     // And its vote counts: with another one gone, it is needed.
-    let gone = NODES
-        .into_iter()
-        .find(|node| ![leader, lost].contains(node))
-        .unwrap();
+    let gone = NODES.into_iter().find(|node| ![leader, lost].contains(node)).unwrap();
     cluster.quorums.remove(&gone).unwrap().shutdown().await;
     cluster.write("entry 5", &[gone]).await;
     cluster.settle(lost, &texts(0..6)).await;
@@ -113,24 +107,12 @@ async fn voters_are_added_and_removed_by_node_and_directory() {
     let ask = cluster.quorums[&follower].clone();
 
     let taken = ask.add_voter(replica(leader)).await;
-    assert!(
-        matches!(taken, Err(MemberError::DuplicateVoter(_))),
-        "{taken:?}"
-    );
-    let other = ReplicaId {
-        directory_id: Uuid([99; 16]),
-        ..replica(leader)
-    };
+    assert!(matches!(taken, Err(MemberError::DuplicateVoter(_))), "{taken:?}");
+    let other = ReplicaId { directory_id: Uuid([99; 16]), ..replica(leader) };
     let taken = ask.add_voter(other).await;
-    assert!(
-        matches!(taken, Err(MemberError::DuplicateVoter(_))),
-        "{taken:?}"
-    );
+    assert!(matches!(taken, Err(MemberError::DuplicateVoter(_))), "{taken:?}");
     let unknown = ask.remove_voter(other).await;
-    assert!(
-        matches!(unknown, Err(MemberError::VoterNotFound(_))),
-        "{unknown:?}"
-    );
+    assert!(matches!(unknown, Err(MemberError::VoterNotFound(_))), "{unknown:?}");
     let absent = ask.add_voter(replica(4)).await;
     assert!(matches!(absent, Err(MemberError::NotNow(_))), "{absent:?}");
 
@@ -142,16 +124,12 @@ async fn voters_are_added_and_removed_by_node_and_directory() {
     };
     cluster.described(follower, follows).await;
     ask.add_voter(replica(4)).await.unwrap();
-    let status = cluster
-        .described(4, |status| status.voters.len() == 4)
-        .await;
+    let status = cluster.described(4, |status| status.voters.len() == 4).await;
     assert_eq!(observers(&status), [0_i32; 0]);
 
     // The leader itself: it goes on without a vote, and another leads.
     ask.remove_voter(replica(leader)).await.unwrap();
-    let status = cluster
-        .described(follower, |status| observers(status) == [leader])
-        .await;
+    let status = cluster.described(follower, |status| observers(status) == [leader]).await;
     assert_ne!(status.leader_id, leader);
     cluster.write("entry 1", &[leader]).await;
     cluster.settle(leader, &texts(0..2)).await;
@@ -165,14 +143,8 @@ async fn the_last_voter_cannot_be_removed() {
     let quorum = quorum.await.unwrap();
     super::ready(&quorum).await;
     let last = quorum.remove_voter(replica(1)).await;
-    assert!(
-        matches!(last, Err(MemberError::VoterNotFound(_))),
-        "{last:?}"
-    );
-    assert_eq!(
-        voters(&quorum.describe().await.unwrap()),
-        [(1, directory(1))]
-    );
+    assert!(matches!(last, Err(MemberError::VoterNotFound(_))), "{last:?}");
+    assert_eq!(voters(&quorum.describe().await.unwrap()), [(1, directory(1))]);
     quorum.shutdown().await;
 }
 
@@ -180,16 +152,11 @@ async fn the_last_voter_cannot_be_removed() {
 async fn every_node_learns_of_one_that_requests_to_join_and_receives_nothing() {
     let mut cluster = Cluster::start(|_| {}).await;
     let leader = cluster.write("entry 0", &[]).await;
-    let lost = LinkFault {
-        cut: Some(Cut::Silent),
-        ..LinkFault::default()
-    };
+    let lost = LinkFault { cut: Some(Cut::Silent), ..LinkFault::default() };
     cluster.network.set_fault(leader, 4, lost);
     cluster.boot_as(4, directory(4), &[]).await;
     for node in NODES {
-        let status = cluster
-            .described(node, |status| status.join_failures.contains_key(&4))
-            .await;
+        let status = cluster.described(node, |status| status.join_failures.contains_key(&4)).await;
         assert!(status.join_failures[&4].contains("has not caught up"));
     }
     cluster.stop().await;

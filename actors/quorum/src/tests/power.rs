@@ -41,10 +41,7 @@ async fn write(quorum: &Quorum, term: u64, acknowledged: &mut Vec<String>, count
 fn assert_kept(found: &[String], acknowledged: &[String]) {
     let mut rest = found.iter();
     for text in acknowledged {
-        assert!(
-            rest.any(|other| other == text),
-            "{text:?} is missing in {found:?}"
-        );
+        assert!(rest.any(|other| other == text), "{text:?} is missing in {found:?}");
     }
 }
 
@@ -59,11 +56,7 @@ async fn nothing_acknowledged_is_lost_when_the_power_goes() {
             let term = ready(&quorum).await;
             assert_kept(&recorder.texts(), &acknowledged);
             let skip = 5 + rng.below(60);
-            disk.fail(DiskFault {
-                skip,
-                times: u64::MAX,
-                ..DiskFault::next(DiskOp::SyncData)
-            });
+            disk.fail(DiskFault { skip, times: u64::MAX, ..DiskFault::next(DiskOp::SyncData) });
             write(&quorum, term, &mut acknowledged, 100).await;
             let mut failed = quorum.failed();
             failed.wait_for(Option::is_some).await.unwrap();
@@ -80,14 +73,9 @@ async fn what_a_failed_sync_left_readable_is_durable_before_it_counts() {
     for skip in 0..8 {
         let disk = disk();
         let mut acknowledged = Vec::new();
-        let quorum = Quorum::start(on(&disk, &Recorder::default()))
-            .await
-            .unwrap();
+        let quorum = Quorum::start(on(&disk, &Recorder::default())).await.unwrap();
         let term = ready(&quorum).await;
-        disk.fail(DiskFault {
-            skip,
-            ..DiskFault::next(DiskOp::SyncData)
-        });
+        disk.fail(DiskFault { skip, ..DiskFault::next(DiskOp::SyncData) });
         assert!(!write(&quorum, term, &mut acknowledged, 100).await);
         quorum.shutdown().await;
 
@@ -109,26 +97,17 @@ async fn what_a_failed_sync_left_readable_is_durable_before_it_counts() {
 }
 
 #[tokio::test]
-#[expect(
-    clippy::async_yields_async,
-    reason = "the proposal is awaited once the disk has space"
-)]
+#[expect(clippy::async_yields_async, reason = "the proposal is awaited once the disk has space")]
 async fn a_replica_without_disk_space_waits_resumes_and_can_be_stopped() {
     for (op, error) in [
         (DiskOp::Write, std::io::ErrorKind::QuotaExceeded),
         (DiskOp::SyncData, std::io::ErrorKind::StorageFull),
     ] {
         let disk = disk();
-        let quorum = Quorum::start(on(&disk, &Recorder::default()))
-            .await
-            .unwrap();
+        let quorum = Quorum::start(on(&disk, &Recorder::default())).await.unwrap();
         let term = ready(&quorum).await;
         let propose_on_full_disk = async |text: &'static str| {
-            disk.fail(DiskFault {
-                times: u64::MAX,
-                error,
-                ..DiskFault::next(op)
-            });
+            disk.fail(DiskFault { times: u64::MAX, error, ..DiskFault::next(op) });
             let proposer = quorum.clone();
             let proposal = async move { proposer.propose(term, Bytes::from(text)).await };
             let proposal = odeon_kernel::spawn(proposal);

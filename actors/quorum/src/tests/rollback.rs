@@ -73,15 +73,11 @@ async fn forget_an_election(cluster: &mut Simulated) -> [i32; 3] {
     let [old, ..] = cluster.roles(0).await;
     let copies = [1, 2, 3].map(|node| (node, cluster.disks[&node].fork()));
     cluster.network.isolate(old, Cut::Silent);
-    cluster
-        .until(|cluster| cluster.leader().filter(|(_, node)| *node != old))
-        .await;
+    cluster.until(|cluster| cluster.leader().filter(|(_, node)| *node != old)).await;
     let successor = cluster.write("committed").await;
     let restored = 6 - old - successor;
     cluster.kill(restored);
-    cluster
-        .disks
-        .extend(copies.into_iter().filter(|(node, _)| *node == restored));
+    cluster.disks.extend(copies.into_iter().filter(|(node, _)| *node == restored));
     [old, successor, restored]
 }
 
@@ -100,10 +96,7 @@ fn a_restored_voter_does_not_acknowledge_the_leader_that_it_helped_to_replace() 
             cluster.clock.sleep(ELECTION * 3).await;
             cluster.network.heal_all();
             assert!(proposal.await.unwrap().is_err());
-            assert_eq!(
-                cluster.converge("last").await,
-                ["first", "committed", "last"]
-            );
+            assert_eq!(cluster.converge("last").await, ["first", "committed", "last"]);
         });
     }
 }
@@ -139,10 +132,7 @@ fn a_voter_that_is_loading_its_partitions_is_awaited_longer() {
         cluster.start(old).await;
         cluster.clock.sleep(ELECTION * 15).await;
         cluster.start(successor).await;
-        assert_eq!(
-            cluster.converge("last").await,
-            ["first", "committed", "last"]
-        );
+        assert_eq!(cluster.converge("last").await, ["first", "committed", "last"]);
     });
 }
 
@@ -155,9 +145,7 @@ fn a_replica_fails_if_the_quorum_has_lost_entries_that_it_applied() {
         cluster.network.isolate(successor, Cut::Silent);
         cluster.network.cut(successor, restored, Cut::Silent);
         cluster.start(restored).await;
-        cluster
-            .until(|cluster| cluster.leader().filter(|(term, _)| *term > forgotten))
-            .await;
+        cluster.until(|cluster| cluster.leader().filter(|(term, _)| *term > forgotten)).await;
         cluster.network.heal_all();
         let failed = cluster.quorums[&successor].failed();
         let why = cluster.until(|_| failed.borrow().clone()).await;
@@ -181,10 +169,7 @@ fn any_flipped_bit_truncation_deletion_or_rollback_of_one_file_is_detected_after
     let dir = Path::new(DIR);
     let files = disk.read_dir(dir).unwrap();
     assert!(files.iter().any(|file| file.name.ends_with(".snapshot")));
-    for file in files
-        .iter()
-        .filter(|file| !file.name.starts_with(".reserve"))
-    {
+    for file in files.iter().filter(|file| !file.name.starts_with(".reserve")) {
         let path = dir.join(&file.name);
         let intact = disk.read(&path).unwrap();
         let mut variants = vec![None, older.read(&path).ok().filter(|old| *old != intact)];

@@ -79,8 +79,7 @@ impl Simulated {
         config.limits.snapshot_entries = 15;
         config.limits.kept_entries = 0;
         config.limits.segment_bytes = 200;
-        self.quorums
-            .insert(node, Quorum::start(config).await.unwrap());
+        self.quorums.insert(node, Quorum::start(config).await.unwrap());
         self.recorders.insert(node, recorder);
     }
 
@@ -98,11 +97,7 @@ impl Simulated {
             assert_eq!(*quorum.failed().borrow(), None);
             let role = *quorum.role().borrow();
             if role.ready {
-                assert_eq!(
-                    *self.leaders.entry(role.term).or_insert(*node),
-                    *node,
-                    "{role:?}"
-                );
+                assert_eq!(*self.leaders.entry(role.term).or_insert(*node), *node, "{role:?}");
                 newest = newest.max(Some((role.term, *node)));
             }
         }
@@ -122,10 +117,7 @@ impl Simulated {
     /// Commits an entry and returns the leader.
     pub(super) async fn write(&mut self, text: &'static str) -> i32 {
         let (term, node) = self.until(Self::leader).await;
-        self.quorums[&node]
-            .propose(term, Bytes::from(text))
-            .await
-            .unwrap();
+        self.quorums[&node].propose(term, Bytes::from(text)).await.unwrap();
         node
     }
 
@@ -135,9 +127,7 @@ impl Simulated {
         let texts = self.recorders[&leader].texts();
         self.until(|cluster| {
             let mut nodes = cluster.quorums.keys();
-            nodes
-                .all(|node| cluster.recorders[node].texts() == texts)
-                .then_some(())
+            nodes.all(|node| cluster.recorders[node].texts() == texts).then_some(())
         })
         .await;
         texts

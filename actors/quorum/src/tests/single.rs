@@ -28,10 +28,7 @@ async fn a_restart_keeps_everything_and_begins_a_new_term() {
         let known: Vec<String> = (0..boot * 10).map(|n| format!("entry {n}")).collect();
         assert_eq!(recorder.texts(), known);
         for n in boot * 10..(boot + 1) * 10 {
-            quorum
-                .propose(terms[boot], text(&format!("entry {n}")))
-                .await
-                .unwrap();
+            quorum.propose(terms[boot], text(&format!("entry {n}"))).await.unwrap();
         }
         quorum.shutdown().await;
     }
@@ -52,10 +49,7 @@ async fn a_restart_behind_a_purged_log_starts_from_the_snapshot() {
     let quorum = Quorum::start(limited(&recorder)).await.unwrap();
     let term = ready(&quorum).await;
     for n in 0..200 {
-        quorum
-            .propose(term, text(&format!("entry {n}")))
-            .await
-            .unwrap();
+        quorum.propose(term, text(&format!("entry {n}"))).await.unwrap();
     }
     tokio::time::timeout(Duration::from_secs(10), async {
         while quorum.status().snapshot_index < Some(200) {
@@ -66,15 +60,8 @@ async fn a_restart_behind_a_purged_log_starts_from_the_snapshot() {
     .await
     .unwrap();
     quorum.shutdown().await;
-    let files = RealDisk
-        .read_dir(&dir.path().join("__cluster_metadata-0"))
-        .unwrap();
-    let named = |suffix| {
-        files
-            .iter()
-            .filter(|file| file.name.ends_with(suffix))
-            .count()
-    };
+    let files = RealDisk.read_dir(&dir.path().join("__cluster_metadata-0")).unwrap();
+    let named = |suffix| files.iter().filter(|file| file.name.ends_with(suffix)).count();
     assert_eq!(named(".snapshot"), 1, "{files:?}");
     assert!(named(".raft") < 20, "old segments are gone: {files:?}");
 
@@ -92,14 +79,9 @@ async fn a_restart_behind_a_purged_log_starts_from_the_snapshot() {
         let path = dir.path().join("__cluster_metadata-0").join(&file.name);
         let _ = RealDisk.remove_file(&path);
     }
-    for file in RealDisk
-        .read_dir(&dir.path().join("__cluster_metadata-0"))
-        .unwrap()
-    {
+    for file in RealDisk.read_dir(&dir.path().join("__cluster_metadata-0")).unwrap() {
         if file.name.ends_with(".snapshot") {
-            RealDisk
-                .remove_file(&dir.path().join("__cluster_metadata-0").join(file.name))
-                .unwrap();
+            RealDisk.remove_file(&dir.path().join("__cluster_metadata-0").join(file.name)).unwrap();
         }
     }
     let refused = Quorum::start(limited(&Recorder::default())).await;
@@ -114,10 +96,7 @@ async fn a_snapshot_is_taken_after_enough_bytes() {
     let quorum = Quorum::start(config).await.unwrap();
     let term = ready(&quorum).await;
     for _ in 0..12 {
-        quorum
-            .propose(term, Bytes::from(vec![b'x'; 1_000]))
-            .await
-            .unwrap();
+        quorum.propose(term, Bytes::from(vec![b'x'; 1_000])).await.unwrap();
     }
     tokio::time::timeout(Duration::from_secs(10), async {
         while quorum.status().snapshot_index.is_none() {
@@ -143,10 +122,7 @@ async fn the_log_of_another_cluster_or_directory_is_refused() {
     let mut other = alone(dir.path(), &recorder);
     other.directory_id = Uuid::ONE;
     other.voters[0].directory_id = Uuid::ONE;
-    assert!(matches!(
-        Quorum::start(other).await,
-        Err(StartError::Foreign(_))
-    ));
+    assert!(matches!(Quorum::start(other).await, Err(StartError::Foreign(_))));
 }
 
 #[tokio::test]
@@ -159,17 +135,11 @@ async fn an_entry_decided_in_another_term_is_not_applied() {
     let huge = Bytes::from(vec![0; MAX_ENTRY_BYTES + 1]);
     let refused = quorum.propose(term, huge).await;
     assert_eq!(refused, Err(ProposeError::TooLarge(MAX_ENTRY_BYTES + 1)));
-    quorum
-        .propose(term, Bytes::from(vec![b'm'; MAX_ENTRY_BYTES]))
-        .await
-        .unwrap();
+    quorum.propose(term, Bytes::from(vec![b'm'; MAX_ENTRY_BYTES])).await.unwrap();
     assert_eq!(recorder.0.lock().unwrap().entries.len(), 1);
     quorum.shutdown().await;
     let late = quorum.propose(term, text("late")).await;
-    assert!(
-        matches!(late, Err(ProposeError::Stopped | ProposeError::Unknown)),
-        "{late:?}"
-    );
+    assert!(matches!(late, Err(ProposeError::Stopped | ProposeError::Unknown)), "{late:?}");
 }
 
 #[tokio::test]
@@ -195,10 +165,7 @@ async fn what_follows_a_failed_proposal_fails_with_it() {
     assert!(good.load(Ordering::Relaxed) <= 5);
     assert!(bad.load(Ordering::Relaxed) >= 5);
     assert_eq!(recorder.texts().len(), good.load(Ordering::Relaxed));
-    quorum
-        .propose(term, text("another proposer goes on"))
-        .await
-        .unwrap();
+    quorum.propose(term, text("another proposer goes on")).await.unwrap();
     quorum.shutdown().await;
 }
 
@@ -232,16 +199,8 @@ async fn an_entry_the_state_machine_refuses_stops_the_replica_with_its_message()
     let quorum = Quorum::start(alone(dir.path(), &recorder)).await.unwrap();
     let term = ready(&quorum).await;
     let mut failed = quorum.failed();
-    assert_eq!(
-        quorum.propose(term, text("poison")).await,
-        Err(ProposeError::Unknown)
-    );
-    let why = failed
-        .wait_for(Option::is_some)
-        .await
-        .unwrap()
-        .clone()
-        .unwrap();
+    assert_eq!(quorum.propose(term, text("poison")).await, Err(ProposeError::Unknown));
+    let why = failed.wait_for(Option::is_some).await.unwrap().clone().unwrap();
     assert!(why.contains("an entry of an unknown kind"), "{why}");
     until(&quorum, |role| !role.ready && role.leader.is_none()).await;
 }

@@ -14,21 +14,13 @@ fn a_follower_on_a_slow_link_catches_up_by_appends_or_by_a_snapshot() {
             for _ in 0..count {
                 let entry = bytes::Bytes::from(vec![b'x'; size_bytes]);
                 cluster.quorums[&leader].propose(term, entry).await.unwrap();
-                cluster
-                    .clock
-                    .sleep(std::time::Duration::from_millis(200))
-                    .await;
+                cluster.clock.sleep(std::time::Duration::from_millis(200)).await;
             }
             cluster.network.set_bandwidth(leader, slow, Some(25_000));
             cluster.start(slow).await;
             let recorded = cluster.recorders[&slow].0.clone();
-            cluster
-                .until(|_| (recorded.lock().unwrap().entries.len() > count).then_some(()))
-                .await;
-            assert_eq!(
-                recorded.lock().unwrap().restored_at.is_some(),
-                needs_snapshot
-            );
+            cluster.until(|_| (recorded.lock().unwrap().entries.len() > count).then_some(())).await;
+            assert_eq!(recorded.lock().unwrap().restored_at.is_some(), needs_snapshot);
             cluster.converge("last").await;
             assert_eq!(cluster.leader(), Some((term, leader)));
         });

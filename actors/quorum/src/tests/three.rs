@@ -27,10 +27,7 @@ impl Cluster {
             network: LocalNetwork::with_options(
                 Arc::new(SystemClock::new()),
                 // No message is larger than a snapshot's chunk or the largest entry, and its head.
-                LocalOptions {
-                    max_message_bytes: 260 * 1024,
-                    ..LocalOptions::default()
-                },
+                LocalOptions { max_message_bytes: 260 * 1024, ..LocalOptions::default() },
             ),
             recorders: BTreeMap::new(),
             quorums: BTreeMap::new(),
@@ -63,13 +60,11 @@ impl Cluster {
 
     /// A node other than those in `without` that leads and is ready, and its term.
     pub(super) async fn leader(&self, without: &[i32]) -> (i32, u64) {
-        let waits = self
-            .quorums
-            .iter()
-            .filter(|(node, _)| !without.contains(node))
-            .map(|(node, quorum)| {
+        let waits = self.quorums.iter().filter(|(node, _)| !without.contains(node)).map(
+            |(node, quorum)| {
                 Box::pin(async { (*node, until(quorum, |role| role.ready).await.term) })
-            });
+            },
+        );
         let ((node, term), _, _) = futures_util::future::select_all(waits).await;
         (node, term)
     }
@@ -95,10 +90,7 @@ impl Cluster {
             }
         });
         settled.await.unwrap_or_else(|_| {
-            panic!(
-                "node {node} has {:?}, not {texts:?}",
-                self.recorders[&node].texts()
-            )
+            panic!("node {node} has {:?}, not {texts:?}", self.recorders[&node].texts())
         });
     }
 
@@ -127,30 +119,18 @@ async fn three_voters_elect_replicate_and_outlive_a_cut_leader() {
     let old_term = cluster.quorums[&first].role().borrow().term;
     let status = cluster.quorums[&first].status();
     assert_eq!((status.leader_id, status.voters.len()), (first, 3));
-    assert!(
-        status.voters.iter().all(|voter| voter.log_end_offset > 0),
-        "{status:?}"
-    );
+    assert!(status.voters.iter().all(|voter| voter.log_end_offset > 0), "{status:?}");
 
     cluster.network.isolate(first, Cut::Silent);
     let clock = SystemClock::new();
     let start = clock.monotonic();
     let second = cluster.write("entry 20", &[first]).await;
-    println!(
-        "leader cut off to the next commit: {:?}",
-        clock.monotonic() - start
-    );
+    println!("leader cut off to the next commit: {:?}", clock.monotonic() - start);
     assert_ne!(first, second);
-    until(&cluster.quorums[&first], |role| {
-        !role.ready && role.leader.is_none()
-    })
-    .await;
+    until(&cluster.quorums[&first], |role| !role.ready && role.leader.is_none()).await;
 
     cluster.network.heal_all();
-    until(&cluster.quorums[&first], |role| {
-        role.term > old_term && !role.ready
-    })
-    .await;
+    until(&cluster.quorums[&first], |role| role.term > old_term && !role.ready).await;
     for node in NODES {
         cluster.settle(node, &texts(0..21)).await;
     }
@@ -217,10 +197,7 @@ async fn a_follower_far_behind_gets_a_snapshot_in_chunks() {
             break;
         }
     }
-    assert!(
-        restored(&cluster, behind),
-        "ten times behind, and never by a snapshot"
-    );
+    assert!(restored(&cluster, behind), "ten times behind, and never by a snapshot");
     cluster.stop().await;
 }
 
@@ -267,14 +244,8 @@ async fn the_lead_can_be_handed_over() {
     let cluster = Cluster::start(|_| {}).await;
     let first = cluster.write("entry 0", &[]).await;
     let to = NODES.into_iter().find(|node| *node != first).unwrap();
-    let target = ReplicaId {
-        node_id: to,
-        directory_id: directory(to),
-    };
-    cluster.quorums[&first]
-        .transfer_leader(target)
-        .await
-        .unwrap();
+    let target = ReplicaId { node_id: to, directory_id: directory(to) };
+    cluster.quorums[&first].transfer_leader(target).await.unwrap();
     until(&cluster.quorums[&to], |role| role.ready).await;
     cluster.write("entry 1", &[first]).await;
     cluster.stop().await;
@@ -290,10 +261,7 @@ async fn noise_from_the_network_is_refused_and_harms_nothing() {
         let noise: Vec<u8> = (0..len).map(|_| rng.next_u64().to_le_bytes()[0]).collect();
         let call = stranger.call(first, "raft", noise.into(), Duration::from_secs(5));
         let reply = call.await.unwrap();
-        assert!(
-            String::from_utf8_lossy(&reply).contains("Refused"),
-            "{reply:?}"
-        );
+        assert!(String::from_utf8_lossy(&reply).contains("Refused"), "{reply:?}");
     }
     cluster.write("entry 1", &[]).await;
     cluster.stop().await;

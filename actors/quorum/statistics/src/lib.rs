@@ -13,15 +13,9 @@ pub struct Histogram<T = ()> {
 
 impl<T> Histogram<T> {
     /// Of nothing.
-    #[expect(
-        clippy::new_without_default,
-        reason = "as in the crate this stands in for"
-    )]
+    #[expect(clippy::new_without_default, reason = "as in the crate this stands in for")]
     pub fn new() -> Self {
-        Self {
-            samples: 0,
-            slots: PhantomData,
-        }
+        Self { samples: 0, slots: PhantomData }
     }
 
     /// Counts a value.
@@ -36,10 +30,7 @@ impl<T> Histogram<T> {
 
     /// How many there were; nothing else is known.
     pub fn percentile_stats(&self) -> PercentileStats {
-        PercentileStats {
-            samples: self.samples,
-            ..PercentileStats::default()
-        }
+        PercentileStats { samples: self.samples, ..PercentileStats::default() }
     }
 }
 

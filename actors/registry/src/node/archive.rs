@@ -159,9 +159,7 @@ impl Registry {
             }
             self.note(result);
             let transfer = std::mem::take(&mut progress.saved_bytes) / BYTES_PER_MS;
-            node.clock
-                .sleep(PAUSE + Duration::from_millis(transfer as u64))
-                .await;
+            node.clock.sleep(PAUSE + Duration::from_millis(transfer as u64)).await;
             let new_loss = async {
                 while loss() == known_loss {
                     node.clock.sleep(LOSS_INTERVAL).await;
@@ -189,11 +187,8 @@ impl Registry {
             *slot = None;
             return;
         };
-        let failure = slot.get_or_insert(Failure {
-            since: now,
-            logged_at: None,
-            reason: String::new(),
-        });
+        let failure =
+            slot.get_or_insert(Failure { since: now, logged_at: None, reason: String::new() });
         let due = failure.logged_at.map(|at| at + CHECK_INTERVAL);
         if now >= due.unwrap_or(failure.since + QUIET_TIME) {
             failure.logged_at = Some(now);
@@ -263,9 +258,7 @@ impl Registry {
             let names = self.save(store, &registry, &snapshot, progress).await?;
             progress.saved = Some((snapshot, names));
         }
-        link(store, &registry, topics, progress)
-            .await
-            .map_err(|error| error.to_string())
+        link(store, &registry, topics, progress).await.map_err(|error| error.to_string())
     }
 
     /// Returns the copies that remain.

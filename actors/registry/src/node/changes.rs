@@ -64,9 +64,7 @@ impl Registry {
         let required = node.topic_config(NAME).min_insync_replicas.max(0) as usize;
         let partition = image.partition(NAME, 0);
         if partition.is_some_and(|one| one.isr.len() < required.min(one.replication_factor())) {
-            return Err(format!(
-                "{NAME} has fewer in-sync replicas than min.insync.replicas"
-            ));
+            return Err(format!("{NAME} has fewer in-sync replicas than min.insync.replicas"));
         }
         self.change(|snapshot| {
             let skip = self.skip(&snapshot, Some(loss.clone()));
@@ -138,39 +136,28 @@ impl Registry {
         let node = &self.0.node;
         let replication_factor = node.config.offsets.topic_replication_factor;
         let min_insync = if replication_factor >= 3 { "2" } else { "1" };
-        let configs = [
-            (OWNER, "true"),
-            ("min.insync.replicas", min_insync),
-            ("segment.bytes", "16777216"),
-        ];
+        let configs =
+            [(OWNER, "true"), ("min.insync.replicas", min_insync), ("segment.bytes", "16777216")];
         let configs = configs
             .into_iter()
             .chain(REQUIRED_CONFIGS)
             .map(|(key, value)| (key.into(), value.into()));
-        let topic = InternalTopic {
-            num_partitions: 1,
-            replication_factor,
-            configs: configs.collect(),
-        };
+        let topic =
+            InternalTopic { num_partitions: 1, replication_factor, configs: configs.collect() };
         let results = node
             .controller
             .create_topics(vec![NewTopic::automatic(NAME, Some(topic))], false)
             .await;
-        let mut results = results
-            .map_err(|error| format!("cannot create {NAME}: {error}"))?
-            .into_iter();
+        let mut results =
+            results.map_err(|error| format!("cannot create {NAME}: {error}"))?.into_iter();
         let Some(failed) = results
             .find(|one| ![ErrorCode::None, ErrorCode::TopicAlreadyExists].contains(&one.error))
         else {
             return self.catch_up_metadata().await.map(Ok);
         };
         let needs = "an upgraded controller and offsets.topic.replication.factor brokers";
-        let reason = failed
-            .message
-            .unwrap_or_else(|| failed.error.name().to_owned());
-        Ok(Err(format!(
-            "cannot create {NAME}, which needs {needs}: {reason}"
-        )))
+        let reason = failed.message.unwrap_or_else(|| failed.error.name().to_owned());
+        Ok(Err(format!("cannot create {NAME}, which needs {needs}: {reason}")))
     }
 
     async fn retry<F: Future<Output = Result<(), String>>>(

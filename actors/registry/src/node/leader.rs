@@ -51,11 +51,7 @@ pub(super) enum Command {
         batch: Bytes,
     },
     /// Reads committed batches, without their first `skip` bytes. With `waits`, it waits a while for some.
-    Read {
-        from: Offset,
-        skip: usize,
-        waits: bool,
-    },
+    Read { from: Offset, skip: usize, waits: bool },
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -90,9 +86,7 @@ impl Leadership {
 
     /// After an error, an append may or may not be committed.
     pub(super) async fn call(self, node: &NodeHandle, command: Command) -> Result<Reply, String> {
-        let Self {
-            leader, partitions, ..
-        } = self;
+        let Self { leader, partitions, .. } = self;
         if partitions != 1 {
             return Err(format!("{NAME} has {partitions} partitions instead of one"));
         } else if leader == NO_LEADER {
@@ -121,10 +115,7 @@ pub(super) fn encode(records: &[Record], now_ms: i64) -> Result<Bytes, String> {
             .push(now_ms, Some(key), value.as_deref(), &[])
             .map_err(|error| error.to_string())?;
     }
-    builder
-        .build()
-        .map(Bytes::from)
-        .map_err(|error| error.to_string())
+    builder.build().map(Bytes::from).map_err(|error| error.to_string())
 }
 
 struct Service {
@@ -146,23 +137,14 @@ pub(super) fn serve(node: &NodeHandle) {
         loss: Box::new(local_loss(node)),
         noops: Mutex::default(),
     });
-    odeon_mesh::serve(
-        &*node.mesh,
-        SERVICE,
-        MAX_MESSAGE_BYTES,
-        move |_, (leadership, command)| {
-            let service = service.clone();
-            async move {
-                let reply = timeout(
-                    &*service.clock,
-                    DEADLINE,
-                    service.handle(leadership, command),
-                )
-                .await;
-                reply.map_err(|_| format!("the replicas of {NAME} are not in sync"))?
-            }
-        },
-    );
+    odeon_mesh::serve(&*node.mesh, SERVICE, MAX_MESSAGE_BYTES, move |_, (leadership, command)| {
+        let service = service.clone();
+        async move {
+            let reply =
+                timeout(&*service.clock, DEADLINE, service.handle(leadership, command)).await;
+            reply.map_err(|_| format!("the replicas of {NAME} are not in sync"))?
+        }
+    });
 }
 
 async fn until_committed(view: &PartitionView, end: Offset) -> Result<(), String> {
@@ -193,29 +175,19 @@ impl Service {
             }
             Command::Append { offset, batch } => {
                 let noops = self.noops.lock().await;
-                let run = noops
-                    .as_ref()
-                    .filter(|(of, run)| *of == leadership && run.contains(&offset));
-                self.append(&route, run.map_or(offset, |(_, run)| run.end), batch)
-                    .await?
+                let run =
+                    noops.as_ref().filter(|(of, run)| *of == leadership && run.contains(&offset));
+                self.append(&route, run.map_or(offset, |(_, run)| run.end), batch).await?
             }
             Command::Noop => {
-                let batch = encode(
-                    &[(record::key(Kind::Noop, "", 0), None)],
-                    self.clock.now_ms(),
-                )?;
+                let batch = encode(&[(record::key(Kind::Noop, "", 0), None)], self.clock.now_ms())?;
                 let mut noops = self.noops.lock().await;
                 let offset = route.view.log_end_offset();
                 if !self.append(&route, offset, batch).await? {
                     return Err(changed());
                 }
-                let run = noops
-                    .take()
-                    .filter(|(of, run)| *of == leadership && run.end == offset);
-                *noops = Some((
-                    leadership,
-                    run.map_or(offset, |(_, run)| run.start)..offset + 1,
-                ));
+                let run = noops.take().filter(|(of, run)| *of == leadership && run.end == offset);
+                *noops = Some((leadership, run.map_or(offset, |(_, run)| run.start)..offset + 1));
                 true
             }
         };
@@ -240,14 +212,9 @@ impl Service {
         {
             Ok(_) => Ok(true),
             Err(error) if error.code == ErrorCode::OffsetOutOfRange => {
-                until_committed(&route.view, offset + 1)
-                    .await
-                    .map(|()| false)
+                until_committed(&route.view, offset + 1).await.map(|()| false)
             }
-            Err(error) => Err(format!(
-                "the write to {NAME} failed with {}",
-                error.code.name()
-            )),
+            Err(error) => Err(format!("the write to {NAME} failed with {}", error.code.name())),
         }
     }
 
@@ -264,22 +231,13 @@ impl Service {
                 .unwrap_or(Ok(()))?;
         }
         let (from, end) = (from.max(view.log_start_offset()), view.high_watermark());
-        let mut reply = Reply {
-            end,
-            next: Some(end),
-            ..Reply::default()
-        };
+        let mut reply = Reply { end, next: Some(end), ..Reply::default() };
         if from < end {
             let reader = view.reader.clone();
-            let read = self
-                .blocking
-                .run(move || reader.read(from, CHUNK_BYTES, end, true))
-                .await;
+            let read = self.blocking.run(move || reader.read(from, CHUNK_BYTES, end, true)).await;
             let read = read.map_err(|error| format!("cannot read {NAME}: {error}"))?;
             let length = read.records.len();
-            reply.batches = read
-                .records
-                .slice(skip.min(length)..length.min(skip + CHUNK_BYTES));
+            reply.batches = read.records.slice(skip.min(length)..length.min(skip + CHUNK_BYTES));
             reply.next = (length <= skip + CHUNK_BYTES).then_some(read.next_offset);
         }
         reply.loss = (self.loss)();

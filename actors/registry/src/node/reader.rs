@@ -73,10 +73,7 @@ impl Registry {
                     "the schema registry cannot read its topic, and serves only known ids"
                 );
             }
-            view.publish(Snapshot {
-                problem: Some(problem),
-                ..Snapshot::clone(&view.get())
-            });
+            view.publish(Snapshot { problem: Some(problem), ..Snapshot::clone(&view.get()) });
             // A load that fails again and again takes at most half of the time.
             let spent = if failures > QUIET_ATTEMPTS {
                 node.clock.monotonic() - began
@@ -101,14 +98,7 @@ impl Registry {
         let load = self.0.view.get().load + 1;
         loop {
             let reply = leadership
-                .call(
-                    node,
-                    Command::Read {
-                        from,
-                        skip: received.len(),
-                        waits: is_loaded,
-                    },
-                )
+                .call(node, Command::Read { from, skip: received.len(), waits: is_loaded })
                 .await?;
             received.extend_from_slice(&reply.batches);
             let Some(next) = reply.next else { continue };
@@ -117,10 +107,8 @@ impl Registry {
                 let batches = std::mem::take(&mut received).into();
                 // A registry that is over its limit must load, so that schemas can be deleted.
                 let max_bytes = self.max_bytes().saturating_mul(2).max(512 << 20);
-                let replayed = node
-                    .blocking
-                    .run(move || replay(state, batches, from, max_bytes))
-                    .await;
+                let replayed =
+                    node.blocking.run(move || replay(state, batches, from, max_bytes)).await;
                 (state, count) = replayed
                     .map_err(|error| format!("cannot load {NAME} at offset {from}: {error}"))?;
             }
@@ -150,11 +138,7 @@ impl Registry {
 
 fn report(state: &State) {
     let (versions, skipped_unknown_records) = (state.versions.len(), state.unknown_records);
-    tracing::info!(
-        versions,
-        skipped_unknown_records,
-        "the schema registry has loaded its topic"
-    );
+    tracing::info!(versions, skipped_unknown_records, "the schema registry has loaded its topic");
     if let Err(reason) = state.check_readable() {
         tracing::error!(reason, "the schema registry accepts no new schemas");
     }
@@ -174,18 +158,13 @@ fn replay(
         for record in records(&batch, Limits::default()) {
             let record = record?;
             count += i64::from(record.offset >= from);
-            if let Some(key) = record
-                .key
-                .filter(|_| record.offset >= from && !header.is_control())
+            if let Some(key) = record.key.filter(|_| record.offset >= from && !header.is_control())
             {
                 state.apply(&key, record.value.as_deref(), record.timestamp);
             }
             if state.bytes() > max_bytes {
                 let what = "the size of the schemas, which may be 512 MiB or twice odeon.registry.max.bytes,";
-                return Err(RecordsError::TooLarge {
-                    what,
-                    limit: max_bytes,
-                });
+                return Err(RecordsError::TooLarge { what, limit: max_bytes });
             }
         }
     }

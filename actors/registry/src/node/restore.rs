@@ -131,10 +131,7 @@ async fn owners(
 ) -> Result<BTreeSet<String>, String> {
     let mut owners = BTreeSet::new();
     for index in names.iter().filter_map(|name| name.parse().ok()) {
-        match RemotePartition::new(store.clone(), topic, index)
-            .load()
-            .await
-        {
+        match RemotePartition::new(store.clone(), topic, index).load().await {
             Ok(manifest) => owners.extend(manifest.map(|manifest| manifest.owner.to_string())),
             Err(TieringError::Corrupt { .. }) => return Ok(BTreeSet::new()),
             Err(error) => return Err(error.to_string()),
@@ -165,22 +162,14 @@ impl Registry {
             let planned = self.offload(true, move || {
                 union.import(&snapshot.state, is_written_here, &skip, max_bytes)
             });
-            async {
-                planned
-                    .await
-                    .map_err(|rejection| schemas.explain(rejection, &keys))
-            }
+            async { planned.await.map_err(|rejection| schemas.explain(rejection, &keys)) }
         };
         let import = plan(self.current().await?).await?;
         let mut notes = ImportNotes::default();
         if !self.has_foreign_topic() {
             if !is_dry_run && !import.records.is_empty() {
-                self.change(|snapshot| async { Ok(plan(snapshot).await?.records) })
-                    .await?;
-                tracing::info!(
-                    versions = import.versions,
-                    "imported schemas from tiered storage"
-                );
+                self.change(|snapshot| async { Ok(plan(snapshot).await?.records) }).await?;
+                tracing::info!(versions = import.versions, "imported schemas from tiered storage");
             }
             notes.imported = describe(&import, is_dry_run);
         } else if import.versions > 0 {
@@ -279,10 +268,7 @@ fn describe(import: &Import, is_dry_run: bool) -> Vec<String> {
     let verb = if is_dry_run { "to restore" } else { "restored" };
     let mut notes = Vec::new();
     if import.versions > 0 {
-        notes.push(format!(
-            "schema versions {verb} under their ids: {}",
-            import.versions
-        ));
+        notes.push(format!("schema versions {verb} under their ids: {}", import.versions));
     }
     if import.set_aside > 0 {
         notes.push(format!(

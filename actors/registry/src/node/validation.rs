@@ -39,58 +39,38 @@ impl Check<'_> {
     }
 
     fn belongs(&self, side: usize, version: &Version) -> bool {
-        let suffix = version
-            .subject
-            .strip_prefix(self.topic)
-            .and_then(|rest| rest.strip_prefix('-'));
+        let suffix =
+            version.subject.strip_prefix(self.topic).and_then(|rest| rest.strip_prefix('-'));
         let start = match self.strategies[side] {
             Some(SubjectStrategy::Record) => 0,
             Some(SubjectStrategy::TopicRecord) if suffix.is_some() => self.topic.len() + 1,
             _ => return suffix == Some(SIDES[side]),
         };
         if self.may_parse {
-            version
-                .name_starts
-                .get_or_init(|| self.name_starts(version));
+            version.name_starts.get_or_init(|| self.name_starts(version));
         }
-        version
-            .name_starts
-            .get()
-            .is_some_and(|starts| starts.contains(&start))
+        version.name_starts.get().is_some_and(|starts| starts.contains(&start))
     }
 
     fn name_starts(&self, version: &Version) -> Vec<usize> {
-        let schema = self
-            .state
-            .imports(version)
-            .and_then(|imports| state::parse(version, &imports, false));
+        let schema =
+            self.state.imports(version).and_then(|imports| state::parse(version, &imports, false));
         let is_name = |name: &str| match &schema {
-            Ok(Schema::Protobuf(schema)) => schema
-                .file()
-                .parent_pool()
-                .get_message_by_name(name)
-                .is_some(),
+            Ok(Schema::Protobuf(schema)) => {
+                schema.file().parent_pool().get_message_by_name(name).is_some()
+            }
             Ok(schema) => schema.name().as_deref() == Some(name),
             Err(_) => false,
         };
-        let starts = version
-            .subject
-            .match_indices('-')
-            .map(|(at, _)| at + 1)
-            .chain([0]);
-        starts
-            .filter(|start| is_name(&version.subject[*start..]))
-            .collect()
+        let starts = version.subject.match_indices('-').map(|(at, _)| at + 1).chain([0]);
+        starts.filter(|start| is_name(&version.subject[*start..])).collect()
     }
 
     /// Names the first record of each wrong id.
     fn errors(&self, ids: &SchemaIds) -> Vec<(i32, String)> {
-        let wrong = ids
-            .iter()
-            .filter(|((side, id), _)| !self.accepts(*side, *id));
-        let mut errors: Vec<_> = wrong
-            .map(|((side, id), index)| (*index, self.explain(*side, *id)))
-            .collect();
+        let wrong = ids.iter().filter(|((side, id), _)| !self.accepts(*side, *id));
+        let mut errors: Vec<_> =
+            wrong.map(|((side, id), index)| (*index, self.explain(*side, *id))).collect();
         errors.sort();
         errors.dedup_by_key(|error| error.0);
         errors
@@ -118,12 +98,7 @@ impl Registry {
     /// Whether this node already knows that all ids are valid. Otherwise, [`Registry::validate`] decides.
     pub fn knows(&self, topic: &str, strategies: Strategies, ids: &SchemaIds) -> bool {
         let state = &self.0.view.get().state;
-        let check = Check {
-            state,
-            topic,
-            strategies,
-            may_parse: false,
-        };
+        let check = Check { state, topic, strategies, may_parse: false };
         ids.keys().all(|(side, id)| check.accepts(*side, *id))
     }
 
@@ -159,13 +134,8 @@ impl Registry {
         let find_errors = || {
             let (snapshot, topic, ids) = (self.0.view.get(), topic.to_owned(), ids.clone());
             self.offload(false, move || {
-                Check {
-                    state: &snapshot.state,
-                    topic: &topic,
-                    strategies,
-                    may_parse: true,
-                }
-                .errors(&ids)
+                Check { state: &snapshot.state, topic: &topic, strategies, may_parse: true }
+                    .errors(&ids)
             })
         };
         let mut record_errors = find_errors().await;

@@ -21,44 +21,25 @@ impl Call<'_> {
         let Some(level) = LEVELS.iter().find(|level| config[LEVEL] == **level) else {
             return reject(
                 42203,
-                format!(
-                    "Invalid compatibility level {} in the stored config",
-                    config[LEVEL]
-                ),
+                format!("Invalid compatibility level {} in the stored config", config[LEVEL]),
             );
         };
         let versions =
             only.map_or_else(|| self.state.live(subject).rev().collect(), |one| vec![one]);
-        let count = if level.ends_with("TRANSITIVE") {
-            usize::MAX
-        } else {
-            usize::from(*level != "NONE")
-        };
+        let count =
+            if level.ends_with("TRANSITIVE") { usize::MAX } else { usize::from(*level != "NONE") };
         let mut problems = Vec::new();
         for version in versions.into_iter().take(count) {
             let (old, number) = (&self.parse_stored(version)?, version.version);
             for (except, reader, writer, summary) in [
-                (
-                    "FORWARD",
-                    new,
-                    old,
-                    format!("the new schema cannot read version {number}"),
-                ),
-                (
-                    "BACKWARD",
-                    old,
-                    new,
-                    format!("version {number} cannot read the new schema"),
-                ),
+                ("FORWARD", new, old, format!("the new schema cannot read version {number}")),
+                ("BACKWARD", old, new, format!("version {number} cannot read the new schema")),
             ] {
                 if !level.starts_with(except) {
-                    let found = reader
-                        .incompatibilities(writer)
-                        .or_else(|error| reject(42201, error))?;
+                    let found =
+                        reader.incompatibilities(writer).or_else(|error| reject(42201, error))?;
                     problems.extend(
-                        found
-                            .iter()
-                            .map(|problem| format!("{summary} ({level}): {problem}")),
+                        found.iter().map(|problem| format!("{summary} ({level}): {problem}")),
                     );
                 }
             }
@@ -76,10 +57,7 @@ impl Call<'_> {
             Some(None) => self.state.live(subject).next_back(),
             Some(Some(number)) => {
                 let missing = |_| reject(40402, format!("Version {number} not found."));
-                Some(
-                    self.version(subject, Some(number), false)
-                        .or_else(missing)?,
-                )
+                Some(self.version(subject, Some(number), false).or_else(missing)?)
             }
         };
         self.check_config(subject)?;

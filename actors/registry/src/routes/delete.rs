@@ -16,10 +16,7 @@ impl Call<'_> {
     pub(super) fn delete_subject(&mut self, subject: &str) -> Result {
         let (state, mut versions) = (self.state, self.subject(subject, true)?);
         self.check_writable(subject)?;
-        match (
-            self.flag("permanent"),
-            versions.iter().all(|one| one.deleted),
-        ) {
+        match (self.flag("permanent"), versions.iter().all(|one| one.deleted)) {
             (true, false) => {
                 return reject(40405, format!("Subject '{subject}' {NOT_SOFT_DELETED}"));
             }
@@ -63,10 +60,7 @@ impl Call<'_> {
             }
             (true, true) => self.purge(subject, &[version]),
             (false, false) => {
-                let deleted = Version {
-                    deleted: true,
-                    ..version.clone()
-                };
+                let deleted = Version { deleted: true, ..version.clone() };
                 self.write(Kind::Schema, subject, number, json!(deleted));
             }
         }
@@ -77,18 +71,12 @@ impl Call<'_> {
     pub(super) fn delete_context(&mut self, context: &str) -> Result {
         self.require(Right::AlterConfigs, "")?;
         if self.state.in_scope(context).next().is_some() {
-            return reject(
-                42211,
-                format!("The specified context '{context}' is not empty."),
-            );
+            return reject(42211, format!("The specified context '{context}' is not empty."));
         }
         if self.state.setting(Kind::Context, context).is_some() {
             self.erase(Kind::Context, context, 0);
         }
-        Ok(Response {
-            status: 204,
-            ..Response::text(String::new())
-        })
+        Ok(Response { status: 204, ..Response::text(String::new()) })
     }
 
     /// Live references block a soft delete, and any reference blocks a permanent one.
@@ -100,10 +88,7 @@ impl Call<'_> {
             None => Ok(()),
             Some(one) => {
                 let detail = format!("the id {} refers to version {}", one.id, version.version);
-                reject(
-                    42206,
-                    format!("One or more references exist to the schema: {detail}"),
-                )
+                reject(42206, format!("One or more references exist to the schema: {detail}"))
             }
         }
     }

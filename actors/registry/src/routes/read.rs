@@ -29,21 +29,14 @@ pub(super) fn version_number(text: &str) -> Result<Option<i32>> {
 }
 
 fn context_name(prefix: &str) -> &str {
-    if prefix.is_empty() {
-        "."
-    } else {
-        prefix.trim_matches(':')
-    }
+    if prefix.is_empty() { "." } else { prefix.trim_matches(':') }
 }
 
 impl<'a> Call<'a> {
     /// A subject's versions, of which there is at least one.
     pub(super) fn subject(&self, subject: &str, with_deleted: bool) -> Result<Vec<&'a Version>> {
-        let versions: Vec<_> = self
-            .state
-            .all(subject)
-            .filter(|one| with_deleted || !one.deleted)
-            .collect();
+        let versions: Vec<_> =
+            self.state.all(subject).filter(|one| with_deleted || !one.deleted).collect();
         match versions.is_empty() {
             true => reject(40401, format!("Subject '{subject}' not found.")),
             false => Ok(versions),
@@ -58,12 +51,8 @@ impl<'a> Call<'a> {
     ) -> Result<&'a Version> {
         let versions = self.subject(subject, with_deleted)?.into_iter();
         let found = versions.filter(|one| number.is_none_or(|number| number == one.version));
-        let missing = || {
-            Response::error(
-                40402,
-                format!("Version {} not found.", number.unwrap_or(-1)),
-            )
-        };
+        let missing =
+            || Response::error(40402, format!("Version {} not found.", number.unwrap_or(-1)));
         found.max_by_key(|one| !one.deleted).ok_or_else(missing)
     }
 
@@ -101,10 +90,8 @@ impl<'a> Call<'a> {
                 .filter(|number| *number > 0)),
             Err(_) => reject(400, format!("The parameter {name} must be a number")),
         };
-        let (offset, limit) = (
-            number("offset")?.unwrap_or(0),
-            number("limit")?.unwrap_or(usize::MAX),
-        );
+        let (offset, limit) =
+            (number("offset")?.unwrap_or(0), number("limit")?.unwrap_or(usize::MAX));
         let mut body = "[".to_owned();
         for item in items.into_iter().skip(offset).take(limit) {
             if body.len() > MAX_LIST_BYTES {
@@ -136,15 +123,13 @@ impl<'a> Call<'a> {
         let prefix = self.parameter("subjectPrefix").unwrap_or(default);
         let is_any = prefix.starts_with(":*:") && self.context.is_none();
         let prefix = self.qualify(prefix.trim_start_matches(":*:"));
-        self.state
-            .with_prefix(if is_any { "" } else { &prefix })
-            .filter(move |one| {
-                let matches = match is_any {
-                    true => subject::split(&one.subject).1.starts_with(&prefix),
-                    false => one.context() == subject::context(&prefix),
-                };
-                matches && self.is_listed(one) && self.shows(&one.subject)
-            })
+        self.state.with_prefix(if is_any { "" } else { &prefix }).filter(move |one| {
+            let matches = match is_any {
+                true => subject::split(&one.subject).1.starts_with(&prefix),
+                false => one.context() == subject::context(&prefix),
+            };
+            matches && self.is_listed(one) && self.shows(&one.subject)
+        })
     }
 
     pub(super) fn subjects(&self) -> Result {
@@ -170,10 +155,7 @@ impl<'a> Call<'a> {
     pub(super) fn contexts(&self) -> Result {
         let visible = self.state.highest_ids.keys().filter(|prefix| {
             self.state.setting(Kind::Context, prefix).is_some() && self.shows(prefix)
-                || self
-                    .state
-                    .in_scope(prefix)
-                    .any(|one| self.shows(&one.subject))
+                || self.state.in_scope(prefix).any(|one| self.shows(&one.subject))
         });
         let prefix = self.parameter("contextPrefix").unwrap_or_default();
         self.list(
@@ -186,15 +168,10 @@ impl<'a> Call<'a> {
 
     pub(super) fn versions(&self, subject: &str) -> Result {
         let versions = self.subject(subject, self.flag("deleted") || self.flag("deletedOnly"))?;
-        self.page(
-            versions.into_iter().filter(|one| self.is_listed(one)),
-            |one| {
-                let is_negative = one.deleted && self.flag("deletedAsNegative");
-                Ok(json!(
-                    i64::from(one.version) * if is_negative { -1 } else { 1 }
-                ))
-            },
-        )
+        self.page(versions.into_iter().filter(|one| self.is_listed(one)), |one| {
+            let is_negative = one.deleted && self.flag("deletedAsNegative");
+            Ok(json!(i64::from(one.version) * if is_negative { -1 } else { 1 }))
+        })
     }
 
     pub(super) fn by_version(&self, subject: &str, version: &str, path: &[&str]) -> Result {
@@ -216,21 +193,13 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn by_metadata(&self, subject: &str) -> Result {
-        let found = self
-            .subject(subject, self.flag("deleted"))?
-            .into_iter()
-            .rfind(|one| {
-                let mut wanted = self.parameters("key").zip(self.parameters("value"));
-                wanted.all(|(key, value)| {
-                    one.metadata
-                        .properties
-                        .get(key)
-                        .is_some_and(|own| own == value)
-                })
-            });
-        Ok(self
-            .describe(found.ok_or_else(|| Response::error(40403, "Schema not found"))?)?
-            .into())
+        let found = self.subject(subject, self.flag("deleted"))?.into_iter().rfind(|one| {
+            let mut wanted = self.parameters("key").zip(self.parameters("value"));
+            wanted.all(|(key, value)| {
+                one.metadata.properties.get(key).is_some_and(|own| own == value)
+            })
+        });
+        Ok(self.describe(found.ok_or_else(|| Response::error(40403, "Schema not found"))?)?.into())
     }
 
     /// The visible ones of a schema's versions, of which there is at least one. Live versions come first.
@@ -238,11 +207,8 @@ impl<'a> Call<'a> {
         let Some(first) = versions.first() else {
             return reject(40403, format!("Schema {name} not found"));
         };
-        let mut visible: Vec<_> = versions
-            .iter()
-            .copied()
-            .filter(|one| self.shows(&one.subject))
-            .collect();
+        let mut visible: Vec<_> =
+            versions.iter().copied().filter(|one| self.shows(&one.subject)).collect();
         if visible.is_empty() {
             let denied = |_| {
                 reject(
@@ -250,8 +216,7 @@ impl<'a> Call<'a> {
                     format!("Schema {name} needs Describe on the topic of one of its subjects"),
                 )
             };
-            self.require(Right::Describe, &first.subject)
-                .or_else(denied)?;
+            self.require(Right::Describe, &first.subject).or_else(denied)?;
             visible.push(first);
         }
         visible.sort_by_key(|one| one.deleted);
@@ -263,24 +228,18 @@ impl<'a> Call<'a> {
             return no_route();
         };
         let hint = self.qualify(self.parameter("subject").unwrap_or_default());
-        let mut versions: Vec<_> = self
-            .state
-            .with_id(subject::context(&hint), number)
-            .collect();
+        let mut versions: Vec<_> = self.state.with_id(subject::context(&hint), number).collect();
         let visible = self.visible(id, &versions)?;
         let listed = visible.iter().filter(|one| self.is_listed(one));
-        let found = visible
-            .iter()
-            .find(|one| *one.subject == hint)
-            .unwrap_or(&visible[0]);
+        let found = visible.iter().find(|one| *one.subject == hint).unwrap_or(&visible[0]);
         if *found.subject == hint {
             versions.retain(|one| one.subject == found.subject);
         }
         match path {
             ["subjects"] => self.list(listed.map(|one| &*one.subject)),
-            ["versions"] => self.page(listed, |one| {
-                Ok(json!({"subject": one.subject, "version": one.version}))
-            }),
+            ["versions"] => {
+                self.page(listed, |one| Ok(json!({"subject": one.subject, "version": one.version})))
+            }
             _ if self.differ(found, &versions)? => reject(
                 50001,
                 format!("Another registry gave the id {id} to different schemas; name the subject"),
@@ -308,21 +267,15 @@ impl<'a> Call<'a> {
 
     pub(super) fn by_guid(&self, guid: &str, path: &[&str]) -> Result {
         let number = u128::from_str_radix(&guid.replace('-', ""), 16);
-        let versions: Vec<_> = number
-            .into_iter()
-            .flat_map(|number| self.state.with_guid(number))
-            .collect();
+        let versions: Vec<_> =
+            number.into_iter().flat_map(|number| self.state.with_guid(number)).collect();
         let visible = self.visible(guid, &versions)?;
         match path {
             [] => Ok(self.describe(visible[0])?.into()),
             ["ids"] => {
-                let ids: BTreeSet<_> = visible
-                    .iter()
-                    .map(|one| (context_name(one.context()), one.id))
-                    .collect();
-                self.page(ids, |(context, id)| {
-                    Ok(json!({"context": context, "id": id}))
-                })
+                let ids: BTreeSet<_> =
+                    visible.iter().map(|one| (context_name(one.context()), one.id)).collect();
+                self.page(ids, |(context, id)| Ok(json!({"context": context, "id": id})))
             }
             _ => no_route(),
         }

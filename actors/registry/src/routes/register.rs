@@ -56,12 +56,8 @@ impl<'a> Call<'a> {
         strict: bool,
     ) -> Result<std::result::Result<Schema, odeon_formats::Error>> {
         let imports = self.state.imports(version);
-        let bytes = imports
-            .iter()
-            .flatten()
-            .map(|(_, one)| one.bytes())
-            .sum::<usize>()
-            + version.bytes();
+        let bytes =
+            imports.iter().flatten().map(|(_, one)| one.bytes()).sum::<usize>() + version.bytes();
         self.parsed_bytes.update(|sum| sum + bytes);
         if self.parsed_bytes.get() > MAX_PARSED_BYTES {
             return reject(
@@ -73,12 +69,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn parse_stored(&self, stored: &Version) -> Result<Schema> {
-        let name = || {
-            format!(
-                "the stored version {} with the id {}",
-                stored.version, stored.id
-            )
-        };
+        let name = || format!("the stored version {} with the id {}", stored.version, stored.id);
         self.parse(stored, false)?
             .map_err(|error| Response::error(50001, format!("Cannot parse {}: {error}", name())))
     }
@@ -92,21 +83,15 @@ impl<'a> Call<'a> {
 
     pub(super) fn require_imports(&self, version: &Version) -> Result<()> {
         let imports = self.state.imports(version).map_err(invalid)?;
-        imports
-            .iter()
-            .try_for_each(|(_, one)| self.require(Right::Describe, &one.subject))
+        imports.iter().try_for_each(|(_, one)| self.require(Right::Describe, &one.subject))
     }
 
     pub(super) fn candidate(&self, subject: &str) -> Result<Candidate> {
         let body: Body = self.body()?;
-        if [
-            body.rule_set,
-            body.schema_tags_to_add,
-            body.schema_tags_to_remove,
-        ]
-        .iter()
-        .flatten()
-        .any(is_set)
+        if [body.rule_set, body.schema_tags_to_add, body.schema_tags_to_remove]
+            .iter()
+            .flatten()
+            .any(is_set)
         {
             return reject(42210, "Rule sets and schema tags are not supported");
         }
@@ -115,11 +100,7 @@ impl<'a> Call<'a> {
         let text = body.schema.filter(|text| !text.trim().is_empty());
         let is_import = self.mode(subject) == "IMPORT";
         let inherits_metadata = body.metadata.is_none() && !is_import;
-        let previous = self
-            .state
-            .live(subject)
-            .next_back()
-            .filter(|_| inherits_metadata);
+        let previous = self.state.live(subject).next_back().filter(|_| inherits_metadata);
         let mut new = Version {
             subject: subject.into(),
             version: body.version.unwrap_or(0),
@@ -144,20 +125,12 @@ impl<'a> Call<'a> {
             && new.schema.contains([';', '{'])
         {
             // Imported `.proto` text keeps the other registry's layout, on which its GUID depends.
-            new.schema = new
-                .schema
-                .trim_start_matches('\u{feff}')
-                .replace("\r\n", "\n")
-                .into();
+            new.schema = new.schema.trim_start_matches('\u{feff}').replace("\r\n", "\n").into();
         } else {
             new.schema = parsed.text().into();
         }
         new.compute_guid();
-        Ok(Candidate {
-            new,
-            parsed,
-            inherits_metadata,
-        })
+        Ok(Candidate { new, parsed, inherits_metadata })
     }
 
     /// Checks that the referenced versions exist, and replaces -1 with the latest one.
@@ -165,20 +138,13 @@ impl<'a> Call<'a> {
         if references.len() > MAX_REFERENCES {
             return Err(invalid(format!("it exceeds {MAX_REFERENCES} references")));
         }
-        for Reference {
-            subject: name,
-            version,
-            ..
-        } in &mut references
-        {
+        for Reference { subject: name, version, .. } in &mut references {
             let name = subject::qualify(subject::context(subject), name);
             self.require(Right::Describe, &name)?;
             let found = self.version(&name, Some(*version).filter(|number| *number != -1), true);
             let missing = |_| Response {
                 reports_absence: true,
-                ..invalid(format!(
-                    "it refers to the missing version {version} of '{name}'"
-                ))
+                ..invalid(format!("it refers to the missing version {version} of '{name}'"))
             };
             *version = found.map_err(missing)?.version;
         }
@@ -191,25 +157,16 @@ impl<'a> Call<'a> {
         candidate: &Candidate,
         is_wanted: impl Fn(&Version) -> bool,
     ) -> Result<Option<&'a Version>> {
-        let Candidate {
-            new,
-            parsed,
-            inherits_metadata,
-        } = candidate;
-        let mut versions: Vec<_> = self
-            .state
-            .all(&new.subject)
-            .rev()
-            .filter(|one| is_wanted(one))
-            .collect();
+        let Candidate { new, parsed, inherits_metadata } = candidate;
+        let mut versions: Vec<_> =
+            self.state.all(&new.subject).rev().filter(|one| is_wanted(one)).collect();
         versions.retain(|one| {
             let lacks_metadata = *inherits_metadata && one.metadata == Metadata::default();
             one.schema_type == new.schema_type && (one.metadata == new.metadata || lacks_metadata)
         });
         versions.sort_by_key(|one| one.deleted);
-        if let Some(exact) = versions
-            .iter()
-            .find(|one| one.schema == new.schema && one.references == new.references)
+        if let Some(exact) =
+            versions.iter().find(|one| one.schema == new.schema && one.references == new.references)
         {
             return Ok(Some(exact));
         }
@@ -235,9 +192,7 @@ impl<'a> Call<'a> {
     pub(super) fn look_up(&self, subject: &str) -> Result {
         let with_deleted = self.flag("deleted");
         self.subject(subject, with_deleted)?;
-        match self.find(&self.candidate(subject)?, |one| {
-            with_deleted || !one.deleted
-        })? {
+        match self.find(&self.candidate(subject)?, |one| with_deleted || !one.deleted)? {
             Some(found) => Ok(self.describe(found)?.into()),
             None => reject(40403, "Schema not found"),
         }
@@ -245,10 +200,7 @@ impl<'a> Call<'a> {
 
     pub(super) fn register(&mut self, subject: &str) -> Result {
         if subject::topic(subject).is_none() || subject.starts_with(subject::GLOBAL) {
-            return reject(
-                42208,
-                format!("The specified subject '{subject}' is not valid."),
-            );
+            return reject(42208, format!("The specified subject '{subject}' is not valid."));
         }
         let (state, mut candidate) = (self.state, self.candidate(subject)?);
         let Version { id, version, .. } = candidate.new;
@@ -259,9 +211,7 @@ impl<'a> Call<'a> {
         }
         self.check_writable(subject)?;
         self.check_new(subject, candidate.new.bytes())?;
-        state
-            .check_readable()
-            .or_else(|reason| reject(50001, reason))?;
+        state.check_readable().or_else(|reason| reject(50001, reason))?;
         let next = successor(state.all(subject).next_back().map(|one| one.version));
         if version <= 0 {
             candidate.new.version = next.clone()?;
@@ -278,9 +228,7 @@ impl<'a> Call<'a> {
                 return reject(42205, format!("Subject {subject} is not in import mode"));
             }
             (false, false) if candidate.new.version != next? => {
-                return Err(invalid(
-                    "its version is not one more than the previous version",
-                ));
+                return Err(invalid("its version is not one more than the previous version"));
             }
             (false, false) => {
                 self.check_evolution(&candidate)?;
@@ -301,11 +249,7 @@ impl<'a> Call<'a> {
 
     fn check_import(&self, new: &Version) -> Result<()> {
         self.require(Right::AlterConfigs, "")?;
-        if self
-            .state
-            .with_id(new.context(), new.id)
-            .any(|one| !one.has_content_of(new))
-        {
+        if self.state.with_id(new.context(), new.id).any(|one| !one.has_content_of(new)) {
             return reject(
                 42205,
                 format!("Overwrite new schema with id {} is not permitted.", new.id),
@@ -326,21 +270,14 @@ impl<'a> Call<'a> {
     fn check_evolution(&self, candidate: &Candidate) -> Result<()> {
         let (new, subject) = (&candidate.new, &candidate.new.subject);
         self.check_config(subject)?;
-        if self
-            .state
-            .live(subject)
-            .next_back()
-            .is_some_and(|one| one.rules().is_some())
-        {
+        if self.state.live(subject).next_back().is_some_and(|one| one.rules().is_some()) {
             return reject(
                 42210,
                 "The new version would inherit a rule set, which is not supported",
             );
         }
-        let mut targets = new
-            .references
-            .iter()
-            .filter_map(|one| self.state.versions.get(&new.target(one)));
+        let mut targets =
+            new.references.iter().filter_map(|one| self.state.versions.get(&new.target(one)));
         if let Some(one) = targets.find(|one| one.deleted) {
             return Err(invalid(format!(
                 "it refers to the deleted version {} of '{}'",
@@ -353,10 +290,7 @@ impl<'a> Call<'a> {
             return Ok(());
         }
         let summary = "Schema being registered is incompatible with an earlier schema";
-        reject(
-            40901,
-            format!("{summary} for subject \"{subject}\", details: [{problems}]"),
-        )
+        reject(40901, format!("{summary} for subject \"{subject}\", details: [{problems}]"))
     }
 
     /// The id of an equal schema, unless another registry also gave it to a different one, or else a new id.
@@ -368,10 +302,7 @@ impl<'a> Call<'a> {
             .filter(|one| one.context() == context && one.has_content_of(new));
         match equal.max_by_key(|one| one.subject == new.subject) {
             Some(one)
-                if self
-                    .state
-                    .with_id(context, one.id)
-                    .all(|other| other.guid == new.guid) =>
+                if self.state.with_id(context, one.id).all(|other| other.guid == new.guid) =>
             {
                 Ok(one.id)
             }
@@ -403,10 +334,7 @@ impl<'a> Call<'a> {
         }
         self.write(Kind::Schema, &new.subject, new.version, value);
         // A schema that returns replaces its soft-deleted versions, except those that others refer to.
-        for old in state
-            .all(&new.subject)
-            .filter(|old| old.deleted && old.id == new.id)
-        {
+        for old in state.all(&new.subject).filter(|old| old.deleted && old.id == new.id) {
             if old.version < new.version && state.referrers(old.key()).next().is_none() {
                 self.erase(Kind::Schema, &old.subject, old.version);
             }

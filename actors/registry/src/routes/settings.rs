@@ -24,16 +24,12 @@ const OVERRIDE: &str = "READONLY_OVERRIDE";
 const MODES: [&str; 4] = ["READWRITE", "READONLY", OVERRIDE, "IMPORT"];
 
 fn one_of(value: &Value, names: &[&'static str], code: u16, what: &str) -> Result<&'static str> {
-    match names.iter().find(|name| {
-        value
-            .as_str()
-            .is_some_and(|text| text.eq_ignore_ascii_case(name))
-    }) {
+    match names
+        .iter()
+        .find(|name| value.as_str().is_some_and(|text| text.eq_ignore_ascii_case(name)))
+    {
         Some(name) => Ok(name),
-        None => reject(
-            code,
-            format!("Invalid {what}. Valid values are {}", names.join(", ")),
-        ),
+        None => reject(code, format!("Invalid {what}. Valid values are {}", names.join(", "))),
     }
 }
 
@@ -80,18 +76,8 @@ impl Call<'_> {
     }
 
     pub(super) fn route_setting(&mut self, method: &str, kind: Kind, scope: &str) -> Result {
-        self.require(
-            if method == "GET" {
-                Right::Describe
-            } else {
-                Right::AlterConfigs
-            },
-            scope,
-        )?;
-        let own = self
-            .state
-            .setting(kind, scope)
-            .filter(|_| scope != IDS_SUBJECT);
+        self.require(if method == "GET" { Right::Describe } else { Right::AlterConfigs }, scope)?;
+        let own = self.state.setting(kind, scope).filter(|_| scope != IDS_SUBJECT);
         let exists = own.is_some()
             || scope.is_empty()
             || scope == GLOBAL

@@ -8,10 +8,7 @@ const SAVED: &str = include_str!("../../fixtures/saved.json");
 const SAVED_NAME: &str = "b2a22aac33b4e023f9897bee894fb6fc.json";
 
 fn after(event: &str, random: u64) -> Skip {
-    Skip {
-        events: vec![event.to_owned()],
-        random,
-    }
+    Skip { events: vec![event.to_owned()], random }
 }
 
 impl Topic {
@@ -91,10 +88,7 @@ fn each_event_skips_once_in_every_context_even_after_a_purge_and_compaction() {
     assert_eq!(topic.add("s", "b"), 1_000_009);
     assert_eq!(topic.add(":.known:s", "b"), 1_000_009);
     assert_eq!(topic.add(":.forgotten:s", "b"), 1_000_008);
-    assert_eq!(
-        topic.send("GET /contexts", ""),
-        json!([".", ".forgotten", ".known"])
-    );
+    assert_eq!(topic.send("GET /contexts", ""), json!([".", ".forgotten", ".known"]));
     assert!(topic.skip(&after("loss", 0)));
     assert!(!topic.skip(&after("recovery", 0)));
     assert_eq!(topic.add("s", "c"), 2_000_010);
@@ -121,19 +115,11 @@ fn the_saved_format_is_pinned_and_corruption_or_a_later_format_is_rejected() {
     topic.send("DELETE /subjects/:.c:s", "");
     topic.add("purged", "purged");
     topic.purge("purged");
-    assert_eq!(
-        String::from_utf8(saved::encode(&topic.state)).unwrap(),
-        SAVED
-    );
+    assert_eq!(String::from_utf8(saved::encode(&topic.state)).unwrap(), SAVED);
 
     let mut restored = Topic::default();
     let state = saved::decode(SAVED_NAME, SAVED.as_bytes()).unwrap();
-    restored
-        .import(&[&Topic {
-            state,
-            ..Topic::default()
-        }])
-        .unwrap();
+    restored.import(&[&Topic { state, ..Topic::default() }]).unwrap();
     restored.compact();
     assert_eq!(restored.send(EVERYTHING, ""), topic.send(EVERYTHING, ""));
     assert_eq!(restored.add("new", "new"), i64::from(MIN_GAP) + 4);
@@ -193,10 +179,7 @@ fn a_recovered_registry_keeps_its_versions_and_resolves_the_originals_later_refe
         assert_eq!(recovered.resolved(id), original.resolved(id));
     }
     assert_eq!(recovered.resolved(whole)["items"]["fields"][0]["name"], "b");
-    assert_eq!(
-        recovered.send("GET /subjects/part/versions/latest", "")["id"],
-        own
-    );
+    assert_eq!(recovered.send("GET /subjects/part/versions/latest", "")["id"], own);
 }
 
 #[test]
@@ -213,10 +196,7 @@ fn an_id_that_two_clones_gave_to_different_schemas_is_left_out_with_its_referrer
     assert_eq!(union.ambiguous_ids().unwrap(), "2, 3");
     let mut restored = Topic::default();
     restored.import(&[&first, &second]).unwrap();
-    assert_eq!(
-        restored.send("GET /subjects", ""),
-        json!(["only-second", "shared"])
-    );
+    assert_eq!(restored.send("GET /subjects", ""), json!(["only-second", "shared"]));
 
     let mut other = Topic::default();
     other.add("shared", "shared");
@@ -255,10 +235,7 @@ fn a_copy_is_redundant_only_if_a_later_one_has_all_of_it() {
         assert!(saved::covers(later, &old.state) && !saved::covers(&old.state, later));
     }
     assert!(!saved::covers(&added, &other) && !saved::covers(&skipped, &added));
-    assert!(!saved::covers(
-        &changed(|topic| topic.purge("s")),
-        &old.state
-    ));
+    assert!(!saved::covers(&changed(|topic| topic.purge("s")), &old.state));
 
     assert!(saved::competes(&old.state, &added) && saved::competes(&other, &added));
     assert!(!saved::competes(&added, &old.state) && !saved::competes(&skipped, &added));

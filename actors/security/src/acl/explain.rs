@@ -17,11 +17,8 @@ impl AclIndex {
         match (access.resource_type, access.operation) {
             _ if verdict.is_allowed() => {}
             (Topic, Create | Delete) => {
-                let on_cluster = self.verdict(Access {
-                    resource_type: Cluster,
-                    name: CLUSTER_NAME,
-                    ..access
-                });
+                let on_cluster =
+                    self.verdict(Access { resource_type: Cluster, name: CLUSTER_NAME, ..access });
                 if on_cluster == Verdict::Unprotected {
                     let reason = "no ACL matches the cluster, so allow.everyone.if.no.acl.found allows it for \
                                   every topic";

@@ -65,10 +65,8 @@ impl AclIndex {
     /// An index of these ACLs.
     pub fn of(policy: AclPolicy, acls: impl IntoIterator<Item = Acl>) -> Self {
         let ids = (0u128..).map(|number| Uuid(number.to_be_bytes()));
-        Self::new(policy).with_delta(AclDelta {
-            removed: Vec::new(),
-            added: ids.zip(acls).collect(),
-        })
+        Self::new(policy)
+            .with_delta(AclDelta { removed: Vec::new(), added: ids.zip(acls).collect() })
     }
 
     /// The index after a change. It takes time in proportion to the ACLs of the principals that the change is about.
@@ -160,13 +158,7 @@ impl AclIndex {
         operation: AclOperation,
         resource_type: AclResourceType,
     ) -> bool {
-        let arbitrary = Access {
-            principal,
-            host,
-            operation,
-            resource_type,
-            name: ARBITRARY_NAME,
-        };
+        let arbitrary = Access { principal, host, operation, resource_type, name: ARBITRARY_NAME };
         if self.verdict(arbitrary).is_allowed() {
             return true;
         }
@@ -181,9 +173,7 @@ impl AclIndex {
             let mut acls = tables.flat_map(|table| table.covering(resource_type, &allowing.name));
             acls.any(|acl| applies(acl, AclPermission::Deny) && contains(acl, allowing))
         };
-        let mut acls = tables
-            .clone()
-            .flat_map(|table| table.of_type(resource_type));
+        let mut acls = tables.clone().flat_map(|table| table.of_type(resource_type));
         acls.any(|acl| applies(acl, AclPermission::Allow) && !is_overridden(acl))
     }
 }

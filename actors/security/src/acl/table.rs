@@ -46,13 +46,9 @@ impl Table {
         // The stable sort merges the sorted run of kept entries in linear time.
         entries.sort_by(|a, b| (kind(a), a.name()).cmp(&(kind(b), b.name())));
         let sections = entries.chunk_by(|a, b| kind(a) == kind(b));
-        let sections = sections.map(|entries| Section {
-            kind: kind(&entries[0]),
-            entries: entries.into(),
-        });
-        Self {
-            sections: sections.collect(),
-        }
+        let sections =
+            sections.map(|entries| Section { kind: kind(&entries[0]), entries: entries.into() });
+        Self { sections: sections.collect() }
     }
 
     fn section(&self, kind: (AclResourceType, AclPatternType)) -> &[Arc<Entry>] {

@@ -23,13 +23,7 @@ fn from_host(host: &str, acl: Acl) -> Acl {
 }
 
 fn access(operation: AclOperation, name: &str) -> Access<'_> {
-    Access {
-        principal: ALICE,
-        host: "::1",
-        operation,
-        resource_type: Topic,
-        name,
-    }
+    Access { principal: ALICE, host: "::1", operation, resource_type: Topic, name }
 }
 
 #[test]
@@ -39,11 +33,7 @@ fn patterns_hosts_and_implied_operations_follow_kafka() {
     let table = [
         (vec![], Read, false),
         (vec![read("a")], Read, true),
-        (
-            vec![read("A"), read("a*"), read("ab").prefixed()],
-            Read,
-            false,
-        ),
+        (vec![read("A"), read("a*"), read("ab").prefixed()], Read, false),
         (vec![read("*")], Read, true),
         (vec![read("*").prefixed()], Read, false),
         (vec![read("a").prefixed()], Read, true),
@@ -68,10 +58,7 @@ fn patterns_hosts_and_implied_operations_follow_kafka() {
 
 #[test]
 fn super_users_ignore_denials_and_any_acl_protects_a_resource() {
-    let policy = AclPolicy {
-        super_users: vec!["User:root".to_owned()],
-        allow_if_no_acl: true,
-    };
+    let policy = AclPolicy { super_users: vec!["User:root".to_owned()], allow_if_no_acl: true };
     let acls = [
         Acl::allow("User:bob", Write, Topic, "b").prefixed(),
         Acl::allow("User:*", All, Topic, "c").denied(),
@@ -79,10 +66,7 @@ fn super_users_ignore_denials_and_any_acl_protects_a_resource() {
     let index = AclIndex::of(policy, acls);
     assert_eq!(index.verdict(access(Read, "a")), Verdict::Unprotected);
     assert_eq!(index.verdict(access(Read, "bb")), Verdict::NotAllowed);
-    let root = Access {
-        principal: "User:root",
-        ..access(Read, "c")
-    };
+    let root = Access { principal: "User:root", ..access(Read, "c") };
     assert_eq!(index.verdict(root), Verdict::SuperUser);
 }
 
@@ -94,14 +78,8 @@ fn writing_to_any_topic_needs_a_pattern_that_no_denial_contains() {
         (vec![write("a")], true),
         (vec![write("a"), write("a").denied()], false),
         (vec![write("a").prefixed(), write("a").denied()], true),
-        (
-            vec![write("ab").prefixed(), write("a").prefixed().denied()],
-            false,
-        ),
-        (
-            vec![write("a").prefixed(), write("ab").prefixed().denied()],
-            true,
-        ),
+        (vec![write("ab").prefixed(), write("a").prefixed().denied()], false),
+        (vec![write("a").prefixed(), write("ab").prefixed().denied()], true),
         (vec![write("*"), write("h").prefixed().denied()], true),
         (vec![write("a"), write("*").denied()], false),
     ];
@@ -128,11 +106,7 @@ fn filters_select_by_pattern_type() {
         (AclPatternFilter::Match, vec![0, 1, 2, 3]),
     ];
     for (pattern, expected) in table {
-        let filter = AclFilter {
-            pattern,
-            name: Some("ab".to_owned()),
-            ..AclFilter::default()
-        };
+        let filter = AclFilter { pattern, name: Some("ab".to_owned()), ..AclFilter::default() };
         let selected: Vec<_> = (0..5).filter(|at| filter.matches(&acls[*at])).collect();
         assert_eq!(selected, expected, "{pattern:?}");
     }
@@ -155,11 +129,7 @@ fn near_misses_name_the_one_field_that_differs() {
     for (acl, expected) in table {
         let acls = [acl];
         let found = near_misses(&acls, access(Write, "orders"));
-        assert_eq!(
-            found.first().map(|miss| miss.mismatch),
-            expected,
-            "{acls:?}"
-        );
+        assert_eq!(found.first().map(|miss| miss.mismatch), expected, "{acls:?}");
     }
 }
 
@@ -177,9 +147,7 @@ fn plain_search(acls: &[Acl], allow_if_no_acl: bool, access: Access<'_>) -> bool
     }
 }
 
-const NAMES: [&str; 11] = [
-    "*", "!", "a", "aa", "ab", "aba", "abb", "b", "ba", "é", "èa",
-];
+const NAMES: [&str; 11] = ["*", "!", "a", "aa", "ab", "aba", "abb", "b", "ba", "é", "èa"];
 
 fn any_acl() -> impl Strategy<Value = Acl> {
     let principals = select(vec![ALICE, "User:bob", "User:*"]);

@@ -44,10 +44,7 @@ pub enum Verdict<'a> {
 impl Verdict<'_> {
     /// Whether the access is allowed.
     pub fn is_allowed(&self) -> bool {
-        matches!(
-            self,
-            Self::SuperUser | Self::AllowedBy(_) | Self::Unprotected
-        )
+        matches!(self, Self::SuperUser | Self::AllowedBy(_) | Self::Unprotected)
     }
 }
 

@@ -81,9 +81,5 @@ pub fn identity(token: &DelegationTokenRecord, now_ms: i64) -> Option<Identity> 
 }
 
 fn after(now_ms: i64, requested_ms: i64, limit_ms: i64) -> i64 {
-    now_ms.saturating_add(if requested_ms > 0 {
-        requested_ms.min(limit_ms)
-    } else {
-        limit_ms
-    })
+    now_ms.saturating_add(if requested_ms > 0 { requested_ms.min(limit_ms) } else { limit_ms })
 }

@@ -98,17 +98,10 @@ impl<'a> Entry<'a> {
     }
 
     fn credential(&self, random: &[u8]) -> Result<UserScramCredentialRecord, &'static str> {
-        let field = |key: &str| {
-            self.fields
-                .get(key)
-                .copied()
-                .filter(|value| !value.is_empty())
-        };
+        let field = |key: &str| self.fields.get(key).copied().filter(|value| !value.is_empty());
         let bytes = |key: &str| {
             let decoded = field(key).map(|text| BASE64_STANDARD.decode(text));
-            decoded
-                .transpose()
-                .map_err(|_| "salt and saltedpassword must be base64")
+            decoded.transpose().map_err(|_| "salt and saltedpassword must be base64")
         };
         let name = field("name").filter(|name| name.len() <= MAX_NAME_BYTES);
         let name = name.ok_or("name must have 1 to 4096 bytes")?;
@@ -119,9 +112,7 @@ impl<'a> Entry<'a> {
         let (salt, salted) = match (field("password"), bytes("salt")?, bytes("saltedpassword")?) {
             (Some(password), given, None) => {
                 let salt = given.unwrap_or_else(|| salt(random));
-                let salted = self
-                    .hash
-                    .salted_password(password.as_bytes(), &salt, iterations);
+                let salted = self.hash.salted_password(password.as_bytes(), &salt, iterations);
                 (salt, salted)
             }
             (None, Some(salt), Some(salted)) if salted.len() == self.hash.output_bytes() => {
@@ -132,8 +123,6 @@ impl<'a> Entry<'a> {
             }
             _ => return Err("give either password, or salt and saltedpassword"),
         };
-        Ok(scram::credential(
-            name, self.hash, &salt, &salted, iterations,
-        ))
+        Ok(scram::credential(name, self.hash, &salt, &salted, iterations))
     }
 }

@@ -48,9 +48,7 @@ impl KeySet {
         let document = document.strip_prefix(b"\xef\xbb\xbf").unwrap_or(document);
         let set: Value =
             serde_json::from_slice(document).map_err(|_| "the key set is not valid JSON")?;
-        let keys = set["keys"]
-            .as_array()
-            .ok_or("the key set has no \"keys\" array")?;
+        let keys = set["keys"].as_array().ok_or("the key set has no \"keys\" array")?;
         let keys: Vec<Key> = keys.iter().filter_map(Key::parse).collect();
         match keys.is_empty() {
             true => Err("the key set has no RSA, P-256, P-384 or Ed25519 signing key"),
@@ -63,11 +61,8 @@ impl KeySet {
         let algorithm: Algorithm =
             algorithm.ok_or(LoginError::Token("is unsigned or has an unknown algorithm"))?;
         let id = text(header, "kid");
-        let mut named = self
-            .0
-            .iter()
-            .filter(|key| id.is_none() || key.id.as_deref() == id)
-            .peekable();
+        let mut named =
+            self.0.iter().filter(|key| id.is_none() || key.id.as_deref() == id).peekable();
         named.peek().ok_or(LoginError::UnknownKey)?;
         let is_signed = named
             .filter(|key| key.algorithms.contains(&algorithm))
@@ -76,17 +71,13 @@ impl KeySet {
                 jsonwebtoken::crypto::verify(signature, signed.as_bytes(), &key.key, algorithm)
                     .unwrap_or(false)
             });
-        is_signed
-            .then_some(())
-            .ok_or(LoginError::Token("has an invalid signature"))
+        is_signed.then_some(()).ok_or(LoginError::Token("has an invalid signature"))
     }
 }
 
 impl fmt::Debug for KeySet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list()
-            .entries(self.0.iter().map(|key| &key.id))
-            .finish()
+        f.debug_list().entries(self.0.iter().map(|key| &key.id)).finish()
     }
 }
 
@@ -96,12 +87,7 @@ impl Key {
         let field = |name: &str| jwk[name].as_str();
         // Some providers pad these values, or use the standard alphabet.
         let number = |name: &str| {
-            Some(
-                field(name)?
-                    .trim_end_matches('=')
-                    .replace('+', "-")
-                    .replace('/', "_"),
-            )
+            Some(field(name)?.trim_end_matches('=').replace('+', "-").replace('/', "_"))
         };
         let point = || DecodingKey::from_ec_components(&number("x")?, &number("y")?).ok();
         let (mut algorithms, key) = match (field("kty")?, field("crv")) {
@@ -115,10 +101,9 @@ impl Key {
             }
             ("EC", Some("P-256")) => (vec![ES256], point()?),
             ("EC", Some("P-384")) => (vec![ES384], point()?),
-            ("OKP", Some("Ed25519")) => (
-                vec![EdDSA],
-                DecodingKey::from_ed_components(&number("x")?).ok()?,
-            ),
+            ("OKP", Some("Ed25519")) => {
+                (vec![EdDSA], DecodingKey::from_ed_components(&number("x")?).ok()?)
+            }
             _ => return None,
         };
         if let Some(name) = field("alg") {
@@ -127,11 +112,7 @@ impl Key {
         let is_usable =
             field("use").is_none_or(|purpose| purpose == "sig") && !algorithms.is_empty();
         let id = field("kid").map(str::to_owned);
-        is_usable.then_some(Self {
-            id,
-            algorithms,
-            key,
-        })
+        is_usable.then_some(Self { id, algorithms, key })
     }
 }
 
@@ -173,10 +154,7 @@ impl TokenRules {
         let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
         let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
         let header = object(header)?;
-        require(
-            !header.contains_key("crit"),
-            "has a critical header extension",
-        )?;
+        require(!header.contains_key("crit"), "has a critical header extension")?;
         let Some(issuer) = &self.issuer else {
             let is_unsigned = text(&header, "alg") == Some("none") && signature.is_empty();
             require(is_unsigned, "is signed, but the listener has no key set")?;
@@ -184,10 +162,7 @@ impl TokenRules {
         };
         keys.verify(&header, signed, signature)?;
         let claims = object(claims)?;
-        require(
-            text(&claims, "iss") == Some(&issuer.name),
-            "has another issuer",
-        )?;
+        require(text(&claims, "iss") == Some(&issuer.name), "has another issuer")?;
         let audiences = match claims.get("aud") {
             Some(Value::Array(several)) => &several[..],
             Some(one) => std::slice::from_ref(one),
@@ -213,11 +188,7 @@ impl TokenRules {
         let subject = subject.filter(|name| (1..=MAX_NAME_BYTES).contains(&name.len()));
         Ok(Identity {
             // A token that only the clock skew admits still gets a session that can be used.
-            expires_ms: Some(if now_ms < expires_ms {
-                expires_ms
-            } else {
-                tolerated_ms
-            }),
+            expires_ms: Some(if now_ms < expires_ms { expires_ms } else { tolerated_ms }),
             ..Identity::user(subject.ok_or(LoginError::Token("has no subject"))?)
         })
     }

@@ -79,9 +79,8 @@ impl NameRules {
 
 impl Custom {
     fn parse(text: &str) -> Result<Self, String> {
-        let (components, rest) = (text.strip_prefix("RULE:["))
-            .and_then(|rest| rest.split_once(':'))
-            .ok_or(FORM)?;
+        let (components, rest) =
+            (text.strip_prefix("RULE:[")).and_then(|rest| rest.split_once(':')).ok_or(FORM)?;
         let components = components.parse().map_err(|_| FORM)?;
         let (format, mut rest) = rest.split_once(']').ok_or(FORM)?;
         let (mut filter, mut substitution) = (None, None);
@@ -137,10 +136,7 @@ fn parse_format(mut format: &str, components: usize) -> Option<Vec<(String, Opti
     while let Some((text, rest)) = format.split_once('$') {
         format = rest.trim_start_matches(|character: char| character.is_ascii_digit());
         let part = rest.strip_suffix(format)?.parse().ok();
-        pieces.push((
-            text.to_owned(),
-            Some(part.filter(|part| *part <= components)?),
-        ));
+        pieces.push((text.to_owned(), Some(part.filter(|part| *part <= components)?)));
     }
     pieces.push((format.to_owned(), None));
     Some(pieces)

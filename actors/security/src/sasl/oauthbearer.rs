@@ -29,10 +29,7 @@ pub fn parse(message: &[u8]) -> Result<ClientFirst<'_>, LoginError> {
         let pairs = pairs.strip_suffix("\x01\x01")?.split('\x01');
         let mut values = pairs.filter_map(|pair| pair.strip_prefix("auth="));
         let (scheme, token) = values.next()?.split_once(' ')?;
-        let first = ClientFirst {
-            authorization_id,
-            token: token.trim_start_matches(' '),
-        };
+        let first = ClientFirst { authorization_id, token: token.trim_start_matches(' ') };
         (scheme.eq_ignore_ascii_case("bearer") && values.next().is_none()).then_some(first)
     };
     split().ok_or(LoginError::Malformed)

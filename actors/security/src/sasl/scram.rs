@@ -85,10 +85,7 @@ impl ClientFirst {
         let own = scram::salt(&random);
         let nonce = format!("{}{}", self.nonce, String::from_utf8_lossy(&own));
         Challenge {
-            message: format!(
-                "r={nonce},s={},i={iterations}",
-                BASE64_STANDARD.encode(salt)
-            ),
+            message: format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt)),
             salt: salt.to_vec(),
             nonce,
             first: self,
@@ -133,9 +130,7 @@ impl Challenge {
         }
         let signed = format!("{},{},{unproved}", self.first.bare, self.message);
         let decoy = hash.keys(&[]);
-        let is_proved = keys
-            .unwrap_or(&decoy)
-            .accepts_proof(signed.as_bytes(), &proof);
+        let is_proved = keys.unwrap_or(&decoy).accepts_proof(signed.as_bytes(), &proof);
         let keys = keys.filter(|_| is_proved).ok_or(LoginError::Credentials)?;
         let signature = keys.server_signature(signed.as_bytes());
         Ok(format!("v={}", BASE64_STANDARD.encode(signature)))

@@ -22,14 +22,8 @@ const KEY_SET_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 
 /// For each key that names a Java class, the classes in `org.apache.kafka.common.security` whose work is built in.
 const BUILT_IN: [(&str, &[&str]); 7] = [
-    (
-        "principal.builder.class",
-        &["authenticator.DefaultKafkaPrincipalBuilder"],
-    ),
-    (
-        "sasl.client.callback.handler.class",
-        &["authenticator.SaslClientCallbackHandler"],
-    ),
+    ("principal.builder.class", &["authenticator.DefaultKafkaPrincipalBuilder"]),
+    ("sasl.client.callback.handler.class", &["authenticator.SaslClientCallbackHandler"]),
     (
         "sasl.login.callback.handler.class",
         &[
@@ -50,10 +44,7 @@ const BUILT_IN: [(&str, &[&str]); 7] = [
     ),
     (
         "sasl.oauthbearer.jwt.validator.class",
-        &[
-            "oauthbearer.DefaultJwtValidator",
-            "oauthbearer.BrokerJwtValidator",
-        ],
+        &["oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator"],
     ),
     (
         "sasl.server.callback.handler.class",
@@ -100,10 +91,7 @@ pub struct KerberosSettings {
 
 /// The sources of a listener's settings.
 #[derive(Clone, Copy)]
-#[expect(
-    missing_debug_implementations,
-    reason = "the properties hold passwords"
-)]
+#[expect(missing_debug_implementations, reason = "the properties hold passwords")]
 pub struct Sources<'a> {
     /// The node's own properties. Settings that were changed at run time never count.
     pub properties: &'a ConfigMap,
@@ -188,9 +176,7 @@ fn invalid(key: &str, problem: &str) -> ConfigError {
 }
 
 fn list(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',')
-        .map(str::trim)
-        .filter(|entry| !entry.is_empty())
+    text.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
 impl Sources<'_> {
@@ -239,10 +225,9 @@ impl Sources<'_> {
             }
         }
         match mechanisms.is_empty() {
-            true => Err(invalid(
-                &key,
-                &format!("listener {listener} has no SASL mechanism; {CHOICES}"),
-            )),
+            true => {
+                Err(invalid(&key, &format!("listener {listener} has no SASL mechanism; {CHOICES}")))
+            }
             false => Ok(mechanisms),
         }
     }
@@ -251,16 +236,11 @@ impl Sources<'_> {
     fn check_mechanism_prefixes(&self) -> Result<(), ConfigError> {
         let prefix = self.prefix(None);
         for key in self.properties.keys() {
-            let between = || {
-                key.strip_prefix(&prefix)?
-                    .strip_suffix(without_listener_prefix(key)?)
-            };
+            let between = || key.strip_prefix(&prefix)?.strip_suffix(without_listener_prefix(key)?);
             let Some(name) = between().and_then(|name| name.strip_suffix('.')) else {
                 continue;
             };
-            let is_known = Mechanism::ALL
-                .iter()
-                .any(|one| one.name().to_lowercase() == name);
+            let is_known = Mechanism::ALL.iter().any(|one| one.name().to_lowercase() == name);
             if !is_known {
                 return Err(invalid(
                     key,
@@ -280,10 +260,7 @@ impl Sources<'_> {
         let (place, modules) = match self.properties.get(&key) {
             Some(text) => {
                 let modules = jaas::parse_modules(text);
-                (
-                    key.clone(),
-                    modules.map_err(|error| invalid(&key, &error.to_string()))?,
-                )
+                (key.clone(), modules.map_err(|error| invalid(&key, &error.to_string()))?)
             }
             None => {
                 let own = format!("{}.KafkaServer", self.listener.to_lowercase());
@@ -304,16 +281,8 @@ impl Sources<'_> {
                 (place, modules.clone())
             }
         };
-        let built_in = [
-            PLAIN_MODULE,
-            SCRAM_MODULE,
-            OAUTHBEARER_MODULE,
-            KERBEROS_MODULE,
-        ];
-        match modules
-            .iter()
-            .find(|module| !built_in.contains(&&*module.class))
-        {
+        let built_in = [PLAIN_MODULE, SCRAM_MODULE, OAUTHBEARER_MODULE, KERBEROS_MODULE];
+        match modules.iter().find(|module| !built_in.contains(&&*module.class)) {
             None => Ok(modules),
             Some(other) => {
                 let problem = format!("Odeon cannot load the login module {}", other.class);
@@ -331,10 +300,7 @@ impl Sources<'_> {
              user_NAME=\"PASSWORD\";`, or name a JAAS file in odeon.sasl.jaas.file",
             self.listener
         );
-        Err(invalid(
-            &(self.prefix(Some(Mechanism::Plain)) + JAAS_CONFIG),
-            &problem,
-        ))
+        Err(invalid(&(self.prefix(Some(Mechanism::Plain)) + JAAS_CONFIG), &problem))
     }
 
     fn kerberos(&self, modules: &[LoginModule]) -> Result<KerberosSettings, ConfigError> {
@@ -351,10 +317,8 @@ impl Sources<'_> {
             let key = self.prefix(Some(Mechanism::Gssapi)) + JAAS_CONFIG;
             return Err(invalid(&key, &problem));
         };
-        let (key, rules) = self.get(
-            Some(Mechanism::Gssapi),
-            "sasl.kerberos.principal.to.local.rules",
-        );
+        let (key, rules) =
+            self.get(Some(Mechanism::Gssapi), "sasl.kerberos.principal.to.local.rules");
         Ok(KerberosSettings {
             principal: principal.to_owned(),
             keytab: option("keyTab").map(str::to_owned),
@@ -378,10 +342,7 @@ impl Sources<'_> {
         let (switch, allows_unsigned) = get(ALLOW_UNSIGNED);
         let issuer = if allows_unsigned.eq_ignore_ascii_case("true") {
             if !get(KEY_SET_URL).1.is_empty() {
-                return Err(invalid(
-                    &switch,
-                    &format!("cannot be combined with {KEY_SET_URL}"),
-                ));
+                return Err(invalid(&switch, &format!("cannot be combined with {KEY_SET_URL}")));
             }
             let mut options = modules.iter().flat_map(|module| module.options.keys());
             if let Some(option) = options.find(|option| option.starts_with("unsecuredValidator")) {
@@ -401,10 +362,8 @@ impl Sources<'_> {
                 refresh_ms: self.number(mechanism, "sasl.oauthbearer.jwks.endpoint.refresh.ms"),
                 retry_backoff_ms: self
                     .number(mechanism, "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"),
-                retry_backoff_max_ms: self.number(
-                    mechanism,
-                    "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
-                ),
+                retry_backoff_max_ms: self
+                    .number(mechanism, "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
             })
         };
         let skew_s = self.number(mechanism, "sasl.oauthbearer.clock.skew.seconds");

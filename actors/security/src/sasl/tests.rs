@@ -33,11 +33,8 @@ fn claims() -> Value {
 }
 
 fn token(header: &Value, claims: &Value, sign: impl Fn(&[u8]) -> Vec<u8>) -> String {
-    let signed = format!(
-        "{}.{}",
-        BASE64.encode(header.to_string()),
-        BASE64.encode(claims.to_string())
-    );
+    let signed =
+        format!("{}.{}", BASE64.encode(header.to_string()), BASE64.encode(claims.to_string()));
     format!("{signed}.{}", BASE64.encode(sign(signed.as_bytes())))
 }
 
@@ -53,11 +50,7 @@ fn signed(claims: &Value) -> (String, String) {
 }
 
 fn verify(keys: &str, token: &str) -> Result<Identity, LoginError> {
-    rules().verify(
-        token,
-        &KeySet::parse(keys.as_bytes()).unwrap(),
-        NOW_S * 1_000,
-    )
+    rules().verify(token, &KeySet::parse(keys.as_bytes()).unwrap(), NOW_S * 1_000)
 }
 
 #[test]
@@ -80,14 +73,8 @@ fn every_claim_is_checked() {
         let mut claims = claims();
         claims[claim] = value;
         let (keys, token) = signed(&claims);
-        let expected = expected
-            .map(|end_s| Some(end_s * 1_000))
-            .map_err(LoginError::Token);
-        assert_eq!(
-            verify(&keys, &token).map(|identity| identity.expires_ms),
-            expected,
-            "{claims}"
-        );
+        let expected = expected.map(|end_s| Some(end_s * 1_000)).map_err(LoginError::Token);
+        assert_eq!(verify(&keys, &token).map(|identity| identity.expires_ms), expected, "{claims}");
     }
 }
 
@@ -97,13 +84,7 @@ fn the_key_decides_the_algorithm() {
     let public = PublicKeyComponents::<Vec<u8>>::from(pair.public_key());
     let rsa = |text: &[u8]| {
         let mut signature = vec![0; 256];
-        pair.sign(
-            &RSA_PKCS1_SHA256,
-            &SystemRandom::new(),
-            text,
-            &mut signature,
-        )
-        .unwrap();
+        pair.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text, &mut signature).unwrap();
         signature
     };
     let key_set = |extra: (&str, &str)| {
@@ -124,27 +105,13 @@ fn the_key_decides_the_algorithm() {
         })
     };
     assert!(verify(&keys, &hmac(&public.n, "k")).is_err());
-    assert_eq!(
-        verify(&keys, &hmac(b"secret", "shared")),
-        Err(LoginError::UnknownKey)
+    assert_eq!(verify(&keys, &hmac(b"secret", "shared")), Err(LoginError::UnknownKey));
+    assert!(
+        verify(&keys, &token(&json!({"alg": "none", "kid": "k"}), &claims(), |_| Vec::new()))
+            .is_err()
     );
     assert!(
-        verify(
-            &keys,
-            &token(
-                &json!({"alg": "none", "kid": "k"}),
-                &claims(),
-                |_| Vec::new()
-            )
-        )
-        .is_err()
-    );
-    assert!(
-        verify(
-            &keys,
-            &token(&json!({"alg": "RS256", "crit": ["x"]}), &claims(), rsa)
-        )
-        .is_err()
+        verify(&keys, &token(&json!({"alg": "RS256", "crit": ["x"]}), &claims(), rsa)).is_err()
     );
     assert!(KeySet::parse(key_set(("use", "enc")).as_bytes()).is_err());
 }
@@ -161,9 +128,7 @@ fn first_users_take_the_forms_of_kafka_storage() {
     let users = first_users::parse(&text, || [1; 25]).unwrap();
     assert_eq!(users.len(), 3);
     for (user, (name, password)) in
-        users
-            .iter()
-            .zip([("alice", "a=b"), ("b,ob", "x],y"), ("carol", "pencil")])
+        users.iter().zip([("alice", "a=b"), ("b,ob", "x],y"), ("carol", "pencil")])
     {
         let hash = ScramHash::from_code(user.mechanism).unwrap();
         assert_eq!(user.name, name);
@@ -224,10 +189,7 @@ fn mutate(text: &str, edits: &[(usize, u8, u8)]) -> Vec<u8> {
 }
 
 fn edits() -> impl Strategy<Value = Vec<(usize, u8, u8)>> {
-    let byte = prop_oneof![
-        any::<u8>(),
-        prop::sample::select(&b"\0\x01,=\"\\;[]{}/*.\n"[..])
-    ];
+    let byte = prop_oneof![any::<u8>(), prop::sample::select(&b"\0\x01,=\"\\;[]{}/*.\n"[..])];
     prop::collection::vec((0..1_000_usize, 0..10_u8, byte), 1..4)
 }
 

@@ -19,16 +19,12 @@ impl State {
         let settings = &round.inputs.settings;
         // A repair may take a disk just below the limit before its relief begins.
         let full = round.cluster.full_nodes().into_keys();
-        self.term
-            .full_at
-            .extend(full.map(|node| (node, round.inputs.now)));
+        self.term.full_at.extend(full.map(|node| (node, round.inputs.now)));
         let lost = Vec::from_iter(round.cluster.down.difference(&settings.excluded).copied());
         if let Some(problem) = pause(round, &lost) {
             self.unsettle(round);
             self.term.queue.clear();
-            let is_early = lost
-                .iter()
-                .all(|node| !self.until_lost(round, *node).is_zero());
+            let is_early = lost.iter().all(|node| !self.until_lost(round, *node).is_zero());
             if settings.mode == Mode::Repair && is_early && !settings.has_invalid_exclusion {
                 // The pause holds nothing back yet.
                 return problem;
@@ -40,9 +36,7 @@ impl State {
         if round.runs(Reason::Repair) || settings.mode == Mode::Repair {
             self.unsettle(round);
             self.term.queue.clear();
-            let returned = round
-                .runs(Reason::Repair)
-                .then(|| "Finishing repairs.".to_owned());
+            let returned = round.runs(Reason::Repair).then(|| "Finishing repairs.".to_owned());
             return repair.or(returned).unwrap_or_else(|| self.idle(round));
         }
         let relief = self.relieve(round);
@@ -53,9 +47,7 @@ impl State {
 
     fn unsettle(&mut self, round: &Round<'_>) {
         self.term.unsettled_at = round.inputs.now;
-        self.term
-            .queue
-            .retain(|(_, one)| one.reason == Reason::Disk);
+        self.term.queue.retain(|(_, one)| one.reason == Reason::Disk);
     }
 
     fn idle(&self, round: &Round<'_>) -> String {
@@ -131,19 +123,11 @@ impl State {
             term.unsettled_at = inputs.now;
         }
         if is_calm && !is_busy {
-            let held: BTreeSet<Key> = term
-                .held
-                .keys()
-                .chain(term.postponed.keys())
-                .copied()
-                .collect();
+            let held: BTreeSet<Key> =
+                term.held.keys().chain(term.postponed.keys()).copied().collect();
             term.queue = round.cluster.evening(&held);
             if term.queue.is_empty() {
-                for (key, node) in round
-                    .cluster
-                    .leaders(&held)
-                    .into_iter()
-                    .take(MAX_LEADER_CHANGES)
+                for (key, node) in round.cluster.leaders(&held).into_iter().take(MAX_LEADER_CHANGES)
                 {
                     round.request(key, Step::Prefer(node));
                 }

@@ -37,19 +37,15 @@ impl State {
     /// try another node.
     fn has_stalled(&mut self, round: &Round<'_>, key: Key, one: Move) -> bool {
         let (inputs, now) = (round.inputs, round.inputs.now);
-        let leader = round.cluster.partitions[round.cluster.indexes[&key]]
-            .image
-            .leader;
+        let leader = round.cluster.partitions[round.cluster.indexes[&key]].image.leader;
         let ends = inputs.replica(leader, key).zip(inputs.replica(one.to, key));
         let lag = ends.map_or(Offset::MAX, |(leader, new)| leader.end - new.end);
         let progress = self.term.progress.entry(key).or_insert((lag, now));
         if lag < progress.0 {
             *progress = (lag, now);
         }
-        let (nodes, partition) = (
-            &round.cluster.nodes,
-            &round.cluster.placements[round.cluster.indexes[&key]],
-        );
+        let (nodes, partition) =
+            (&round.cluster.nodes, &round.cluster.placements[round.cluster.indexes[&key]]);
         let has_alternative = nodes.ids.iter().any(|&id| {
             id != one.from
                 && nodes.can_serve(partition, id)
@@ -111,11 +107,7 @@ impl Round<'_> {
     fn finished_target(&self, key: Key) -> Option<NodeId> {
         let image = &self.inputs.image;
         let target = balancer_moves::record_of(image, key)?.to;
-        image
-            .partition_by_id(key.0, key.1)?
-            .isr
-            .contains(&target)
-            .then_some(target)
+        image.partition_by_id(key.0, key.1)?.isr.contains(&target).then_some(target)
     }
 
     fn is_moving(&self, key: Key) -> bool {
@@ -125,10 +117,7 @@ impl Round<'_> {
     /// How many more moves may start. One without a leader copies nothing, and does not count.
     pub(super) fn free_slots(&self) -> usize {
         let copying = self.running.iter().filter(|(key, _)| self.has_leader(*key));
-        self.inputs
-            .settings
-            .max_moves
-            .saturating_sub(copying.count())
+        self.inputs.settings.max_moves.saturating_sub(copying.count())
     }
 
     fn is_wanted(&self, key: Key, one: Move) -> bool {
@@ -144,11 +133,7 @@ impl Round<'_> {
             && image.is_active(one.to)
             && !self.cluster.placements[index].unfit.contains(&one.to)
             && !settings.excluded.contains(&one.to)
-            && self
-                .cluster
-                .nodes
-                .space
-                .stays_below(one.to, 0, Level::Emergency)
+            && self.cluster.nodes.space.stays_below(one.to, 0, Level::Emergency)
     }
 
     /// Cancels the moves that are not repairs, to make room for those.

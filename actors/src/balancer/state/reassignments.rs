@@ -27,9 +27,7 @@ impl Term {
                     |id: &&NodeId| !one.isr.contains(id) && !one.removing_replicas.contains(id);
                 for &node in one.adding_replicas.iter().filter(is_awaited) {
                     if image.is_active(node) {
-                        let ends = inputs
-                            .replica(one.leader, key)
-                            .zip(inputs.replica(node, key));
+                        let ends = inputs.replica(one.leader, key).zip(inputs.replica(node, key));
                         let lag = ends.map_or(Offset::MAX, |(leader, new)| leader.end - new.end);
                         let best = before
                             .get(&(node, key))

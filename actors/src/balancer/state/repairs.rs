@@ -12,9 +12,7 @@ impl State {
     pub(super) fn follow_stranded(&mut self, round: &Round<'_>) {
         let (inputs, stranded) = (round.inputs, &round.cluster.stranded);
         let is_silent = |node| inputs.surveys.get(&node).is_some_and(Result::is_err);
-        self.term
-            .stranded_at
-            .retain(|one, _| stranded.contains(one) || is_silent(one.0));
+        self.term.stranded_at.retain(|one, _| stranded.contains(one) || is_silent(one.0));
         for one in stranded {
             self.term.stranded_at.entry(*one).or_insert(inputs.now);
         }

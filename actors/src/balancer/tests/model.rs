@@ -92,8 +92,7 @@ impl Model {
     }
 
     pub(super) fn set(&mut self, name: &str, value: &str) {
-        self.settings
-            .insert(format!("odeon.balancer.{name}"), value.to_owned());
+        self.settings.insert(format!("odeon.balancer.{name}"), value.to_owned());
     }
 
     /// Adds the broker if it is new.
@@ -106,23 +105,15 @@ impl Model {
     }
 
     pub(super) fn count(&self, id: NodeId) -> usize {
-        self.partitions
-            .iter()
-            .filter(|one| one.replicas.contains(&id))
-            .count()
+        self.partitions.iter().filter(|one| one.replicas.contains(&id)).count()
     }
 
     pub(super) fn moving(&self) -> usize {
-        self.partitions
-            .iter()
-            .filter(|one| one.moving.is_some())
-            .count()
+        self.partitions.iter().filter(|one| one.moving.is_some()).count()
     }
 
     pub(super) fn racks(&self, replicas: &[NodeId]) -> usize {
-        BTreeSet::from_iter(replicas.iter().filter_map(|id| self.brokers[id].rack))
-            .len()
-            .max(1)
+        BTreeSet::from_iter(replicas.iter().filter_map(|id| self.brokers[id].rack)).len().max(1)
     }
 
     /// The used space of a disk. With `is_final`, copies count as finished.
@@ -167,11 +158,7 @@ impl Model {
                 image.apply(&record.into());
             }
         }
-        let topic = TopicRecord {
-            name: "t".to_owned(),
-            topic_id: TOPIC,
-            ..Default::default()
-        };
+        let topic = TopicRecord { name: "t".to_owned(), topic_id: TOPIC, ..Default::default() };
         image.apply(&topic.into());
         let tiered = ConfigRecord {
             resource_type: ConfigResourceType::Topic.code(),
@@ -330,10 +317,7 @@ impl Model {
         if new.reason == Reason::Repair {
             assert!(!self.isr(one).contains(&new.from) && !self.isr(one).is_empty());
         } else {
-            let after = one
-                .replicas
-                .iter()
-                .map(|id| if *id == new.from { new.to } else { *id });
+            let after = one.replicas.iter().map(|id| if *id == new.from { new.to } else { *id });
             assert!(self.racks(&Vec::from_iter(after)) >= self.racks(&one.replicas));
             assert!(self.isr(one) == one.replicas || one.lagging == Some(new.from));
         }

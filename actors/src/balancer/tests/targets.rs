@@ -10,9 +10,7 @@ fn a_broker_that_cannot_serve_loses_its_moves_and_is_filled_once_it_can() {
         |model, is_on| model.broker(4).condition.unreachable_leaders = is_on.into(),
         |model, is_on| {
             let list = if is_on { "4" } else { "" };
-            model
-                .settings
-                .insert(DECOMMISSIONED_NODES.to_owned(), list.to_owned());
+            model.settings.insert(DECOMMISSIONED_NODES.to_owned(), list.to_owned());
         },
     ];
     for set_fault in faults {
@@ -73,12 +71,7 @@ fn only_the_replicas_on_a_failed_or_full_disk_are_rebuilt_after_the_wait() {
         assert_still(&mut model, REPAIR_AFTER + 1);
         fault(&mut model);
         assert_still(&mut model, REPAIR_AFTER);
-        assert!(
-            model
-                .status
-                .summary
-                .contains("Node 1 has a failed or full disk")
-        );
+        assert!(model.status.summary.contains("Node 1 has a failed or full disk"));
         model.set("excluded.nodes", "1");
         assert_still(&mut model, 2);
         model.set("excluded.nodes", "");

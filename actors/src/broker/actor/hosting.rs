@@ -128,15 +128,8 @@ impl BrokerState {
             clock: arguments.clock.clone(),
         });
         let leader = partition.leader;
-        let followed = Followed {
-            follower,
-            view,
-            leader,
-            leader_epoch,
-        };
-        arguments
-            .routing
-            .follow(topic_id, which.partition, followed);
+        let followed = Followed { follower, view, leader, leader_epoch };
+        arguments.routing.follow(topic_id, which.partition, followed);
         self.start(which, spec).await.inspect_err(|_| {
             arguments.routing.unfollow(topic_id, which.partition);
         })
@@ -211,19 +204,14 @@ impl BrokerState {
         let arguments = &self.arguments;
         let mut running = arguments.routing.replica_count() as u64;
         // A replica can move away only while its leader runs, so such leaders may exceed the number by an eighth.
-        let partition = wanted
-            .image
-            .partition_by_id(which.topic_id, which.partition);
+        let partition = wanted.image.partition_by_id(which.topic_id, which.partition);
         if partition.is_some_and(|one| one.leader == arguments.node_id && one.is_reassigning()) {
             running -= running / 9;
         }
         running >= runnable_replicas(0)
             && running >= REPLICAS.max_here(wanted.image, arguments.node_id, &arguments.properties)
             && odeon_model::is_user_topic(&which.topic)
-            && arguments
-                .routing
-                .view(which.topic_id, which.partition)
-                .is_none()
+            && arguments.routing.view(which.topic_id, which.partition).is_none()
     }
 
     /// Stops the replica's actor, if any, and opens its log.
@@ -256,15 +244,8 @@ impl BrokerState {
         let (partition, reader) = (which.partition, log.reader());
         let (routing, image) = (&self.arguments.routing, self.arguments.image.get());
         let traffic = routing.traffic().register(topic_id, &topic, &image);
-        let view = PartitionView::new(
-            topic,
-            topic_id,
-            partition,
-            leader_epoch,
-            reader,
-            config,
-            traffic,
-        );
+        let view =
+            PartitionView::new(topic, topic_id, partition, leader_epoch, reader, config, traffic);
         view.throttle(self.arguments.node_id, config);
         Arc::new(view)
     }
@@ -308,18 +289,14 @@ impl BrokerState {
         tracing::error!(%partition, %error, "failed to become {role} of a partition");
         let mut failing = lock(&self.failing);
         let stall = failing.entry(partition.clone());
-        stall
-            .or_insert_with(|| self.arguments.stalls.track(&STARTING))
-            .fail(partition, error);
+        stall.or_insert_with(|| self.arguments.stalls.track(&STARTING)).fail(partition, error);
     }
 
     /// Lets reassignments remove the leaders that cannot start.
     pub(super) fn hand_off_failed_leaders(&self) {
         for action in &self.retries {
             if let Action::Lead(which, partition) = action {
-                self.arguments
-                    .changer
-                    .hand_off(which.topic_id, which.partition, partition);
+                self.arguments.changer.hand_off(which.topic_id, which.partition, partition);
             }
         }
     }

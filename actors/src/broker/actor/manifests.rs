@@ -43,11 +43,7 @@ struct Load {
 
 impl Manifests {
     pub(super) fn new(broker: ActorRef<BrokerMsg>) -> Self {
-        Self {
-            broker,
-            slots: ByteBudget::new(CONCURRENT_LOADS),
-            loads: Mutex::default(),
-        }
+        Self { broker, slots: ByteBudget::new(CONCURRENT_LOADS), loads: Mutex::default() }
     }
 
     /// Returns the state in the store, if this leader needs it.
@@ -85,24 +81,15 @@ impl Manifests {
         if !leader.may_have_lost && !leader.predates_recovery {
             return Ok(None);
         }
-        let (key, writer) = (
-            (which.topic_id, which.partition),
-            (tiering.owner, partition.leader_epoch),
-        );
+        let (key, writer) =
+            ((which.topic_id, which.partition), (tiering.owner, partition.leader_epoch));
         let mut loads = lock(&self.loads);
         if let Some(load) = loads.get(&key).filter(|load| load.writer == writer) {
-            return load
-                .result
-                .get()
-                .cloned()
-                .ok_or(ReplicaError::AwaitsManifest);
+            return load.result.get().cloned().ok_or(ReplicaError::AwaitsManifest);
         }
         let storage = arguments.tiering.clone().ok_or(ReplicaError::NoStore)?;
-        let (clock, slots, broker) = (
-            arguments.clock.clone(),
-            self.slots.clone(),
-            self.broker.clone(),
-        );
+        let (clock, slots, broker) =
+            (arguments.clock.clone(), self.slots.clone(), self.broker.clone());
         let result = Arc::new(OnceLock::new());
         let (loaded, name) = (result.clone(), which.name());
         let _task = TaskGuard::spawn(async move {
@@ -132,14 +119,7 @@ impl Manifests {
             let _ = loaded.set(archived.map(Arc::new));
             let _ = broker.cast(BrokerMsg::Reconcile);
         });
-        loads.insert(
-            key,
-            Load {
-                writer,
-                result,
-                _task,
-            },
-        );
+        loads.insert(key, Load { writer, result, _task });
         Err(ReplicaError::AwaitsManifest)
     }
 
@@ -162,9 +142,7 @@ fn may_lack_records(log: &Log, partition: &PartitionImage) -> bool {
         && reader.epoch_at(view.log_end() - 1) < partition.unclean_epoch;
     let lacks_marker = || {
         let producers = reader.producers();
-        let mut open = producers
-            .iter()
-            .filter_map(|(_, entry)| entry.current_txn_first_offset);
+        let mut open = producers.iter().filter_map(|(_, entry)| entry.current_txn_first_offset);
         view.local_start() > view.log_start() && open.any(|first| first < view.local_start())
     };
     is_unclean

@@ -32,22 +32,15 @@ pub(super) struct Removing {
 
 impl Removing {
     pub(super) fn new(actor: ActorRef<BrokerMsg>) -> Self {
-        Self {
-            actor,
-            handovers: Mutex::default(),
-            is_bookmark_due: AtomicBool::new(false),
-        }
+        Self { actor, handovers: Mutex::default(), is_bookmark_due: AtomicBool::new(false) }
     }
 }
 
 impl BrokerState {
     /// Deletes or sets aside the logs that a starting broker finds, but that belong to none of its partitions.
     pub(super) async fn remove_strays(&self, image: &Arc<MetadataImage>, unchecked: Vec<Log>) {
-        let (node, logs, known) = (
-            self.arguments.node_id,
-            self.arguments.logs.clone(),
-            image.clone(),
-        );
+        let (node, logs, known) =
+            (self.arguments.node_id, self.arguments.logs.clone(), image.clone());
         let is_wanted = move |name: &_, topic_id| !is_stray(node, &known, name, topic_id);
         let sort_out = move || logs.set_failed_aside(is_wanted);
         if let Err(error) = self.arguments.blocking.run(sort_out).await {
@@ -56,25 +49,18 @@ impl BrokerState {
         let (bookmarks, removed) = (self.read_bookmarks().await, removals(node, image));
         let current = removed.values().copied().max().unwrap_or(0)..=image.position().index;
         let is_current = |index: &Option<u64>| index.is_some_and(|index| current.contains(&index));
-        self.removing
-            .is_bookmark_due
-            .store(!bookmarks.values().all(is_current), Ordering::Relaxed);
+        self.removing.is_bookmark_due.store(!bookmarks.values().all(is_current), Ordering::Relaxed);
         let wanted = Wanted::new(image, &self.arguments);
         for log in unchecked {
             let (name, topic_id) = (log.partition(), log.topic_id());
             if !is_stray(node, image, name, topic_id) {
                 continue;
             }
-            let which = Which {
-                topic: name.topic.clone(),
-                topic_id,
-                partition: name.partition,
-            };
+            let which = Which { topic: name.topic.clone(), topic_id, partition: name.partition };
             let bookmark = bookmarks.get(log.directory().path()).copied().flatten();
             let removal = removed.get(&(topic_id, name));
-            let is_removed = bookmark
-                .zip(removal)
-                .is_some_and(|(bookmark, removal)| *removal > bookmark);
+            let is_removed =
+                bookmark.zip(removal).is_some_and(|(bookmark, removal)| *removal > bookmark);
             // If the new replicas have failed since the move, this log may be the only copy.
             let moved = image.partition_by_id(topic_id, name.partition);
             let is_proven = is_removed && moved.is_none_or(|one| one.has_all_records());
@@ -97,9 +83,7 @@ impl BrokerState {
         let has_moved = |log: &Log| {
             let partition = image.partition(&which.topic, which.partition);
             partition.is_some()
-                && image
-                    .topic(&which.topic)
-                    .is_some_and(|topic| topic.id == log.topic_id())
+                && image.topic(&which.topic).is_some_and(|topic| topic.id == log.topic_id())
         };
         let moved = arguments.logs.get(&name).filter(has_moved);
         self.stop(which).await;
@@ -132,11 +116,8 @@ impl BrokerState {
     }
 
     async fn remove_log(&self, name: &TopicPartition, keeps_files: bool) {
-        let (logs, partition, summaries) = (
-            self.arguments.logs.clone(),
-            name.clone(),
-            self.summaries.clone(),
-        );
+        let (logs, partition, summaries) =
+            (self.arguments.logs.clone(), name.clone(), self.summaries.clone());
         let remove = move || match logs.get(&partition).filter(|_| keeps_files) {
             Some(log) => set_aside(&logs, &partition, log.topic_id(), &summaries),
             None if keeps_files => Ok(()),
@@ -149,22 +130,15 @@ impl BrokerState {
 
     /// Returns the index in the bookmark of each online directory. That of another cluster does not count.
     async fn read_bookmarks(&self) -> BTreeMap<PathBuf, Option<u64>> {
-        let (logs, cluster_id) = (
-            self.arguments.logs.clone(),
-            self.arguments.cluster_id.clone(),
-        );
+        let (logs, cluster_id) = (self.arguments.logs.clone(), self.arguments.cluster_id.clone());
         let read = move || {
             let index = |dir: &DirState| {
                 let line = logs.bookmark(dir, Bookmark::Removals)?;
-                let (_, index) = line
-                    .rsplit_once(' ')
-                    .filter(|(id, _)| *id == &*cluster_id)?;
+                let (_, index) = line.rsplit_once(' ').filter(|(id, _)| *id == &*cluster_id)?;
                 index.parse().ok()
             };
             let online = logs.directories().filter(|dir| !dir.is_offline());
-            online
-                .map(|dir| (dir.path().to_owned(), index(dir)))
-                .collect()
+            online.map(|dir| (dir.path().to_owned(), index(dir))).collect()
         };
         self.arguments.blocking.run(read).await
     }
@@ -178,10 +152,7 @@ impl BrokerState {
             return;
         }
         let line = format!("{} {}", self.arguments.cluster_id, image.position().index);
-        let (logs, hung) = (
-            self.arguments.logs.clone(),
-            self.arguments.hung_dirs.borrow().clone(),
-        );
+        let (logs, hung) = (self.arguments.logs.clone(), self.arguments.hung_dirs.borrow().clone());
         let save = move || {
             for dir in logs.directories().filter(|dir| !hung.contains(dir.path())) {
                 if let Err(error) = logs.set_bookmark(dir, Bookmark::Removals, &line) {

@@ -21,21 +21,15 @@ impl State {
     /// Keeps a stall for as long as retries fill the partition's limit.
     pub(super) fn report_retries(&mut self, now_ms: i64) {
         let config = &self.config;
-        let Some(deliveries) = self
-            .deliveries
-            .as_mut()
-            .filter(|state| state.is_full_of_retries(config))
+        let Some(deliveries) =
+            self.deliveries.as_mut().filter(|state| state.is_full_of_retries(config))
         else {
             self.retrying = None;
             return;
         };
-        let (view, stalls) = (
-            &self.registration.view,
-            &self.registration.shares.node.stalls,
-        );
-        let (stall, due_ms) = self
-            .retrying
-            .get_or_insert_with(|| (stalls.track(&RETRYING), now_ms));
+        let (view, stalls) = (&self.registration.view, &self.registration.shares.node.stalls);
+        let (stall, due_ms) =
+            self.retrying.get_or_insert_with(|| (stalls.track(&RETRYING), now_ms));
         if now_ms < *due_ms {
             return;
         }
@@ -58,27 +52,21 @@ impl State {
         if letters.is_empty() {
             return;
         }
-        let (shares, view) = (
-            self.registration.shares.clone(),
-            self.registration.view.clone(),
-        );
+        let (shares, view) = (self.registration.shares.clone(), self.registration.view.clone());
         let config = self.config.clone();
-        self.archiving
-            .start(&self.registration, MAX_DEAD_LETTER_BACKOFF, async move {
-                let written = shares.dead_letters.write(&view, &config, &letters).await;
-                Message::Archived(written.map(|count| {
-                    letters.truncate(count);
-                    letters
-                }))
-            });
+        self.archiving.start(&self.registration, MAX_DEAD_LETTER_BACKOFF, async move {
+            let written = shares.dead_letters.write(&view, &config, &letters).await;
+            Message::Archived(written.map(|count| {
+                letters.truncate(count);
+                letters
+            }))
+        });
     }
 
     pub(super) fn archive(&mut self, result: Result<Vec<DeadLetter>, String>) {
         match &result {
             Ok(_) => self.archiving.succeed(),
-            Err(error) => self
-                .archiving
-                .fail(&self.registration, &DEAD_LETTERS, error),
+            Err(error) => self.archiving.fail(&self.registration, &DEAD_LETTERS, error),
         }
         let view = &self.registration.view;
         match (result, &mut self.deliveries) {

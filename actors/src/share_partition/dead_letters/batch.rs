@@ -36,21 +36,12 @@ impl LetterBatch {
         let mut max_bytes = rules.max_message_bytes.min(rules.max_segment_bytes);
         if rules.target != TargetCompression::Producer {
             // The topic's codec makes incompressible records slightly larger.
-            max_bytes = max_bytes
-                .saturating_sub(max_bytes / 64 + 64)
-                .min(rules.limits.max_record_bytes);
+            max_bytes =
+                max_bytes.saturating_sub(max_bytes / 64 + 64).min(rules.limits.max_record_bytes);
         }
-        let origin = [
-            header("topic", &topic),
-            header("partition", &partition),
-            header("group", &group),
-        ];
-        Self {
-            builder: BatchBuilder::new(),
-            origin,
-            max_bytes,
-            now_ms,
-        }
+        let origin =
+            [header("topic", &topic), header("partition", &partition), header("group", &group)];
+        Self { builder: BatchBuilder::new(), origin, max_bytes, now_ms }
     }
 
     /// Returns the batch, and how many of the first `letters` it holds. `source` has the batches to copy from.
@@ -65,10 +56,8 @@ impl LetterBatch {
                 letters.get(letters.partition_point(|letter| letter.offset < header.base_offset));
             next.is_some_and(|letter| letter.offset <= header.last_offset())
         });
-        let mut originals = batches
-            .iter()
-            .flat_map(|(_, batch)| records(batch, Limits::default()))
-            .peekable();
+        let mut originals =
+            batches.iter().flat_map(|(_, batch)| records(batch, Limits::default())).peekable();
         for letter in letters {
             let mut original = None;
             while let Some(record) = originals
@@ -96,21 +85,11 @@ impl LetterBatch {
             true => "Offset rejected by client.",
             false => "Offset delivery count exceeded the threshold.",
         };
-        let (offset, count) = (
-            header("offset", &letter.offset),
-            header("delivery.count", &letter.deliveries),
-        );
-        let own = [
-            topic,
-            partition,
-            offset,
-            group,
-            count,
-            header("message", &message),
-        ];
-        let (key, value, mut headers) = original
-            .map(|record| (record.key, record.value, record.headers))
-            .unwrap_or_default();
+        let (offset, count) =
+            (header("offset", &letter.offset), header("delivery.count", &letter.deliveries));
+        let own = [topic, partition, offset, group, count, header("message", &message)];
+        let (key, value, mut headers) =
+            original.map(|record| (record.key, record.value, record.headers)).unwrap_or_default();
         headers.retain(|header| own.iter().all(|own| own.key != header.key));
         headers.extend_from_slice(&own);
         let forms = [

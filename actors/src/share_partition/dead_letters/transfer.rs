@@ -76,9 +76,7 @@ impl Transfer {
         batch: Bytes,
     ) -> Result<(), String> {
         let leader = topic.partition(partition).map(|partition| partition.leader);
-        let leader = leader
-            .filter(|leader| *leader >= 0)
-            .ok_or("the partition has no leader")?;
+        let leader = leader.filter(|leader| *leader >= 0).ok_or("the partition has no leader")?;
         let _permit = match batch.len() > PIECE_BYTES {
             true => Some(self.sending_pieces.acquire().await),
             false => None,
@@ -86,13 +84,7 @@ impl Transfer {
         for position in (0..batch.len()).step_by(PIECE_BYTES) {
             let end = batch.len().min(position + PIECE_BYTES);
             let (is_last, bytes) = (end == batch.len(), batch.slice(position..end));
-            let piece = Piece {
-                topic_id: topic.id,
-                partition,
-                position,
-                is_last,
-                bytes,
-            };
+            let piece = Piece { topic_id: topic.id, partition, position, is_last, bytes };
             let call = odeon_mesh::call::<_, ()>(
                 &*self.node.mesh,
                 leader,
@@ -122,21 +114,12 @@ impl Transfer {
         };
         let batch = node.blocking.run(move || validate(batch, &rules)).await;
         let batch = batch.map_err(|mut error| {
-            error
-                .record_errors
-                .pop()
-                .map_or(error.message, |(_, cause)| cause)
+            error.record_errors.pop().map_or(error.message, |(_, cause)| cause)
         })?;
-        match timeout(
-            &*node.clock,
-            DEADLINE,
-            route.leader.append(batch, Acks::All, Origin::Client),
-        )
-        .await
+        match timeout(&*node.clock, DEADLINE, route.leader.append(batch, Acks::All, Origin::Client))
+            .await
         {
-            Ok(Ok(appended)) => appended
-                .map(drop)
-                .map_err(|error| error.code.name().to_owned()),
+            Ok(Ok(appended)) => appended.map(drop).map_err(|error| error.code.name().to_owned()),
             _ => Err("the partition's leader did not acknowledge the batch".to_owned()),
         }
     }

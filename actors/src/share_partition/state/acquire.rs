@@ -71,20 +71,14 @@ impl Selection {
     fn take(&mut self, span: &Span, max: i64) -> i64 {
         let Acquired { deliveries, demand } = &mut self.acquired;
         let is_new = span.deliveries == 0;
-        let len = span
-            .len()
-            .min(max)
-            .min(match (demand.is_record_limit, is_new) {
-                (true, true) => demand.remaining().min(self.capacity),
-                (true, false) => demand.remaining(),
-                (false, _) => MAX_UNFINISHED,
-            });
+        let len = span.len().min(max).min(match (demand.is_record_limit, is_new) {
+            (true, true) => demand.remaining().min(self.capacity),
+            (true, false) => demand.remaining(),
+            (false, _) => MAX_UNFINISHED,
+        });
         if len > 0 {
             let count = span.deliveries.saturating_add(1);
-            deliveries.push(Delivery {
-                offsets: span.start..span.start + len,
-                count,
-            });
+            deliveries.push(Delivery { offsets: span.start..span.start + len, count });
             demand.acquired += len;
             self.capacity -= if is_new { len } else { 0 };
         }
@@ -97,9 +91,7 @@ impl Selection {
     /// crashes its consumer therefore exhausts no other.
     fn take_batch(&mut self, spans: &[Span], delivery_limit: i64) -> bool {
         let halves_from = ((delivery_limit + 1) / 2).max(2);
-        let is_suspect = spans
-            .iter()
-            .any(|span| i64::from(span.deliveries) >= halves_from);
+        let is_suspect = spans.iter().any(|span| i64::from(span.deliveries) >= halves_from);
         let demand = self.acquired.demand;
         if demand.remaining() == 0 || is_suspect && demand.acquired > 0 {
             return false;
@@ -146,31 +138,16 @@ impl Deliveries {
     ) -> Acquired {
         self.skip_missing(scan);
         let capacity = self.capacity(config);
-        let mut selection = Selection {
-            acquired: Acquired {
-                deliveries: Vec::new(),
-                demand,
-            },
-            capacity,
-        };
-        let available: Vec<Span> = self
-            .within(&scan.offsets)
-            .filter(|span| is_acquirable(span, capacity))
-            .collect();
+        let mut selection =
+            Selection { acquired: Acquired { deliveries: Vec::new(), demand }, capacity };
+        let available: Vec<Span> =
+            self.within(&scan.offsets).filter(|span| is_acquirable(span, capacity)).collect();
         let mut batches = available.chunk_by(|a, b| a.batch == b.batch);
         let wants_more =
             batches.all(|spans| selection.take_batch(spans, config.share_delivery_count_limit));
         if wants_more && scan.offsets.contains(&self.end) {
-            let wanted = selection
-                .acquired
-                .demand
-                .remaining()
-                .min(selection.capacity);
-            let batch_size = if demand.is_record_limit {
-                i64::MAX
-            } else {
-                demand.batch_size
-            };
+            let wanted = selection.acquired.demand.remaining().min(selection.capacity);
+            let batch_size = if demand.is_record_limit { i64::MAX } else { demand.batch_size };
             for span in self.extend(scan, wanted, batch_size) {
                 selection.take(span, i64::MAX);
             }

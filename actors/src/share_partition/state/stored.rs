@@ -13,12 +13,7 @@ impl Deliveries {
         ranges: &[StateRange],
         config: &GroupConfig,
     ) -> Self {
-        let mut state = Self {
-            spans: Vec::new(),
-            end: start,
-            is_dirty: false,
-            dropped: None,
-        };
+        let mut state = Self { spans: Vec::new(), end: start, is_dirty: false, dropped: None };
         for range in ranges {
             if state.end < range.first {
                 state.spans.push(Span::new(state.end, range.first));
@@ -33,11 +28,7 @@ impl Deliveries {
                 },
                 DeliveryState::Acknowledged | DeliveryState::Archived => continue,
             };
-            state.spans.push(Span {
-                status,
-                deliveries,
-                ..Span::new(range.first, state.end)
-            });
+            state.spans.push(Span { status, deliveries, ..Span::new(range.first, state.end) });
         }
         state
     }
@@ -47,12 +38,7 @@ impl Deliveries {
         let mut ranges = Vec::new();
         let mut push = |first, end: Offset, state, delivery_count| {
             if first < end && (state, delivery_count) != (DeliveryState::Available, 0) {
-                ranges.push(StateRange {
-                    first,
-                    last: end - 1,
-                    state,
-                    delivery_count,
-                });
+                ranges.push(StateRange { first, last: end - 1, state, delivery_count });
             }
         };
         let mut next = self.start();
@@ -62,18 +48,10 @@ impl Deliveries {
                 _ => DeliveryState::Available,
             };
             push(next, span.start, DeliveryState::Archived, 0);
-            push(
-                span.start,
-                span.end,
-                state,
-                span.deliveries - i16::from(span.lock().is_some()),
-            );
+            push(span.start, span.end, state, span.deliveries - i16::from(span.lock().is_some()));
             next = span.end;
         }
         push(next, self.end, DeliveryState::Archived, 0);
-        ShareState {
-            start_offset: Some(self.start()),
-            ranges,
-        }
+        ShareState { start_offset: Some(self.start()), ranges }
     }
 }

@@ -50,26 +50,10 @@ impl Queue {
         is_record_limit: bool,
     ) -> Vec<(Offset, Offset, i16)> {
         let from = from.clamp(self.log.start, self.log.end);
-        let batches = self
-            .batches
-            .iter()
-            .filter(|batch| batch.end > from)
-            .cloned()
-            .collect();
-        let scan = Scan {
-            log_start: self.log.start,
-            offsets: from..self.log.end,
-            batches,
-        };
-        let demand = Demand {
-            max_records,
-            acquired: 0,
-            batch_size: max_records,
-            is_record_limit,
-        };
-        let acquired = self
-            .state
-            .acquire(owner, &scan, demand, self.now_ms, &self.config);
+        let batches = self.batches.iter().filter(|batch| batch.end > from).cloned().collect();
+        let scan = Scan { log_start: self.log.start, offsets: from..self.log.end, batches };
+        let demand = Demand { max_records, acquired: 0, batch_size: max_records, is_record_limit };
+        let acquired = self.state.acquire(owner, &scan, demand, self.now_ms, &self.config);
         acquired
             .deliveries
             .iter()
@@ -78,9 +62,7 @@ impl Queue {
     }
 
     fn acknowledge(&mut self, owner: Owner, offsets: Range<Offset>, kind: AcknowledgeType) -> bool {
-        self.state
-            .acknowledge(owner, &[(offsets, kind)], self.now_ms, &self.config)
-            .is_ok()
+        self.state.acknowledge(owner, &[(offsets, kind)], self.now_ms, &self.config).is_ok()
     }
 
     fn lag(&self) -> i64 {
@@ -130,22 +112,13 @@ fn a_record_that_crashes_every_consumer_is_archived_alone() {
         let mut queue = Queue::new(&[(0, 20)], 20);
         for _ in 0..100 {
             let deliveries = queue.fetch(1, 500, false);
-            let crashes = deliveries
-                .iter()
-                .any(|(start, end, _)| (*start..*end).contains(&poison));
+            let crashes = deliveries.iter().any(|(start, end, _)| (*start..*end).contains(&poison));
             for (start, end, _) in deliveries {
                 assert!(queue.acknowledge(1, start..end, if crashes { Release } else { Accept }));
             }
         }
         let letters: Vec<_> = queue.state.dead_letters().collect();
-        assert_eq!(
-            letters,
-            [DeadLetter {
-                offset: poison,
-                deliveries: 5,
-                is_rejected: false
-            }]
-        );
+        assert_eq!(letters, [DeadLetter { offset: poison, deliveries: 5, is_rejected: false }]);
         assert_eq!(queue.lag(), 1);
     }
 }
@@ -154,13 +127,9 @@ fn a_record_that_crashes_every_consumer_is_archived_alone() {
 fn a_huge_batch_is_delivered_in_parts_whose_state_can_be_stored() {
     let mut queue = Queue::new(&[(0, 1_000_000)], 1_000_000);
     assert_eq!(queue.fetch(1, 1, false), [(0, MAX_UNFINISHED, 1)]);
-    let alternating: Vec<_> = (0..MAX_UNFINISHED)
-        .map(|at| (at..at + 1, [Release, Accept][at as usize % 2]))
-        .collect();
-    queue
-        .state
-        .acknowledge(1, &alternating, 0, &queue.config)
-        .unwrap();
+    let alternating: Vec<_> =
+        (0..MAX_UNFINISHED).map(|at| (at..at + 1, [Release, Accept][at as usize % 2])).collect();
+    queue.state.acknowledge(1, &alternating, 0, &queue.config).unwrap();
     assert!(queue.state.snapshot().is_valid());
 }
 
@@ -234,9 +203,7 @@ impl Record {
         self.deliveries -= i16::from(kind == GiveBack);
         self.lock = None;
         self.is_open = matches!(kind, Release | GiveBack) && !self.is_dead_letter;
-        self.due_ms = self
-            .backoff_end_ms(queue)
-            .filter(|_| self.is_open && kind == Release);
+        self.due_ms = self.backoff_end_ms(queue).filter(|_| self.is_open && kind == Release);
     }
 }
 
@@ -276,19 +243,13 @@ impl Model {
 
     fn acknowledge(&mut self, owner: Owner, nth: usize, len: i64, kind: AcknowledgeType) {
         let is_held = |record: &Record| record.lock.is_some_and(|lock| lock.0 == owner);
-        let Some(first) = (0..self.records.len())
-            .filter(|at| is_held(&self.records[*at]))
-            .nth(nth)
+        let Some(first) = (0..self.records.len()).filter(|at| is_held(&self.records[*at])).nth(nth)
         else {
             return;
         };
         let records = &mut self.records[first..first + len as usize];
         let is_valid = records.iter().all(is_held);
-        assert_eq!(
-            self.queue
-                .acknowledge(owner, first as i64..first as i64 + len, kind),
-            is_valid
-        );
+        assert_eq!(self.queue.acknowledge(owner, first as i64..first as i64 + len, kind), is_valid);
         for record in records.iter_mut().filter(|_| is_valid) {
             match kind {
                 Renew => record.lock = Some((owner, self.queue.now_ms + 30_000)),
@@ -298,14 +259,9 @@ impl Model {
     }
 
     fn release(&mut self, selects: impl Fn(Owner, i64) -> bool) {
-        self.queue
-            .state
-            .release(&selects, self.queue.now_ms, &self.queue.config);
+        self.queue.state.release(&selects, self.queue.now_ms, &self.queue.config);
         for record in &mut self.records {
-            if record
-                .lock
-                .is_some_and(|(owner, until_ms)| selects(owner, until_ms))
-            {
+            if record.lock.is_some_and(|(owner, until_ms)| selects(owner, until_ms)) {
                 record.unlock(Release, &self.queue);
             }
         }
@@ -354,12 +310,7 @@ impl Model {
         }
         let now_ms = self.queue.now_ms;
         self.queue.state.end_waits(now_ms, &self.queue.config);
-        let due_after = |ms| {
-            self.records
-                .iter()
-                .filter(|one| one.due_ms > Some(ms))
-                .count() as i64
-        };
+        let due_after = |ms| self.records.iter().filter(|one| one.due_ms > Some(ms)).count() as i64;
         assert!(
             (due_after(now_ms)..=due_after(now_ms - 100)).contains(&self.queue.state.waiting())
         );

@@ -32,16 +32,12 @@ pub(super) fn restored(
             continue;
         }
         let before = configs.insert(key.to_owned(), "-1".to_owned());
-        let before = before
-            .as_deref()
-            .or_else(|| find_topic(key)?.default_text());
+        let before = before.as_deref().or_else(|| find_topic(key)?.default_text());
         let Some(before) = before.filter(|before| !before.starts_with('-')) else {
             continue;
         };
         notes.push(format!("{key} is unlimited; it was {before}"));
-        let local = configs
-            .entry(format!("local.{key}"))
-            .or_insert_with(|| "-2".to_owned());
+        let local = configs.entry(format!("local.{key}")).or_insert_with(|| "-2".to_owned());
         if is_copy_disabled {
             "-2".clone_into(local);
         } else if local == "-2" {
@@ -50,9 +46,7 @@ pub(super) fn restored(
         }
     }
     // This cluster's default may be to compact.
-    configs
-        .entry("cleanup.policy".to_owned())
-        .or_insert_with(|| "delete".to_owned());
+    configs.entry("cleanup.policy".to_owned()).or_insert_with(|| "delete".to_owned());
     configs.insert("remote.storage.enable".to_owned(), "true".to_owned());
     configs
 }
@@ -71,15 +65,11 @@ pub(super) fn loses_history(
             .map(|limit| u64::try_from(limit).unwrap_or(u64::MAX))
     };
     let needed = partitions.iter().map(|one| {
-        let age_ms = one
-            .oldest_ms
-            .map_or(0, |ms| now_ms.saturating_sub(ms).max(0));
+        let age_ms = one.oldest_ms.map_or(0, |ms| now_ms.saturating_sub(ms).max(0));
         [age_ms.unsigned_abs(), one.size_bytes]
     });
     let [own_ms, own_bytes] = limits(own);
-    needed
-        .chain(stored.map(limits))
-        .any(|[ms, bytes]| ms > own_ms || bytes > own_bytes)
+    needed.chain(stored.map(limits)).any(|[ms, bytes]| ms > own_ms || bytes > own_bytes)
 }
 
 #[cfg(test)]
@@ -89,11 +79,8 @@ mod tests {
     #[test]
     fn a_backup_loses_history_if_records_have_expired_or_the_retention_was_raised_since() {
         let map = |text: &str| odeon_model::parse_properties(text).unwrap();
-        let partitions = [StoredPartition {
-            oldest_ms: Some(50),
-            size_bytes: 10,
-            ..StoredPartition::default()
-        }];
+        let partitions =
+            [StoredPartition { oldest_ms: Some(50), size_bytes: 10, ..StoredPartition::default() }];
         let loses = |own, stored| loses_history(&map(own), Some(&map(stored)), &partitions, 100);
         assert!(!loses("retention.ms=60", "retention.ms=55") && !loses("", ""));
         assert!(loses("retention.ms=40", "retention.ms=40"));
@@ -106,21 +93,13 @@ mod tests {
         let map = |text: &str| odeon_model::parse_properties(&text.replace(' ', "\n")).unwrap();
         for (stored, given, expected) in [
             ("", "", "local.retention.ms=604800000"),
-            (
-                "retention.ms=9 local.retention.ms=5",
-                "",
-                "local.retention.ms=5",
-            ),
+            ("retention.ms=9 local.retention.ms=5", "", "local.retention.ms=5"),
             (
                 "retention.bytes=7 retention.ms=9",
                 "retention.ms=3",
                 "local.retention.bytes=7 retention.ms=3",
             ),
-            (
-                "retention.ms=-1 newer.key=1 leader.replication.throttled.replicas=*",
-                "",
-                "",
-            ),
+            ("retention.ms=-1 newer.key=1 leader.replication.throttled.replicas=*", "", ""),
             (
                 "retention.ms=-1 odeon.mirror.state=copying odeon.mirror.source=c/t odeon.mirror.origin=t",
                 "",

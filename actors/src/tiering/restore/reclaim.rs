@@ -33,33 +33,18 @@ pub(super) async fn run(
     let is_recovered = source.writer.is_none();
     topic.needs_take_over =
         options.reclaim || is_recovered || topic.partitions.iter().any(|one| one.is_foreign);
-    let own_count = image
-        .topic_by_id(source.id)
-        .map_or(0, |own| own.partition_count());
-    let count = if is_recovered {
-        source.count
-    } else {
-        own_count
-    };
+    let own_count = image.topic_by_id(source.id).map_or(0, |own| own.partition_count());
+    let count = if is_recovered { source.count } else { own_count };
     if own_count < source.count {
-        let outcome = if is_recovered {
-            "a take-over adds them"
-        } else {
-            "they are left out"
-        };
+        let outcome = if is_recovered { "a take-over adds them" } else { "they are left out" };
         topic.notes.push(format!(
             "the store has {} more partitions than this cluster; {outcome}",
             source.count - own_count
         ));
     }
     if topic.needs_take_over {
-        let is_other = options
-            .name
-            .as_ref()
-            .is_some_and(|name| *name != topic.topic)
-            || options
-                .replication_factor
-                .is_some_and(|factor| factor != topic.replication_factor);
+        let is_other = options.name.as_ref().is_some_and(|name| *name != topic.topic)
+            || options.replication_factor.is_some_and(|factor| factor != topic.replication_factor);
         if is_other {
             return Err(other(
                 "this cluster has the topic, so its take-over cannot change its name or its replication factor",
@@ -73,14 +58,8 @@ pub(super) async fn run(
         if options.take_over {
             take_over(node, source, &mut topic, own_count..count).await?;
         }
-    } else if options
-        .configs
-        .iter()
-        .any(|(key, value)| topic.configs.get(key) != Some(value))
-    {
-        topic
-            .notes
-            .push("--config is not applied; use `odeon topic alter`".to_owned());
+    } else if options.configs.iter().any(|(key, value)| topic.configs.get(key) != Some(value)) {
+        topic.notes.push("--config is not applied; use `odeon topic alter`".to_owned());
     }
     topic.partitions.retain(|one| one.partition < count);
     Ok(topic)
@@ -94,9 +73,7 @@ fn changed_settings(
     stored: Option<&ConfigMap>,
     options: &RestoreOptions,
 ) -> ConfigMap {
-    let own = TopicFile::describe(node, source.id)
-        .unwrap_or_default()
-        .settings;
+    let own = TopicFile::describe(node, source.id).unwrap_or_default().settings;
     if source.writer.is_some()
         || !configs::loses_history(&own, stored, &topic.partitions, node.clock.now_ms())
     {
@@ -108,11 +85,7 @@ fn changed_settings(
         options.configs.contains_key(key)
             || (key.contains("retention.") && own.get(key) != Some(value))
     });
-    topic.notes.extend(
-        notes
-            .into_iter()
-            .filter(|note| note.starts_with("retention.")),
-    );
+    topic.notes.extend(notes.into_iter().filter(|note| note.starts_with("retention.")));
     changes
 }
 
@@ -123,12 +96,8 @@ async fn take_over(
     topic: &mut StoredTopic,
     added: Range<PartitionId>,
 ) -> Result<()> {
-    let writer = token(&format!(
-        "{} {:?} {}",
-        node.incarnation_id,
-        node.clock.monotonic(),
-        source.id
-    ));
+    let writer =
+        token(&format!("{} {:?} {}", node.incarnation_id, node.clock.monotonic(), source.id));
     let is_recovered = source.writer.replace(writer).is_none();
     let (origin, _) = source.read(true, topic).await?;
     topic.groups.clear();
@@ -136,14 +105,8 @@ async fn take_over(
     if !added.is_empty() {
         add_partitions(node, &topic.topic, added.end).await?;
     }
-    let stored_epoch = origin
-        .latest_epochs
-        .into_iter()
-        .max()
-        .filter(|_| is_recovered);
-    let set = node
-        .controller
-        .set_remote_writer(source.id, writer, stored_epoch.unwrap_or(0));
+    let stored_epoch = origin.latest_epochs.into_iter().max().filter(|_| is_recovered);
+    let set = node.controller.set_remote_writer(source.id, writer, stored_epoch.unwrap_or(0));
     set.await.map_err(other)?;
     tracing::info!(topic = topic.topic, id = %source.id, "took a topic's objects in tiered storage over");
     Ok(())
@@ -172,30 +135,16 @@ async fn alter(
         validate_only,
     };
     let results = node.controller.alter_configs(request).await;
-    match results
-        .map_err(other)?
-        .pop()
-        .filter(|result| result.error.is_error())
-    {
-        Some(failed) => Err(other(
-            failed.message.as_deref().unwrap_or(failed.error.message()),
-        )),
+    match results.map_err(other)?.pop().filter(|result| result.error.is_error()) {
+        Some(failed) => Err(other(failed.message.as_deref().unwrap_or(failed.error.message()))),
         None => Ok(()),
     }
 }
 
 async fn add_partitions(node: &TieringContext, name: &str, count: PartitionId) -> Result<()> {
-    let new = NewPartitions {
-        name: name.to_owned(),
-        count,
-        assignments: None,
-    };
+    let new = NewPartitions { name: name.to_owned(), count, assignments: None };
     let results = node.controller.create_partitions(vec![new], false).await;
-    match results
-        .map_err(other)?
-        .pop()
-        .filter(|result| result.error.is_error())
-    {
+    match results.map_err(other)?.pop().filter(|result| result.error.is_error()) {
         Some(failed) => Err(other(format!(
             "failed to add the partitions that the store has: {}",
             failed.message.as_deref().unwrap_or(failed.error.message())

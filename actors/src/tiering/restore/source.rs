@@ -108,28 +108,16 @@ impl Source<'_> {
                 remote.directory
             ));
         }
-        if let Some(writer) = self
-            .writer
-            .filter(|writer| take_over && manifest.owner != *writer)
-        {
+        if let Some(writer) = self.writer.filter(|writer| take_over && manifest.owner != *writer) {
             if manifest.segments != newest.segments && (is_shortened || self.wants_set_aside) {
-                remote
-                    .set_aside(&newest, &manifest, manifest.next_offset())
-                    .await?;
+                remote.set_aside(&newest, &manifest, manifest.next_offset()).await?;
             }
             manifest.owner = writer;
-            manifest.leader_epoch = if self.exists {
-                TAKEN_OVER
-            } else {
-                latest_epoch(&manifest)
-            };
+            manifest.leader_epoch = if self.exists { TAKEN_OVER } else { latest_epoch(&manifest) };
             manifest = remote.commit(manifest).await?;
         }
         Ok(Found {
-            stored: StoredPartition {
-                is_foreign,
-                ..summary(index, &manifest, &objects)
-            },
+            stored: StoredPartition { is_foreign, ..summary(index, &manifest, &objects) },
             latest_epoch: latest_epoch(&manifest),
             notes,
         })
@@ -150,11 +138,7 @@ impl Source<'_> {
                 remote.directory
             )));
         }
-        if let Some(first) = manifest
-            .segments
-            .first()
-            .filter(|first| first.attempt == GAP)
-        {
+        if let Some(first) = manifest.segments.first().filter(|first| first.attempt == GAP) {
             // Without a manifest, expired records look like missing ones.
             manifest.log_start = first.end_offset;
             manifest.segments.remove(0);
@@ -171,9 +155,7 @@ fn latest_epoch(manifest: &Manifest) -> LeaderEpoch {
 
 fn check_not_deleted(manifest: &Manifest) -> Result<()> {
     match manifest.leader_epoch {
-        LeaderEpoch::MAX => Err(other(
-            "the topic was deleted, and its objects are being removed",
-        )),
+        LeaderEpoch::MAX => Err(other("the topic was deleted, and its objects are being removed")),
         _ => Ok(()),
     }
 }
@@ -183,21 +165,14 @@ fn summary(
     manifest: &Manifest,
     objects: &BTreeSet<String>,
 ) -> StoredPartition {
-    let (start_offset, segments) = (
-        manifest.log_start,
-        manifest.segments_from(manifest.log_start),
-    );
+    let (start_offset, segments) = (manifest.log_start, manifest.segments_from(manifest.log_start));
     let mut stored = StoredPartition {
         partition,
         start_offset,
         end_offset: manifest.next_offset(),
         segments: manifest.segments.len(),
         size_bytes: manifest.size_bytes(),
-        max_timestamp: segments
-            .iter()
-            .map(|one| one.max_timestamp)
-            .filter(|ms| *ms >= 0)
-            .max(),
+        max_timestamp: segments.iter().map(|one| one.max_timestamp).filter(|ms| *ms >= 0).max(),
         oldest_ms: segments.first().map(|first| first.newest_ms),
         manifest_number: manifest.number,
         leader_epoch: manifest.leader_epoch,
@@ -208,9 +183,7 @@ fn summary(
         match stored.missing.last_mut() {
             _ if has("log") && has("meta") => {}
             Some(last) if last.end == segment.base_offset => last.end = segment.end_offset,
-            _ => stored
-                .missing
-                .push(segment.base_offset.max(start_offset)..segment.end_offset),
+            _ => stored.missing.push(segment.base_offset.max(start_offset)..segment.end_offset),
         }
     }
     stored
@@ -220,9 +193,7 @@ fn summary(
 fn cap(groups: &mut Offsets, partitions: &[StoredPartition]) {
     for offsets in groups.values_mut() {
         offsets.retain(|index, offset| {
-            let stored = usize::try_from(*index)
-                .ok()
-                .and_then(|index| partitions.get(index));
+            let stored = usize::try_from(*index).ok().and_then(|index| partitions.get(index));
             *offset = stored.map_or(-1, |stored| stored.end_offset.min(*offset));
             *offset >= 0
         });

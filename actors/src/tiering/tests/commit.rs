@@ -62,10 +62,7 @@ fn racing_writers_on_a_faulty_store_lose_no_confirmed_commit() {
                     lost_response_percent: 3,
                     ..Default::default()
                 });
-                writers.push(spawn(append(
-                    RemotePartition::new(Arc::new(client), ID, 0),
-                    writer,
-                )));
+                writers.push(spawn(append(RemotePartition::new(Arc::new(client), ID, 0), writer)));
             }
             let mut confirmed = Vec::new();
             for writer in writers {
@@ -74,9 +71,7 @@ fn racing_writers_on_a_faulty_store_lose_no_confirmed_commit() {
             let segments = remote.load().await.unwrap().unwrap().segments;
             assert!(confirmed.len() > 10, "seed {seed}");
             assert!(
-                confirmed
-                    .iter()
-                    .all(|attempt| segments.iter().any(|one| one.attempt == *attempt)),
+                confirmed.iter().all(|attempt| segments.iter().any(|one| one.attempt == *attempt)),
                 "seed {seed}"
             );
         });
@@ -89,16 +84,10 @@ fn a_stale_writer_cannot_commit_a_deleted_number_or_revive_a_deleted_topic() {
         let stale = remote.fence(ID, 0).await.unwrap();
         for epoch in 1..6 {
             remote.fence(ID, epoch).await.unwrap();
-            assert!(matches!(
-                remote.commit(stale.clone()).await,
-                Err(TieringError::Conflict(_))
-            ));
+            assert!(matches!(remote.commit(stale.clone()).await, Err(TieringError::Conflict(_))));
         }
         assert_eq!(remote.fence(ID, 4).await, Err(TieringError::Fenced(5)));
-        assert_eq!(
-            remote.fence(Uuid::ZERO, 9).await,
-            Err(TieringError::OtherOwner(ID))
-        );
+        assert_eq!(remote.fence(Uuid::ZERO, 9).await, Err(TieringError::OtherOwner(ID)));
         let shared: SharedStore = Arc::new(store.clone());
         delete_topic(&shared, ID, ID).await.unwrap();
         assert!(remote.commit(stale).await.is_err());
@@ -110,13 +99,7 @@ fn a_stale_writer_cannot_commit_a_deleted_number_or_revive_a_deleted_topic() {
 fn a_store_that_most_brokers_do_not_share_fails_the_check() {
     simulate(0, |store, _| async move {
         check_store(&store, "c", 1).await.unwrap();
-        assert!(
-            check_shared(&store, "c", &[1, 2])
-                .await
-                .unwrap_err()
-                .to_string()
-                .contains("[2]")
-        );
+        assert!(check_shared(&store, "c", &[1, 2]).await.unwrap_err().to_string().contains("[2]"));
         check_store(&store, "c", 2).await.unwrap();
         check_shared(&store, "c", &[1, 2, 3]).await.unwrap();
     });

@@ -45,13 +45,8 @@ fn version_1_of_each_format_is_pinned() {
     };
     assert_eq!(manifest.encode(), unhex(MANIFEST));
     assert_eq!(Manifest::decode(&unhex(MANIFEST)), Ok(manifest));
-    let block = Block {
-        end_offset: 90,
-        position: 0,
-        size_bytes: 200,
-        max_timestamp: -1,
-        checksum: 9,
-    };
+    let block =
+        Block { end_offset: 90, position: 0, size_bytes: 200, max_timestamp: -1, checksum: 9 };
     let meta = SegmentMeta {
         attempt: 0,
         blocks: vec![block],
@@ -61,10 +56,7 @@ fn version_1_of_each_format_is_pinned() {
     assert_eq!(meta.encode(), unhex(META));
     assert_eq!(SegmentMeta::decode(&unhex(META), &SEGMENT), Ok(meta));
     let topic = TopicFile::decode(TOPIC.as_bytes()).unwrap();
-    assert_eq!(
-        (&*topic.name, topic.partitions, topic.replication_factor),
-        ("t", 2, 3)
-    );
+    assert_eq!((&*topic.name, topic.partitions, topic.replication_factor), ("t", 2, 3));
     assert_eq!(TopicFile::decode(&topic.encode()), Ok(topic));
     assert_eq!(SEGMENT.name(), "00000000000000000000-2-0000000000000000");
 }
@@ -87,30 +79,12 @@ fn any_flipped_bit_is_rejected_and_breaks_no_parser_behind_the_checksum() {
 #[test]
 fn a_gap_an_overlap_and_a_later_version_are_rejected() {
     for base_offset in [99, 101] {
-        let segments = vec![
-            SEGMENT,
-            RemoteSegment {
-                base_offset,
-                end_offset: 200,
-                ..SEGMENT
-            },
-        ];
-        let manifest = Manifest {
-            segments,
-            ..Manifest::default()
-        };
-        assert!(
-            Manifest::decode(&manifest.encode())
-                .unwrap_err()
-                .contains("gap")
-        );
+        let segments = vec![SEGMENT, RemoteSegment { base_offset, end_offset: 200, ..SEGMENT }];
+        let manifest = Manifest { segments, ..Manifest::default() };
+        assert!(Manifest::decode(&manifest.encode()).unwrap_err().contains("gap"));
     }
     let later = TOPIC.replace("\"version\":1", "\"version\":2");
-    assert!(
-        TopicFile::decode(later.as_bytes())
-            .unwrap_err()
-            .contains("version 2")
-    );
+    assert!(TopicFile::decode(later.as_bytes()).unwrap_err().contains("version 2"));
 }
 
 fn batch_at(offset: i64) -> Vec<u8> {

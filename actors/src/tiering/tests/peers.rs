@@ -10,22 +10,12 @@ use crate::tiering::peers::{Heartbeat, Peers};
 const TOPIC: Uuid = Uuid::ONE;
 
 fn heartbeat(sequence: u64, topic: Uuid) -> Vec<u8> {
-    let heartbeat = Heartbeat {
-        sequence,
-        lease_ms: 10_000,
-        topics: [topic].into(),
-    };
+    let heartbeat = Heartbeat { sequence, lease_ms: 10_000, topics: [topic].into() };
     heartbeat.encode().to_vec()
 }
 
 fn observe(peers: &mut Peers, bytes: &[u8], is_older_twin: bool, second: u64) -> bool {
-    peers.observe(
-        "key",
-        bytes,
-        is_older_twin,
-        &[TOPIC].into(),
-        Duration::from_secs(second),
-    );
+    peers.observe("key", bytes, is_older_twin, &[TOPIC].into(), Duration::from_secs(second));
     peers.may_use(&TOPIC)
 }
 
@@ -61,15 +51,7 @@ fn a_peer_counts_through_outages_of_the_store_and_until_a_lease_after_it_stops()
 fn an_unreadable_heartbeat_delays_deletions_and_one_with_other_topics_does_not() {
     let (mut unreadable, mut unrelated) = (Peers::default(), Peers::default());
     for second in 0..130 {
-        assert_eq!(
-            observe(&mut unreadable, b"junk", true, second),
-            second < 120
-        );
-        assert!(!observe(
-            &mut unrelated,
-            &heartbeat(second, Uuid::ZERO),
-            true,
-            second
-        ));
+        assert_eq!(observe(&mut unreadable, b"junk", true, second), second < 120);
+        assert!(!observe(&mut unrelated, &heartbeat(second, Uuid::ZERO), true, second));
     }
 }

@@ -78,12 +78,8 @@ fn without_a_manifest_old_timestamps_expire_only_once_their_append_is_old_too() 
 
 #[test]
 fn a_stable_segment_is_due_when_it_reaches_either_lag() {
-    let due = |log: &LocalLog| {
-        uploads(log, 15, 100)
-            .iter()
-            .map(|one| one.end_offset)
-            .collect::<Vec<_>>()
-    };
+    let due =
+        |log: &LocalLog| uploads(log, 15, 100).iter().map(|one| one.end_offset).collect::<Vec<_>>();
     let mut log = log(0, 10);
     log.last_stable_offset = 55;
     assert_eq!(due(&log), [20, 30, 40, 50]);

@@ -39,15 +39,8 @@ impl Worker {
         let (log_start, local_start) = (view.log_start_offset(), view.reader.view().local_start());
         if newest.is_taken_over() {
             // The operator has chosen this log, so only its own deletions apply.
-            own.truncate(if own.log_start > local_start {
-                0
-            } else {
-                offset
-            });
-            let start = own
-                .log_start
-                .min(local_start)
-                .max(view.reader.view().durable_log_start());
+            own.truncate(if own.log_start > local_start { 0 } else { offset });
+            let start = own.log_start.min(local_start).max(view.reader.view().durable_log_start());
             own.segments.retain(|one| one.end_offset > start);
             own.log_start = start;
         } else if lineage.relation != Relation::Continues || own != newest {
@@ -59,9 +52,7 @@ impl Worker {
         }
         let missing = own.next_offset().max(log_start);
         if missing < local_start {
-            self.route
-                .leader
-                .set_tiered_end(self.owner, own.next_offset(), None);
+            self.route.leader.set_tiered_end(self.owner, own.next_offset(), None);
             return Err(TieringError::Missing(missing));
         }
         if self.context.storage.checked().is_err() {
@@ -75,11 +66,7 @@ impl Worker {
             own.log_start = own.log_start.min(newest.log_start);
         }
         (own.number, own.owner, own.leader_epoch) = (newest.number, writer, view.leader_epoch);
-        for segment in own
-            .segments
-            .iter_mut()
-            .filter(|one| one.newest_ms == UNKNOWN_MS)
-        {
+        for segment in own.segments.iter_mut().filter(|one| one.newest_ms == UNKNOWN_MS) {
             segment.newest_ms = self.context.node.clock.now_ms();
         }
         self.commit(own).await.map(Some)
@@ -105,8 +92,7 @@ impl Worker {
             self.remote.extend(&mut newest).await?;
         }
         let is_known = |one: &RemoteSegment| {
-            self.compared
-                .is_some_and(|known| known.segment_id == one.attempt)
+            self.compared.is_some_and(|known| known.segment_id == one.attempt)
         };
         if !self.token.is_zero() && newest.number == 0 && !newest.segments.iter().any(is_known) {
             // The topic may be deleted, and this node's metadata outdated.
@@ -144,10 +130,7 @@ impl Worker {
                     - one.log_start.clamp(log_start, local_start.max(log_start))
             };
             let branches = self.remote.branches().await?.into_iter();
-            own = branches
-                .chain([own])
-                .max_by_key(|one| readable(one).max(0))
-                .unwrap_or_default();
+            own = branches.chain([own]).max_by_key(|one| readable(one).max(0)).unwrap_or_default();
         }
         let proven_end = comparison.proven_end(&own);
         let is_long = own.segments_from(proven_end).len() > QUICK_COMPARISON;
@@ -158,10 +141,7 @@ impl Worker {
         } else {
             self.context.manifest_permit().await
         };
-        let lineage = comparison
-            .run(&own)
-            .await
-            .inspect_err(|_| self.publish(&own, proven_end))?;
+        let lineage = comparison.run(&own).await.inspect_err(|_| self.publish(&own, proven_end))?;
         self.compared = lineage.anchor(&own);
         Ok((own, lineage))
     }
@@ -176,11 +156,7 @@ impl Worker {
         });
         // Another history's log start counts only if the store no longer has any of this log's remote offsets.
         let counts = manifest.log_start < shared_end || manifest.log_start >= local_start;
-        shared.log_start = if counts {
-            manifest.log_start.min(local_start)
-        } else {
-            0
-        };
+        shared.log_start = if counts { manifest.log_start.min(local_start) } else { 0 };
         self.publish_as(Arc::new(shared), shared_end);
     }
 
@@ -208,11 +184,7 @@ impl Worker {
         self.publish_as(manifest.clone(), shared_end);
         self.release(&manifest);
         let relation = Relation::Continues;
-        self.compared = Lineage {
-            relation,
-            shared_end,
-        }
-        .anchor(&manifest);
+        self.compared = Lineage { relation, shared_end }.anchor(&manifest);
         self.committed = Some(manifest.clone());
         self.token = manifest.owner;
         self.needs_sweep = true;
@@ -221,8 +193,6 @@ impl Worker {
 
     fn release(&self, manifest: &Manifest) {
         let segment_id = manifest.segments.last().map(|last| last.attempt);
-        self.route
-            .leader
-            .set_tiered_end(self.owner, manifest.next_offset(), segment_id);
+        self.route.leader.set_tiered_end(self.owner, manifest.next_offset(), segment_id);
     }
 }

@@ -45,30 +45,22 @@ impl Driver {
     ) -> Result<A::Reply, AskError> {
         self.asks += 1;
         let address = format!("0:driver-{}", self.asks);
-        let mut headers = vec![
-            RecordHeader::new(REPLY_TO, address.clone()),
-            RecordHeader::new(STRICT, ""),
-        ];
+        let mut headers =
+            vec![RecordHeader::new(REPLY_TO, address.clone()), RecordHeader::new(STRICT, "")];
         headers.extend(id.map(|id| RecordHeader::new(REQUEST_ID, id.to_owned())));
         let topic = actors.commands();
         let record = self.encode(&topic, Some(&key), Some(&command), self.now);
-        let record = RawRecord {
-            headers,
-            ..record.map_err(|error| AskError::NotSent(error.to_string()))?
-        };
-        let replies = self
-            .send_raw(&topic.name, record)
-            .and_then(|()| self.read_raw(&actors.replies()));
+        let record =
+            RawRecord { headers, ..record.map_err(|error| AskError::NotSent(error.to_string()))? };
+        let replies =
+            self.send_raw(&topic.name, record).and_then(|()| self.read_raw(&actors.replies()));
         let reply = replies
             .map_err(|error| AskError::OutcomeUnknown(error.to_string()))?
             .into_iter()
             .find(|reply| reply.key.as_deref() == Some(address.as_bytes()));
         let reply = reply.and_then(|reply| reply.value).filter(|_| !self.paused);
-        let reason = if self.paused {
-            "the driver is paused"
-        } else {
-            "the actor has not replied yet"
-        };
+        let reason =
+            if self.paused { "the driver is paused" } else { "the actor has not replied yet" };
         decode_reply(&reply.ok_or_else(|| AskError::OutcomeUnknown(reason.to_owned()))?)
     }
 

@@ -21,10 +21,7 @@ pub(super) struct View<'a> {
 
 impl View<'_> {
     fn of(&self, store: StoreId) -> &MemoryStores {
-        if self.topology.description.stores[store]
-            .sub_topology
-            .is_some()
-        {
+        if self.topology.description.stores[store].sub_topology.is_some() {
             self.own
         } else {
             self.globals
@@ -103,13 +100,7 @@ impl Cluster {
             partitions,
             config,
         };
-        let fresh = |id| {
-            (
-                id,
-                Committed::default(),
-                cluster.start(id, &Committed::default()),
-            )
-        };
+        let fresh = |id| (id, Committed::default(), cluster.start(id, &Committed::default()));
         cluster.tasks = cluster.partitions.tasks().map(fresh).collect();
         cluster
     }
@@ -133,12 +124,7 @@ impl Cluster {
             attempts: Vec::new(),
             fed: sources
                 .iter()
-                .map(|topic| {
-                    committed
-                        .offsets
-                        .get(topic)
-                        .map_or(0, |offset| *offset as usize)
-                })
+                .map(|topic| committed.offsets.get(topic).map_or(0, |offset| *offset as usize))
                 .collect(),
         }
     }
@@ -153,15 +139,11 @@ impl Cluster {
     pub(super) fn append(&mut self, topic: TopicId, partition: usize, mut record: Input) {
         record.offset = self.logs[topic][partition].len() as i64;
         for (id, store) in self.topology.description.stores.iter().enumerate() {
-            if let Some(key) = record
-                .key
-                .as_ref()
-                .filter(|_| store.topic == topic && store.sub_topology.is_none())
+            if let Some(key) =
+                record.key.as_ref().filter(|_| store.topic == topic && store.sub_topology.is_none())
             {
-                let (at, row) = (
-                    (partition as i32, record.offset),
-                    (&key[..], record.value.as_ref()),
-                );
+                let (at, row) =
+                    ((partition as i32, record.offset), (&key[..], record.value.as_ref()));
                 if !self
                     .global_rows
                     .as_mut()
@@ -204,13 +186,8 @@ impl Cluster {
     ) -> usize {
         let mut count = 0;
         for (.., task) in &mut self.tasks {
-            let attempts = task
-                .attempts
-                .extract_if(.., |started| started.service == service);
-            task.engine
-                .actors()
-                .ended
-                .extend(attempts.map(&mut *end).inspect(|_| count += 1));
+            let attempts = task.attempts.extract_if(.., |started| started.service == service);
+            task.engine.actors().ended.extend(attempts.map(&mut *end).inspect(|_| count += 1));
         }
         count
     }
@@ -220,15 +197,9 @@ impl Cluster {
     }
 
     pub(super) fn poll_calls(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let ready = self
-            .tasks
-            .iter_mut()
-            .map(|(.., task)| task.engine.poll_calls(context).is_ready());
-        if ready.filter(|ready| *ready).count() > 0 {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
+        let ready =
+            self.tasks.iter_mut().map(|(.., task)| task.engine.poll_calls(context).is_ready());
+        if ready.filter(|ready| *ready).count() > 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 
     /// Runs the tasks until none has anything left to do. Without `commit`, each stops before its next commit.
@@ -257,9 +228,7 @@ impl Cluster {
     }
 
     pub(super) fn advance(&mut self, time: i64, now: i64) -> Result<(), Error> {
-        self.in_order(now, &move |engine, view| {
-            engine.advance_stream_time(view, time)
-        })
+        self.in_order(now, &move |engine, view| engine.advance_stream_time(view, time))
     }
 
     /// Advances the time of each sub-topology in turn, so that results reach the next before its time advances.
@@ -269,27 +238,14 @@ impl Cluster {
         let mut waiting: Vec<usize> = (0..subs.len()).collect();
         while !waiting.is_empty() {
             let feeds = |from: usize, to: usize| {
-                from != to
-                    && subs[from]
-                        .sinks
-                        .iter()
-                        .any(|sink| subs[to].sources.contains(sink))
+                from != to && subs[from].sinks.iter().any(|sink| subs[to].sources.contains(sink))
             };
-            let next = waiting
-                .iter()
-                .position(|to| !waiting.iter().any(|from| feeds(*from, *to)));
+            let next = waiting.iter().position(|to| !waiting.iter().any(|from| feeds(*from, *to)));
             let next = waiting.remove(next.unwrap_or(0));
             self.run(now, true)?;
-            for (_, _, task) in self
-                .tasks
-                .iter_mut()
-                .filter(|(id, ..)| id.sub_topology == next)
-            {
-                let view = View {
-                    topology: &self.topology,
-                    own: &task.stores,
-                    globals: &self.globals,
-                };
+            for (_, _, task) in self.tasks.iter_mut().filter(|(id, ..)| id.sub_topology == next) {
+                let view =
+                    View { topology: &self.topology, own: &task.stores, globals: &self.globals };
                 advance(&mut task.engine, &view)?;
             }
         }
@@ -302,21 +258,14 @@ impl Cluster {
         let sources = &self.topology.description.sub_topologies[id.sub_topology].sources;
         for (source, topic) in sources.iter().enumerate() {
             if let Some(log) = self.logs[*topic].get(id.partition as usize) {
-                task.engine
-                    .push(source, log[task.fed[source]..].iter().cloned());
+                task.engine.push(source, log[task.fed[source]..].iter().cloned());
                 task.engine.set_position(source, log.len() as i64, true);
                 task.fed[source] = log.len();
             }
         }
-        let view = View {
-            topology: &self.topology,
-            own: &task.stores,
-            globals: &self.globals,
-        };
+        let view = View { topology: &self.topology, own: &task.stores, globals: &self.globals };
         let poll = |engine: &mut Engine| {
-            engine
-                .poll_calls(&mut Context::from_waker(std::task::Waker::noop()))
-                .is_ready()
+            engine.poll_calls(&mut Context::from_waker(std::task::Waker::noop())).is_ready()
         };
         while task.engine.process(&view, now, usize::MAX)? != Progress::Full
             && poll(&mut task.engine)
@@ -339,24 +288,19 @@ impl Cluster {
     fn commit(&mut self, index: usize, bundle: &Bundle) {
         let (_, committed, task) = &mut self.tasks[index];
         task.stores.apply(bundle);
-        task.attempts
-            .retain(|started| !bundle.actors.cancelled.contains(&started.row));
+        task.attempts.retain(|started| !bundle.actors.cancelled.contains(&started.row));
         task.attempts.extend_from_slice(&bundle.actors.started);
         for changes in &bundle.changes {
             changes.rows.iter().for_each(|row| {
-                committed
-                    .changelogs
-                    .put(changes.store, &row.key, row.value.as_deref())
+                committed.changelogs.put(changes.store, &row.key, row.value.as_deref())
             });
         }
         committed.offsets.extend(bundle.offsets.iter().copied());
         committed.metadata.clone_from(&bundle.metadata);
         self.counters.add(&bundle.counters);
         for output in bundle.outputs() {
-            let (key, value) = (
-                output.key.map(Bytes::copy_from_slice),
-                output.value.map(Bytes::copy_from_slice),
-            );
+            let (key, value) =
+                (output.key.map(Bytes::copy_from_slice), output.value.map(Bytes::copy_from_slice));
             let record = Input {
                 offset: 0,
                 timestamp: output.timestamp,

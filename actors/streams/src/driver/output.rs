@@ -14,20 +14,8 @@ impl Driver {
         let from = self.read.insert(id, written).unwrap_or(0);
         let cluster = self.cluster()?;
         let raw = |at: &(usize, usize)| {
-            let Input {
-                key,
-                value,
-                timestamp,
-                headers,
-                ..
-            } = cluster.record(id, *at).clone();
-            RawRecord {
-                key,
-                value,
-                timestamp,
-                headers,
-                partition: Some(at.0 as i32),
-            }
+            let Input { key, value, timestamp, headers, .. } = cluster.record(id, *at).clone();
+            RawRecord { key, value, timestamp, headers, partition: Some(at.0 as i32) }
         };
         Ok(cluster.order[id][from..].iter().map(raw).collect())
     }
@@ -45,16 +33,10 @@ impl Driver {
                 timestamp: raw.timestamp,
             })
         };
-        let records: Result<_, crate::BoxError> = self
-            .read_raw(&topic.name)?
-            .into_iter()
-            .map(decode)
-            .collect();
+        let records: Result<_, crate::BoxError> =
+            self.read_raw(&topic.name)?.into_iter().map(decode).collect();
         records.map_err(|error| {
-            Error::Usage(format!(
-                "a record of topic {} does not decode: {error}",
-                topic.name
-            ))
+            Error::Usage(format!("a record of topic {} does not decode: {error}", topic.name))
         })
     }
 
@@ -65,38 +47,21 @@ impl Driver {
     ) -> Result<Vec<Record<K, V>>, Error> {
         let changes = self.changes(topic)?.into_iter();
         Ok(changes
-            .filter_map(
-                |Record {
-                     key,
-                     value,
-                     timestamp,
-                 }| {
-                    Some(Record {
-                        key,
-                        value: value?,
-                        timestamp,
-                    })
-                },
-            )
+            .filter_map(|Record { key, value, timestamp }| {
+                Some(Record { key, value: value?, timestamp })
+            })
             .collect())
     }
 
     /// Reads a topic's values, without tombstones.
     pub fn values<K: Key, V: 'static>(&mut self, topic: &Topic<K, V>) -> Result<Vec<V>, Error> {
-        Ok(self
-            .records(topic)?
-            .into_iter()
-            .map(|record| record.value)
-            .collect())
+        Ok(self.records(topic)?.into_iter().map(|record| record.value).collect())
     }
 
     /// Returns the value of a key in a key-value store.
     pub fn get<K: Key, V: Stored>(&mut self, store: &str, key: &K) -> Result<Option<V>, Error> {
         let query = self.topology.key_value_store(store)?;
-        let mut values = self
-            .cluster()?
-            .views(query.store())
-            .map(|stores| query.get(&stores, key));
+        let mut values = self.cluster()?.views(query.store()).map(|stores| query.get(&stores, key));
         values.find_map(Result::transpose).transpose()
     }
 
@@ -125,9 +90,6 @@ impl Driver {
 
     /// The committed counts of all tasks, such as those of dropped records.
     pub fn counters(&self) -> Counters {
-        self.cluster
-            .as_ref()
-            .map(|cluster| cluster.counters.clone())
-            .unwrap_or_default()
+        self.cluster.as_ref().map(|cluster| cluster.counters.clone()).unwrap_or_default()
     }
 }

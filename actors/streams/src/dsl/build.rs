@@ -46,10 +46,7 @@ impl Wiring<'_> {
         let mut edges = Vec::new();
         for node in self.graph.consumers(port) {
             self.make(node);
-            match self.made[node]
-                .as_ref()
-                .and_then(|made| made.downcast_ref::<Push<K, V>>())
-            {
+            match self.made[node].as_ref().and_then(|made| made.downcast_ref::<Push<K, V>>()) {
                 Some(push) => edges.push((node, Arc::clone(push))),
                 None => self
                     .graph
@@ -89,10 +86,7 @@ impl Sets {
     }
 
     fn unite(&mut self, members: impl IntoIterator<Item = usize>) {
-        let roots: BTreeSet<usize> = members
-            .into_iter()
-            .map(|member| self.find(member))
-            .collect();
+        let roots: BTreeSet<usize> = members.into_iter().map(|member| self.find(member)).collect();
         if let Some(first) = roots.first() {
             roots.iter().for_each(|root| self.0[*root] = *first);
         }
@@ -108,16 +102,9 @@ fn connect(graph: &Graph) -> Vec<usize> {
     for (id, port) in graph.ports.iter().enumerate() {
         sets.unite(port.merged.iter().copied().chain([id]));
     }
-    graph
-        .meetings
-        .iter()
-        .for_each(|ports| sets.unite(ports.iter().copied()));
-    for (id, _) in graph
-        .description
-        .stores
-        .iter()
-        .enumerate()
-        .filter(|(_, store)| store.global.is_none())
+    graph.meetings.iter().for_each(|ports| sets.unite(ports.iter().copied()));
+    for (id, _) in
+        graph.description.stores.iter().enumerate().filter(|(_, store)| store.global.is_none())
     {
         sets.unite(
             graph
@@ -127,9 +114,8 @@ fn connect(graph: &Graph) -> Vec<usize> {
                 .filter_map(|node| node.input),
         );
     }
-    let roots: Vec<usize> = (0..graph.ports.len())
-        .filter(|port| sets.find(*port) == *port)
-        .collect();
+    let roots: Vec<usize> =
+        (0..graph.ports.len()).filter(|port| sets.find(*port) == *port).collect();
     (0..graph.ports.len())
         .map(|port| roots.partition_point(|root| *root < sets.find(port)))
         .collect()
@@ -139,36 +125,21 @@ fn copartition_groups(graph: &Graph) -> Vec<Vec<TopicId>> {
     let topics = graph.description.topics.len();
     let mut sets = Sets::new(topics);
     for ports in &graph.meetings {
-        sets.unite(
-            graph
-                .sources(ports)
-                .iter()
-                .filter_map(|node| graph.nodes[*node].source),
-        );
+        sets.unite(graph.sources(ports).iter().filter_map(|node| graph.nodes[*node].source));
     }
-    let group = |root| {
-        (0..topics)
-            .filter(|topic| sets.find(*topic) == root)
-            .collect::<Vec<_>>()
-    };
-    (0..topics)
-        .map(group)
-        .filter(|group| group.len() > 1)
-        .collect()
+    let group = |root| (0..topics).filter(|topic| sets.find(*topic) == root).collect::<Vec<_>>();
+    (0..topics).map(group).filter(|group| group.len() > 1).collect()
 }
 
 fn describe(graph: &mut Graph, of_port: &[usize]) {
     let count = of_port.iter().max().map_or(0, |last| last + 1);
     let (mut subs, mut operators) = (vec![SubTopology::default(); count], Vec::new());
     for (id, node) in graph.nodes.iter().enumerate() {
-        let sub_topology = node
-            .input
-            .or(node.outputs.first().copied())
-            .map_or(0, |port| of_port[port]);
+        let sub_topology =
+            node.input.or(node.outputs.first().copied()).map_or(0, |port| of_port[port]);
         let sub = &mut subs[sub_topology];
         sub.sources.extend(node.source);
-        sub.sinks
-            .extend(node.sink.filter(|sink| !sub.sinks.contains(sink)));
+        sub.sinks.extend(node.sink.filter(|sink| !sub.sinks.contains(sink)));
         for store in &node.stores {
             if graph.description.stores[*store].global.is_none() && !sub.stores.contains(store) {
                 let source = graph
@@ -184,21 +155,14 @@ fn describe(graph: &mut Graph, of_port: &[usize]) {
         operators.push(OperatorInfo {
             name: format!("{}-{id}", node.kind),
             sub_topology,
-            next: node
-                .outputs
-                .iter()
-                .flat_map(|port| graph.consumers(*port))
-                .collect(),
+            next: node.outputs.iter().flat_map(|port| graph.consumers(*port)).collect(),
             stores: node.stores.clone(),
             source: node.source,
             sink: node.sink,
         });
     }
     graph.description.copartition_groups = copartition_groups(graph);
-    (
-        graph.description.sub_topologies,
-        graph.description.operators,
-    ) = (subs, operators);
+    (graph.description.sub_topologies, graph.description.operators) = (subs, operators);
 }
 
 fn check(graph: &mut Graph, of_port: &[usize], clocks: &[u32]) {
@@ -207,34 +171,21 @@ fn check(graph: &mut Graph, of_port: &[usize], clocks: &[u32]) {
     if plan.sub_topologies.is_empty() {
         mistakes.push("the plan reads no stream or table".to_owned());
     }
-    for store in plan
-        .stores
-        .iter()
-        .filter(|store| store.sub_topology.is_none() && store.global.is_none())
+    for store in
+        plan.stores.iter().filter(|store| store.sub_topology.is_none() && store.global.is_none())
     {
-        mistakes.push(format!(
-            "store {} is not passed to any processor",
-            store.name
-        ));
+        mistakes.push(format!("store {} is not passed to any processor", store.name));
     }
     for (id, sub) in plan.sub_topologies.iter().enumerate() {
         if sub.sources.is_empty() {
             mistakes.push("`late` is used on a windowed stream that is not aggregated".to_owned());
         }
-        if plan
-            .dead_letters
-            .is_some_and(|topic| sub.sources.contains(&topic))
-        {
+        if plan.dead_letters.is_some_and(|topic| sub.sources.contains(&topic)) {
             mistakes.push(
                 "the plan reads its own dead-letter topic, so a bad record would loop".to_owned(),
             );
         }
-        if TASK_CLOCKS.len()
-            + graph
-                .clocks
-                .iter()
-                .filter(|(_, port)| of_port[*port] == id)
-                .count()
+        if TASK_CLOCKS.len() + graph.clocks.iter().filter(|(_, port)| of_port[*port] == id).count()
             > MAX_CLOCKS
         {
             mistakes.push(format!(
@@ -248,17 +199,13 @@ fn check(graph: &mut Graph, of_port: &[usize], clocks: &[u32]) {
             "the names of two stores or topics have the same hash; rename a store".to_owned(),
         );
     }
-    mistakes
-        .into_iter()
-        .for_each(|mistake| graph.mistake(mistake));
+    mistakes.into_iter().for_each(|mistake| graph.mistake(mistake));
 }
 
 pub(super) fn build(mut graph: Graph) -> Result<Topology, Error> {
     let of_port = connect(&graph);
     describe(&mut graph, &of_port);
-    let names = TASK_CLOCKS
-        .into_iter()
-        .chain(graph.clocks.iter().map(|(name, _)| name.as_str()));
+    let names = TASK_CLOCKS.into_iter().chain(graph.clocks.iter().map(|(name, _)| name.as_str()));
     let clocks: Vec<u32> = names.map(clock_name).collect();
     check(&mut graph, &of_port, &clocks);
 
@@ -273,23 +220,14 @@ pub(super) fn build(mut graph: Graph) -> Result<Topology, Error> {
         sources: Vec::new(),
     };
     (0..nodes).rev().for_each(|node| wiring.make(node));
-    let Wiring {
-        order,
-        mut hooks,
-        timers,
-        mut sources,
-        ..
-    } = wiring;
+    let Wiring { order, mut hooks, timers, mut sources, .. } = wiring;
     if !graph.mistakes.is_empty() {
         return Err(Error::Topology(graph.mistakes.join("; ")));
     }
 
     let plan = graph.description;
-    let names: Arc<[String]> = plan
-        .operators
-        .iter()
-        .map(|operator| operator.name.clone())
-        .collect();
+    let names: Arc<[String]> =
+        plan.operators.iter().map(|operator| operator.name.clone()).collect();
     let program = |_| Program {
         clocks: clocks.clone(),
         names: Arc::clone(&names),
@@ -299,9 +237,7 @@ pub(super) fn build(mut graph: Graph) -> Result<Topology, Error> {
     let mut programs: Vec<Program> = plan.sub_topologies.iter().map(program).collect();
     for node in order.into_iter().rev() {
         let program = &mut programs[plan.operators[node].sub_topology];
-        program
-            .hooks
-            .extend(hooks[node].drain(..).map(|hook| (node, hook)));
+        program.hooks.extend(hooks[node].drain(..).map(|hook| (node, hook)));
         program.has_timers |= timers.contains(&node);
     }
     for (clock, port) in graph.operator_clocks {
@@ -309,9 +245,7 @@ pub(super) fn build(mut graph: Graph) -> Result<Topology, Error> {
     }
     sources.sort_by_key(|source| source.node);
     for source in sources {
-        programs[plan.operators[source.node].sub_topology]
-            .sources
-            .push(source);
+        programs[plan.operators[source.node].sub_topology].sources.push(source);
     }
     Ok(Topology {
         services: Arc::default(),

@@ -70,19 +70,11 @@ impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
     ) -> Cogrouped<'p, K, A> {
         let add = Arc::new(add);
         let first: Member<'p, K, A> = Box::new(move |name| {
-            self.stream
-                .keyed(name)
-                .stateless("cogroup", false, move |record, out, task| {
-                    out.send(
-                        record.map(|value| AnyValue(Box::new((value, Arc::clone(&add))))),
-                        task,
-                    )
-                })
+            self.stream.keyed(name).stateless("cogroup", false, move |record, out, task| {
+                out.send(record.map(|value| AnyValue(Box::new((value, Arc::clone(&add))))), task)
+            })
         });
-        Cogrouped {
-            first,
-            others: Vec::new(),
-        }
+        Cogrouped { first, others: Vec::new() }
     }
 }
 
@@ -113,9 +105,7 @@ impl<'p, K: Key, A: Stored> Cogrouped<'p, K, A> {
         initial: impl Fn() -> A + Send + Sync + 'static,
     ) -> Table<'p, K, A> {
         let fold = aggregating(initial, add);
-        fold_by_key(self.merged(name), name, move |key, row, value| {
-            Some(fold(key, row, value))
-        })
+        fold_by_key(self.merged(name), name, move |key, row, value| Some(fold(key, row, value)))
     }
 
     /// Like [`Cogrouped::aggregate`], in tumbling or hopping windows.
@@ -125,12 +115,7 @@ impl<'p, K: Key, A: Stored> Cogrouped<'p, K, A> {
         windows: impl Into<Hopping>,
         initial: impl Fn() -> A + Send + Sync + 'static,
     ) -> WindowedTable<'p, K, A> {
-        fold_hopping(
-            (self.merged(name), None),
-            name,
-            windows.into(),
-            aggregating(initial, add),
-        )
+        fold_hopping((self.merged(name), None), name, windows.into(), aggregating(initial, add))
     }
 
     /// Like [`Cogrouped::aggregate`], in sessions. `merge` adds the row of a later session to an earlier one's.
@@ -141,13 +126,7 @@ impl<'p, K: Key, A: Stored> Cogrouped<'p, K, A> {
         initial: impl Fn() -> A + Send + Sync + 'static,
         merge: impl Fn(&mut A, A) + Send + Sync + 'static,
     ) -> WindowedTable<'p, K, A> {
-        fold_sessions(
-            (self.merged(name), None),
-            name,
-            sessions,
-            aggregating(initial, add),
-            merge,
-        )
+        fold_sessions((self.merged(name), None), name, sessions, aggregating(initial, add), merge)
     }
 }
 

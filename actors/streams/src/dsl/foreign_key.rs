@@ -102,12 +102,7 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
         let (requests, results) = (graph.port(true), graph.port(false));
         drop(graph);
         let table = keep_in_store(Stream::<K, Option<W>>::new(plan, results), name, Some);
-        let sender = Arc::new(LeftSide {
-            pointers,
-            kept,
-            foreign_key,
-            join,
-        });
+        let sender = Arc::new(LeftSide { pointers, kept, foreign_key, join });
         let (resolver, tables) = (Arc::clone(&sender), (self.lookup(), table.lookup()));
         plan.operator(
             "subscribe",
@@ -122,20 +117,14 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
             },
         );
 
-        let requests = plan
-            .through(requests, name, "subscription-registration-topic")
-            .1;
+        let requests = plan.through(requests, name, "subscription-registration-topic").1;
         let responses = right.respond::<K>(name, requests);
-        let responses = plan
-            .through::<K, Response<R>>(responses, name, "subscription-response-topic")
-            .1;
+        let responses =
+            plan.through::<K, Response<R>>(responses, name, "subscription-response-topic").1;
         plan.meet(&[], &[self.port, responses.port]);
-        plan.operator(
-            "resolve",
-            (responses.port, &[results]),
-            &[pointers.store],
-            move |out, _| push(move |record, task| resolver.resolve(record, &tables, &out, task)),
-        );
+        plan.operator("resolve", (responses.port, &[results]), &[pointers.store], move |out, _| {
+            push(move |record, task| resolver.resolve(record, &tables, &out, task))
+        });
         table
     }
 }
@@ -192,11 +181,7 @@ impl<L: Data, F: Key, R, W: Data> LeftSide<L, F, R, W> {
     /// Moves the subscription of a left row that has changed.
     fn update<K: Key>(
         &self,
-        Record {
-            key,
-            value: change,
-            timestamp,
-        }: Record<K, Change<L>>,
+        Record { key, value: change, timestamp }: Record<K, Change<L>>,
         requests: &Out<F, Subscription<K>>,
         results: &Out<K, Option<W>>,
         task: &mut Task<'_>,
@@ -204,15 +189,9 @@ impl<L: Data, F: Key, R, W: Data> LeftSide<L, F, R, W> {
         let Some(key) = key.filter(|_| change.is_newest) else {
             return Ok(());
         };
-        let new = change
-            .new
-            .as_ref()
-            .and_then(|left| (self.foreign_key)(left));
+        let new = change.new.as_ref().and_then(|left| (self.foreign_key)(left));
         let index = self.pointers.load_key(&key, task)?;
-        let old = self
-            .pointers
-            .at(index, task)
-            .map(|((target, _), _)| target.clone());
+        let old = self.pointers.at(index, task).map(|((target, _), _)| target.clone());
         let (existed, old, version) = (old.is_some(), old.flatten(), task.next_sequence());
         // Only a left join has to remember a row that points at nothing.
         let remember = new.is_some() || (self.kept && change.new.is_some());
@@ -222,27 +201,16 @@ impl<L: Data, F: Key, R, W: Data> LeftSide<L, F, R, W> {
         let left = old.filter(|old| new.as_ref().is_none_or(|new| !old.is(new)));
         let deletes = left.is_some();
         let mut send = |to: F, subscribe, version| {
-            let request = Subscription {
-                left: KeyBytes(key.clone()),
-                subscribe,
-                version,
-                deletes,
-            };
+            let request = Subscription { left: KeyBytes(key.clone()), subscribe, version, deletes };
             requests.send(Record::new(to, request, timestamp), task)
         };
         if let Some(left) = left {
-            send(
-                left.0,
-                false,
-                (new.is_none() && !self.kept).then_some(version),
-            )?;
+            send(left.0, false, (new.is_none() && !self.kept).then_some(version))?;
         }
         match new {
             Some(new) => send(new, true, Some(version)),
-            None if self.kept && (existed || change.new.is_some()) => results.send(
-                Record::new(key, (self.join)(change.new.as_ref(), None), timestamp),
-                task,
-            ),
+            None if self.kept && (existed || change.new.is_some()) => results
+                .send(Record::new(key, (self.join)(change.new.as_ref(), None), timestamp), task),
             None => Ok(()),
         }
     }
@@ -254,28 +222,15 @@ impl<F: Key, R: Stored> Table<'_, F, R> {
     fn respond<K: Key>(self, name: &str, requests: Stream<'_, F, Subscription<K>>) -> PortId {
         let (plan, rights) = (self.plan, self.lookup());
         requests.plan.meet(&[plan], &[requests.port, self.port]);
-        let store: StoreId = plan.graph().store(
-            &format!("{name}-subscriptions"),
-            "subscriptions".to_owned(),
-            None,
-        );
+        let store: StoreId =
+            plan.graph().store(&format!("{name}-subscriptions"), "subscriptions".to_owned(), None);
         let responses = plan.graph().port(true);
-        plan.operator(
-            "register",
-            (requests.port, &[responses]),
-            &[store],
-            move |out, _| {
-                push(move |record, task| register::<K, F, R>(record, store, &rights, &out, task))
-            },
-        );
-        plan.operator(
-            "respond",
-            (self.port, &[responses]),
-            &[store],
-            move |out, _| {
-                push(move |record, task| notify_subscribers::<K, F, R>(record, store, &out, task))
-            },
-        );
+        plan.operator("register", (requests.port, &[responses]), &[store], move |out, _| {
+            push(move |record, task| register::<K, F, R>(record, store, &rights, &out, task))
+        });
+        plan.operator("respond", (self.port, &[responses]), &[store], move |out, _| {
+            push(move |record, task| notify_subscribers::<K, F, R>(record, store, &out, task))
+        });
         responses
     }
 }
@@ -294,24 +249,17 @@ fn register<K: Key, F: Key, R: Stored>(
     let mut row = task.buffer();
     put_sized(&mut row, &key);
     request.left.0.encode(&mut row);
-    let version = request
-        .version
-        .filter(|_| request.subscribe)
-        .map(i64::to_be_bytes);
+    let version = request.version.filter(|_| request.subscribe).map(i64::to_be_bytes);
     let value = version.as_ref().map(|version| &version[..]);
     task.open.put(store, &row, value, record.timestamp);
     task.recycle(row);
     let Some(version) = request.version else {
         return Ok(());
     };
-    let (right, written) = rights
-        .find(&key, NEWEST, task, |right, at| ((right.clone(),), at))?
-        .unzip();
-    let response = Response {
-        version,
-        right: right.filter(|_| request.subscribe),
-        deletes: request.deletes,
-    };
+    let (right, written) =
+        rights.find(&key, NEWEST, task, |right, at| ((right.clone(),), at))?.unzip();
+    let response =
+        Response { version, right: right.filter(|_| request.subscribe), deletes: request.deletes };
     let timestamp = record.timestamp.max(written.unwrap_or(0));
     out.send(Record::new(request.left.0, response, timestamp), task)
 }
@@ -329,20 +277,15 @@ fn notify_subscribers<K: Key, F: Key, R: Stored>(
     let mut prefix = Vec::new();
     put_sized(&mut prefix, &key);
     let end = prefix_end(&prefix);
-    task.for_each(
-        store,
-        (&prefix, end.as_deref()),
-        &mut |task, row, version| {
-            let read = K::decode(&row[prefix.len()..])
-                .and_then(|left| Ok((left, Reader(version).time()?)));
-            let (left, version) = read.map_err(|error| task.corrupt(store, error))?;
-            let response = Response {
-                version,
-                right: record.value.new.clone().map(|right| (right,)),
-                deletes: true,
-            };
-            out.send(Record::new(left, response, record.timestamp), task)
-                .map(|()| true)
-        },
-    )
+    task.for_each(store, (&prefix, end.as_deref()), &mut |task, row, version| {
+        let read =
+            K::decode(&row[prefix.len()..]).and_then(|left| Ok((left, Reader(version).time()?)));
+        let (left, version) = read.map_err(|error| task.corrupt(store, error))?;
+        let response = Response {
+            version,
+            right: record.value.new.clone().map(|right| (right,)),
+            deletes: true,
+        };
+        out.send(Record::new(left, response, record.timestamp), task).map(|()| true)
+    })
 }

@@ -75,10 +75,7 @@ pub(crate) struct Graph {
 
 impl Graph {
     pub(crate) fn port(&mut self, rekeyed: bool) -> PortId {
-        self.ports.push(Port {
-            rekeyed,
-            ..Port::default()
-        });
+        self.ports.push(Port { rekeyed, ..Port::default() });
         self.ports.len() - 1
     }
 
@@ -114,10 +111,8 @@ impl Graph {
     }
 
     fn add_topic(&mut self, name: &str, kind: TopicKind, configs: &[(&str, String)]) -> TopicId {
-        let configs = configs
-            .iter()
-            .map(|(key, value)| ((*key).to_owned(), value.clone()))
-            .collect();
+        let configs =
+            configs.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect();
         self.description.topics.push(TopicInfo {
             name: name.into(),
             kind,
@@ -134,9 +129,7 @@ impl Graph {
             return self.add_topic(name, TopicKind::External, &[]);
         };
         if self.description.topics[id].kind != TopicKind::External {
-            self.mistake(format!(
-                "topic {name} is an internal topic of this application"
-            ));
+            self.mistake(format!("topic {name} is an internal topic of this application"));
         }
         id
     }
@@ -166,11 +159,8 @@ impl Graph {
     }
 
     pub(crate) fn repartition_topic(&mut self, name: &str, suffix: &str) -> TopicId {
-        let configs = [
-            ("cleanup.policy", "delete"),
-            ("retention.ms", "-1"),
-            ("segment.bytes", "52428800"),
-        ];
+        let configs =
+            [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("segment.bytes", "52428800")];
         let configs = configs.map(|(key, value)| (key, value.to_owned()));
         self.internal_topic(name, suffix, TopicKind::Repartition, &configs)
     }
@@ -189,14 +179,10 @@ impl Graph {
                 ("retention.ms", (retention + millis(DAY)).to_string()),
             ],
         };
-        let taken = self.description.topic(&format!(
-            "{}-{name}-changelog",
-            self.description.application
-        ));
+        let taken =
+            self.description.topic(&format!("{}-{name}-changelog", self.description.application));
         if taken.is_some() && self.description.store(name).is_none() {
-            self.mistake(format!(
-                "the changelog of store {name} has the name of another topic"
-            ));
+            self.mistake(format!("the changelog of store {name} has the name of another topic"));
         }
         let topic = self.internal_topic(name, "changelog", TopicKind::Changelog, &configs);
         self.add_store(name, topic, layout, retention_ms)
@@ -264,11 +250,8 @@ impl Graph {
                 continue;
             }
             open.extend(&self.ports[port].merged);
-            for (id, node) in self
-                .nodes
-                .iter()
-                .enumerate()
-                .filter(|(_, node)| node.outputs.contains(&port))
+            for (id, node) in
+                self.nodes.iter().enumerate().filter(|(_, node)| node.outputs.contains(&port))
             {
                 open.extend(node.input);
                 sources.extend(node.source.map(|_| id));

@@ -84,20 +84,15 @@ pub(crate) fn fold_by_key<'p, K: Key, V: Data, A: Stored>(
 ) -> Table<'p, K, A> {
     let (table, store) = Table::with_store(stream.plan, name);
     let port = table.port;
-    stream.plan.operator(
-        "aggregate",
-        (stream.port, &[port]),
-        &[store],
-        move |out, wiring| {
-            let table = TableStore::new((store, port), out, wiring);
-            push(move |record: Record<K, V>, task| match &record.key {
-                Some(key) => table.fold(key, record.timestamp, task, |row| {
-                    fold(key, row, &record.value)
-                }),
-                None => task.drop_record(DropReason::NullKey),
-            })
-        },
-    );
+    stream.plan.operator("aggregate", (stream.port, &[port]), &[store], move |out, wiring| {
+        let table = TableStore::new((store, port), out, wiring);
+        push(move |record: Record<K, V>, task| match &record.key {
+            Some(key) => {
+                table.fold(key, record.timestamp, task, |row| fold(key, row, &record.value))
+            }
+            None => task.drop_record(DropReason::NullKey),
+        })
+    });
     table
 }
 

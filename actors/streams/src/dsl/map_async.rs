@@ -16,10 +16,7 @@ pub struct Calls(CallLimits);
 impl Calls {
     /// Allows each task this many calls in flight, with a timeout of 30 seconds.
     pub fn at_once(calls: usize) -> Self {
-        Self(CallLimits {
-            at_once: calls,
-            timeout: 30_000,
-        })
+        Self(CallLimits { at_once: calls, timeout: 30_000 })
     }
 
     /// How long a call may take. Then it is cancelled, and its record goes to the error handler.
@@ -64,32 +61,17 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
             &[],
             move |out: Out<K, W>, wiring| {
                 let (node, call) = (wiring.node, Arc::new(call));
-                push(
-                    move |Record {
-                              key,
-                              value,
-                              timestamp,
-                          }: Record<K, V>,
-                          task| {
-                        let (call, out) = (Arc::clone(&call), out.clone());
-                        let future = async move {
-                            let value = call(value).await.map_err(failed)?;
-                            let delivery: Delivery = Box::new(move |task| {
-                                out.send(
-                                    Record {
-                                        key,
-                                        value,
-                                        timestamp,
-                                    },
-                                    task,
-                                )
-                            });
-                            Ok(delivery)
-                        };
-                        calls::submit(task, node, limits, Box::pin(future));
-                        Ok(())
-                    },
-                )
+                push(move |Record { key, value, timestamp }: Record<K, V>, task| {
+                    let (call, out) = (Arc::clone(&call), out.clone());
+                    let future = async move {
+                        let value = call(value).await.map_err(failed)?;
+                        let delivery: Delivery =
+                            Box::new(move |task| out.send(Record { key, value, timestamp }, task));
+                        Ok(delivery)
+                    };
+                    calls::submit(task, node, limits, Box::pin(future));
+                    Ok(())
+                })
             },
         );
         Stream::new(self.plan, output)

@@ -26,9 +26,7 @@ pub struct Plan {
 
 impl fmt::Debug for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Plan")
-            .field(&self.graph.borrow().description.application)
-            .finish()
+        f.debug_tuple("Plan").field(&self.graph.borrow().description.application).finish()
     }
 }
 
@@ -38,9 +36,7 @@ impl Plan {
         let (mut graph, application) = (Graph::default(), application.into());
         graph.check_name("the application id", &application);
         graph.description.application = application;
-        Self {
-            graph: RefCell::new(graph),
-        }
+        Self { graph: RefCell::new(graph) }
     }
 
     /// Reads a topic as a stream. Records with a null value are dropped unless the format is
@@ -67,16 +63,13 @@ impl Plan {
         topic: &Topic<K, V>,
         history: Duration,
     ) -> Table<'_, K, V> {
-        self.changes(topic)
-            .changes_to_versioned_table(name, history)
+        self.changes(topic).changes_to_versioned_table(name, history)
     }
 
     fn changes<K: Key, V: Data>(&self, topic: &Topic<K, V>) -> Stream<'_, K, Option<V>> {
         let id = self.graph().external_topic(&topic.name);
         // A null deletes the row even if the format reads it as a value.
-        self.source(id, topic.clone(), |value, is_null| {
-            Some(value.filter(|_| !is_null))
-        })
+        self.source(id, topic.clone(), |value, is_null| Some(value.filter(|_| !is_null)))
     }
 
     /// Decides what happens to a record that cannot be decoded or processed. Default: the task stops.
@@ -94,9 +87,7 @@ impl Plan {
     pub fn dead_letters(&self, topic: &str) {
         let mut graph = self.graph();
         graph.description.dead_letters = Some(graph.external_topic(topic));
-        graph
-            .handler
-            .get_or_insert_with(|| Arc::new(|_| OnError::Skip));
+        graph.handler.get_or_insert_with(|| Arc::new(|_| OnError::Skip));
     }
 
     /// Checks the plan and connects its operators.
@@ -168,12 +159,7 @@ impl Plan {
                 if needs_key && record.key.is_none() {
                     return task.drop_record(DropReason::NullKey);
                 }
-                topic.write(
-                    (id, record.timestamp),
-                    record.key.as_ref(),
-                    value(&record.value),
-                    task,
-                )
+                topic.write((id, record.timestamp), record.key.as_ref(), value(&record.value), task)
             })
         });
         self.graph().nodes[node].sink = Some(id);
@@ -217,12 +203,7 @@ impl Plan {
             let out = wiring.out(port);
 
             let decoder = Box::new(move || -> Box<dyn Decoder> {
-                Box::new(TopicDecoder {
-                    topic: topic.clone(),
-                    wrap,
-                    out: out.clone(),
-                    head: None,
-                })
+                Box::new(TopicDecoder { topic: topic.clone(), wrap, out: out.clone(), head: None })
             });
             wiring.sources.push(SourceSpec {
                 node: wiring.node,
@@ -259,19 +240,12 @@ impl<K: Key, V: Data, W: Data> Decoder for TopicDecoder<K, V, W> {
     fn decode(&mut self, input: &Input, partition_time: i64) -> Flow<Option<i64>> {
         let key = input.key.as_deref().map(K::decode).transpose();
         let key = key.map_err(|error| not_decoded(format!("invalid key: {error}").into()))?;
-        let value = self
-            .topic
-            .decode(input.value.as_ref(), &input.headers)
-            .map_err(not_decoded)?;
+        let value = self.topic.decode(input.value.as_ref(), &input.headers).map_err(not_decoded)?;
         let timestamp = input.timestamp;
         let time = match &self.topic.time {
             None => Some(timestamp),
-            Some(time) => Some(time(Timing {
-                value: value.as_ref(),
-                timestamp,
-                partition_time,
-            }))
-            .filter(|time| *time >= 0),
+            Some(time) => Some(time(Timing { value: value.as_ref(), timestamp, partition_time }))
+                .filter(|time| *time >= 0),
         };
         self.head = (self.wrap)(value, input.value.is_none()).map(|value| (key, value));
         Ok(time)
@@ -279,14 +253,7 @@ impl<K: Key, V: Data, W: Data> Decoder for TopicDecoder<K, V, W> {
 
     fn forward(&mut self, timestamp: i64, task: &mut Task<'_>) -> Flow {
         match self.head.take() {
-            Some((key, value)) => self.out.send(
-                Record {
-                    key,
-                    value,
-                    timestamp,
-                },
-                task,
-            ),
+            Some((key, value)) => self.out.send(Record { key, value, timestamp }, task),
             None => task.drop_record(DropReason::NullValue),
         }
     }

@@ -80,20 +80,14 @@ pub struct AnyStore {
 impl<K: Key, V: Stored> Store<K, V> {
     /// The store without its types.
     pub fn any(self) -> AnyStore {
-        AnyStore {
-            id: self.id,
-            flush: |id, wiring| flush_silently(Rows::<V>::new(id), wiring),
-        }
+        AnyStore { id: self.id, flush: |id, wiring| flush_silently(Rows::<V>::new(id), wiring) }
     }
 }
 
 impl Plan {
     /// Adds a key-value store with a changelog. Processors that share it run in the same task.
     pub fn store<K: Key, V: Stored>(&self, name: &str) -> Store<K, V> {
-        Store {
-            id: self.graph().key_value_store::<K, V>(name),
-            types: PhantomData,
-        }
+        Store { id: self.graph().key_value_store::<K, V>(name), types: PhantomData }
     }
 }
 
@@ -161,23 +155,14 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
             (self.port, &[output]),
             &stores.clone(),
             move |out, wiring| {
-                let host = Arc::new(Host {
-                    node: wiring.node,
-                    stores,
-                    create,
-                    out,
-                    input: PhantomData,
-                });
+                let host =
+                    Arc::new(Host { node: wiring.node, stores, create, out, input: PhantomData });
                 let own = Arc::clone(&host);
                 wiring.use_timers();
                 wiring.hook(move |event, task| own.on_event(event, task));
-                handles
-                    .iter()
-                    .for_each(|store| (store.flush)(store.id, wiring));
+                handles.iter().for_each(|store| (store.flush)(store.id, wiring));
                 push(move |record: Record<K, V>, task| {
-                    host.call(task, |processor, context| {
-                        processor.process(record, context)
-                    })
+                    host.call(task, |processor, context| processor.process(record, context))
                 })
             },
         );
@@ -214,9 +199,8 @@ impl<K, V, P: Processor<K, V>> Host<K, V, P> {
             instance.schedules.take_due(wall_clock, time)
         };
         while let Some(schedule) = next(task) {
-            let result = self.call(task, |processor, context| {
-                processor.punctuate(schedule, time, context)
-            });
+            let result =
+                self.call(task, |processor, context| processor.punctuate(schedule, time, context));
             result.or_else(|fault| task.handle(node, fault))?;
         }
         Ok(())
@@ -236,20 +220,13 @@ impl<K, V, P: Processor<K, V>> Host<K, V, P> {
         task: &mut Task<'_>,
         call: impl FnOnce(&mut P, &mut Context<'_, P::Key, P::Value>) -> Result<(), BoxError>,
     ) -> Flow {
-        let existing = task.processors[self.node]
-            .take()
-            .and_then(|instance| instance.downcast().ok());
+        let existing =
+            task.processors[self.node].take().and_then(|instance| instance.downcast().ok());
         let is_new = existing.is_none();
         let mut instance: Box<Instance<P>> = existing.unwrap_or_else(|| {
-            Box::new(Instance {
-                processor: (self.create)(),
-                schedules: Schedules::default(),
-            })
+            Box::new(Instance { processor: (self.create)(), schedules: Schedules::default() })
         });
-        let Instance {
-            processor,
-            schedules,
-        } = &mut *instance;
+        let Instance { processor, schedules } = &mut *instance;
         let mut context = Context::new(task.reborrow(), &self.out, &self.stores, schedules);
         let result = catch(|| {
             if is_new {

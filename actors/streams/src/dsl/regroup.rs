@@ -47,37 +47,32 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
             members = members.materialize(&format!("{name}-input"));
         }
         let (input, output) = (members.port, self.plan.graph().port(true));
-        self.plan
-            .operator("regroup", (input, &[output]), &[], move |out, wiring| {
-                wiring.graph.ports[input].wants_old = true;
-                push(
-                    move |Record {
-                              value: change,
-                              timestamp,
-                              ..
-                          }: Record<K, Change<(KeyBytes<L>, W)>>,
-                          task| {
-                        let mut send = |group: KeyBytes<L>, old: Option<W>, new: Option<W>| {
-                            let exchange: Exchange<W> =
-                                (old.map(|old| (old,)), new.map(|new| (new,)));
-                            out.send(Record::new(group.0, exchange, timestamp), task)
-                        };
-                        match (change.old, change.new) {
-                            _ if !change.is_newest => Ok(()),
-                            (Some((from, old)), Some((to, new))) if from.is(&to.0) => {
-                                send(to, Some(old), Some(new))
-                            }
-                            (old, new) => {
-                                old.map_or(Ok(()), |(from, old)| send(from, Some(old), None))?;
-                                new.map_or(Ok(()), |(to, new)| send(to, None, Some(new)))
-                            }
+        self.plan.operator("regroup", (input, &[output]), &[], move |out, wiring| {
+            wiring.graph.ports[input].wants_old = true;
+            push(
+                move |Record { value: change, timestamp, .. }: Record<
+                    K,
+                    Change<(KeyBytes<L>, W)>,
+                >,
+                      task| {
+                    let mut send = |group: KeyBytes<L>, old: Option<W>, new: Option<W>| {
+                        let exchange: Exchange<W> = (old.map(|old| (old,)), new.map(|new| (new,)));
+                        out.send(Record::new(group.0, exchange, timestamp), task)
+                    };
+                    match (change.old, change.new) {
+                        _ if !change.is_newest => Ok(()),
+                        (Some((from, old)), Some((to, new))) if from.is(&to.0) => {
+                            send(to, Some(old), Some(new))
                         }
-                    },
-                )
-            });
-        GroupedTable {
-            exchanges: self.plan.through(output, name, "repartition").1,
-        }
+                        (old, new) => {
+                            old.map_or(Ok(()), |(from, old)| send(from, Some(old), None))?;
+                            new.map_or(Ok(()), |(to, new)| send(to, None, Some(new)))
+                        }
+                    }
+                },
+            )
+        });
+        GroupedTable { exchanges: self.plan.through(output, name, "repartition").1 }
     }
 }
 

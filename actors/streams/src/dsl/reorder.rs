@@ -28,10 +28,8 @@ impl<K: Key, V: Stored> Stream<'_, K, V> {
         let (input, grace) = (self.keyed(name).port, millis(grace));
         let mut graph = self.plan.graph();
         let queue = DueQueue(graph.store(name, "reorder".to_owned(), None));
-        let (clock, output) = (
-            graph.operator_clock(format!("store/{name}"), input),
-            graph.port(false),
-        );
+        let (clock, output) =
+            (graph.operator_clock(format!("store/{name}"), input), graph.port(false));
         drop(graph);
         self.plan.operator(
             "reorder",
@@ -66,17 +64,8 @@ impl<K: Key, V: Stored> Stream<'_, K, V> {
                     put_time(&mut row, record.timestamp);
                     put_sized(&mut row, key);
                     put_value(&mut row, &record.value).map_err(failed)?;
-                    task.check_row(
-                        queue.0,
-                        &sequence.to_be_bytes(),
-                        size_of::<i64>() + row.len(),
-                    )?;
-                    queue.push(
-                        record.timestamp + grace,
-                        &sequence.to_be_bytes(),
-                        &row,
-                        task,
-                    );
+                    task.check_row(queue.0, &sequence.to_be_bytes(), size_of::<i64>() + row.len())?;
+                    queue.push(record.timestamp + grace, &sequence.to_be_bytes(), &row, task);
                     task.recycle(row);
                     task.observe(clock, record.timestamp);
                     release(task)

@@ -31,17 +31,8 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
     // Open sessions end in at most two segments, and mostly in one.
     let segment = 4 * delay;
     let layout = format!("session-index(segment={segment})");
-    let store = input
-        .0
-        .plan
-        .graph()
-        .store(&format!("{name}-index"), layout, Some(delay));
-    let index = Index {
-        rows: Rows::new(store),
-        segment,
-        gap,
-        delay,
-    };
+    let store = input.0.plan.graph().store(&format!("{name}-index"), layout, Some(delay));
+    let index = Index { rows: Rows::new(store), segment, gap, delay };
     let layout = format!("sessions(gap={gap})");
     let spec = WindowSpec {
         kind: "sessions",
@@ -81,17 +72,11 @@ pub(crate) fn fold_sessions<'p, K: Key, V: Data, A: Stored>(
                 replaced.push((at, session.1));
             }
             let row = fold(key, row, value);
-            rows.check(
-                |buffer, _| put_window(buffer, key, merged),
-                Some(&row),
-                task,
-            )?;
+            rows.check(|buffer, _| put_window(buffer, key, merged), Some(&row), task)?;
             if time > now {
                 index.ensure_row(key, time, task)?;
             }
-            replaced
-                .into_iter()
-                .for_each(|(at, end)| rows.set(at, None, end, task));
+            replaced.into_iter().for_each(|(at, end)| rows.set(at, None, end, task));
             if merged != (time, time) {
                 windows.changes.updated(task)?;
             }
@@ -153,9 +138,7 @@ impl Index {
                 None => row.is_none() && from > now.max(time + self.gap),
             };
             let sessions = &sessions[sessions.partition_point(|(_, end)| *end < lowest_end)..];
-            let sessions = sessions
-                .iter()
-                .take_while(|(start, _)| *start <= time + self.gap);
+            let sessions = sessions.iter().take_while(|(start, _)| *start <= time + self.gap);
             near.extend(sessions.map(|session| (list, *session)));
             if is_last {
                 break;

@@ -21,31 +21,13 @@ pub(crate) fn fold_sliding<'p, K: Key, V: Stored, A: Stored>(
     fold: Fold<K, V, A>,
 ) -> WindowedTable<'p, K, A> {
     let (difference, grace) = (span.length, span.grace);
-    let (layout, segment) = (
-        format!("sliding(difference={difference})"),
-        2 * difference + grace + 2,
-    );
+    let (layout, segment) =
+        (format!("sliding(difference={difference})"), 2 * difference + grace + 2);
     let records = format!("records(segment={segment})");
-    let store = input
-        .0
-        .plan
-        .graph()
-        .store(&format!("{name}-records"), records, Some(segment));
-    let slider = Slider {
-        records: Timeline { store, segment },
-        difference,
-        grace,
-        fold,
-    };
+    let store = input.0.plan.graph().store(&format!("{name}-records"), records, Some(segment));
+    let slider = Slider { records: Timeline { store, segment }, difference, grace, fold };
     let (delay, retain, helper) = (grace + 1, span.retain, Some(store));
-    let spec = WindowSpec {
-        kind: "sliding",
-        layout,
-        delay,
-        retain,
-        reach: difference,
-        helper,
-    };
+    let spec = WindowSpec { kind: "sliding", layout, delay, retain, reach: difference, helper };
     aggregate_windows(input, name, spec, move |_| {
         move |windows: &WindowStore<K, A>, record: (&K, &V, i64), now: i64, task: &mut Task<'_>| {
             slider.add(windows, record, now, task)
@@ -80,30 +62,23 @@ impl<K: Key, V: Stored, A: Stored> Slider<K, V, A> {
             (time - difference - 1).max(oldest),
             (time + 1 + difference).min(windows.newest(task)),
         );
-        self.records
-            .visit(key, times, task, &mut |time, sequence, value, task| {
-                near.push((
-                    sequence,
-                    time,
-                    Reader(value)
-                        .value()
-                        .map_err(|error| task.corrupt(store, error))?,
-                ));
-                Ok(())
-            })?;
+        self.records.visit(key, times, task, &mut |time, sequence, value, task| {
+            near.push((
+                sequence,
+                time,
+                Reader(value).value().map_err(|error| task.corrupt(store, error))?,
+            ));
+            Ok(())
+        })?;
         near.sort_unstable_by_key(|(sequence, ..)| *sequence);
 
         let holds = |start: i64, time: i64| (start..=start + difference).contains(&time);
         let defining = near.iter().map(|(_, time, _)| *time).chain([time]);
         let starts = defining.flat_map(|time| [(time - difference).max(0), time + 1]);
-        let starts: BTreeSet<i64> = starts
-            .filter(|start| holds(*start, time) || *start == time + 1)
-            .collect();
+        let starts: BTreeSet<i64> =
+            starts.filter(|start| holds(*start, time) || *start == time + 1).collect();
         let mut counted = false;
-        for start in starts
-            .into_iter()
-            .filter(|start| windows.is_open(start + difference, now))
-        {
+        for start in starts.into_iter().filter(|start| windows.is_open(start + difference, now)) {
             let index = windows.load(key, (start, start + difference), task)?;
             if rows.at(index, task).is_none() {
                 let (mut row, mut newest) = (None, 0);

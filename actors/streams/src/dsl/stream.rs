@@ -27,18 +27,12 @@ pub(crate) fn check_time(time: i64) -> Flow {
     if (0..=MAX_TIME).contains(&time) {
         return Ok(());
     }
-    Err(failed(format!(
-        "the timestamp {time} is negative or too large"
-    )))
+    Err(failed(format!("the timestamp {time} is negative or too large")))
 }
 
 impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     pub(crate) fn new(plan: &'p Plan, port: PortId) -> Self {
-        Self {
-            plan,
-            port,
-            types: PhantomData,
-        }
+        Self { plan, port, types: PhantomData }
     }
 
     /// A port for an operator's results. `rekeys` is whether the operator may change keys.
@@ -55,10 +49,9 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         run: impl Fn(Record<K, V>, &Out<L, W>, &mut Task<'_>) -> Flow + Send + Sync + 'static,
     ) -> Stream<'p, L, W> {
         let port = self.next_port(rekeys);
-        self.plan
-            .operator(kind, (self.port, &[port]), &[], |out, _| {
-                push(move |record, task| run(record, &out, task))
-            });
+        self.plan.operator(kind, (self.port, &[port]), &[], |out, _| {
+            push(move |record, task| run(record, &out, task))
+        });
         Stream::new(self.plan, port)
     }
 
@@ -72,11 +65,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     /// ```
     pub fn filter(self, keep: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static) -> Self {
         self.stateless("filter", false, move |record, out, task| {
-            if keep(record.key.as_ref(), &record.value) {
-                out.send(record, task)
-            } else {
-                Ok(())
-            }
+            if keep(record.key.as_ref(), &record.value) { out.send(record, task) } else { Ok(()) }
         })
     }
 
@@ -143,14 +132,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
     ) -> Stream<'p, K, W> {
         self.stateless("map-values", false, move |record, out, task| {
             let value = map(record.key.as_ref(), record.value).map_err(failed)?;
-            out.send(
-                Record {
-                    key: record.key,
-                    value,
-                    timestamp: record.timestamp,
-                },
-                task,
-            )
+            out.send(Record { key: record.key, value, timestamp: record.timestamp }, task)
         })
     }
 
@@ -172,28 +154,11 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         self.stateless(
             "flat-map-values",
             false,
-            move |Record {
-                      mut key,
-                      value,
-                      timestamp,
-                  },
-                  out,
-                  task| {
+            move |Record { mut key, value, timestamp }, out, task| {
                 let mut values = map(value).into_iter().peekable();
                 while let Some(value) = values.next() {
-                    let key = if values.peek().is_some() {
-                        key.clone()
-                    } else {
-                        key.take()
-                    };
-                    out.send(
-                        Record {
-                            key,
-                            value,
-                            timestamp,
-                        },
-                        task,
-                    )?;
+                    let key = if values.peek().is_some() { key.clone() } else { key.take() };
+                    out.send(Record { key, value, timestamp }, task)?;
                 }
                 Ok(())
             },
@@ -273,26 +238,14 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         test: impl Fn(Option<&K>, &V) -> bool + Send + Sync + 'static,
     ) -> (Self, Self) {
         let ports = [self.next_port(false), self.next_port(false)];
-        self.plan.operator(
-            "branch",
-            (self.port, &ports),
-            &[],
-            move |matching, wiring| {
-                let rest = wiring.out(ports[1]);
-                push(move |record: Record<K, V>, task| {
-                    let out = if test(record.key.as_ref(), &record.value) {
-                        &matching
-                    } else {
-                        &rest
-                    };
-                    out.send(record, task)
-                })
-            },
-        );
-        (
-            Self::new(self.plan, ports[0]),
-            Self::new(self.plan, ports[1]),
-        )
+        self.plan.operator("branch", (self.port, &ports), &[], move |matching, wiring| {
+            let rest = wiring.out(ports[1]);
+            push(move |record: Record<K, V>, task| {
+                let out = if test(record.key.as_ref(), &record.value) { &matching } else { &rest };
+                out.send(record, task)
+            })
+        });
+        (Self::new(self.plan, ports[0]), Self::new(self.plan, ports[1]))
     }
 
     /// The records of both streams. Each keeps its order.
@@ -310,8 +263,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         K: Key,
     {
         let id = self.plan.graph().external_topic(&topic.name);
-        self.plan
-            .sink(self.port, (id, topic.clone()), |value: &V| Some(value));
+        self.plan.sink(self.port, (id, topic.clone()), |value: &V| Some(value));
     }
 
     /// Moves each record to the partition of its key, through the topic `APPLICATION-NAME-repartition`.
@@ -337,9 +289,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         let mut graph = self.plan.graph();
         graph.description.topics[topic].partitions = Some(partitions);
         if partitions == 0 || partitions > i32::MAX.cast_unsigned() {
-            graph.mistake(format!(
-                "repartition {name} cannot have {partitions} partitions"
-            ));
+            graph.mistake(format!("repartition {name} cannot have {partitions} partitions"));
         }
         stream
     }
@@ -351,11 +301,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         V: Stored,
     {
         let rekeyed = self.plan.graph().ports[self.port].rekeyed;
-        let stream = if rekeyed {
-            self.repartition(name)
-        } else {
-            self
-        };
+        let stream = if rekeyed { self.repartition(name) } else { self };
         self.plan.meet(&[], &[stream.port]);
         stream
     }
@@ -364,29 +310,14 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
 impl<'p, K: Data, V: Data> Stream<'p, K, Option<V>> {
     /// Drops the records whose value is `None`, and counts them as null values.
     pub fn some_values(self) -> Stream<'p, K, V> {
-        self.stateless(
-            "some-values",
-            false,
-            |Record {
-                 key,
-                 value,
-                 timestamp,
-             },
-             out,
-             task| match value {
-                Some(value) => out.send(
-                    Record {
-                        key,
-                        value,
-                        timestamp,
-                    },
-                    task,
-                ),
+        self.stateless("some-values", false, |Record { key, value, timestamp }, out, task| {
+            match value {
+                Some(value) => out.send(Record { key, value, timestamp }, task),
                 None => {
                     task.count_drop(DropReason::NullValue);
                     Ok(())
                 }
-            },
-        )
+            }
+        })
     }
 }

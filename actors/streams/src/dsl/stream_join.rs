@@ -87,55 +87,33 @@ impl<'p, K: Key, L: Stored> Stream<'p, K, L> {
         kept: [bool; 2],
         join: Joiner<L, R, W>,
     ) -> Stream<'p, K, W> {
-        let inputs = [
-            self.keyed(&format!("{name}-left")).port,
-            right.keyed(&format!("{name}-right")).port,
-        ];
+        let inputs =
+            [self.keyed(&format!("{name}-left")).port, right.keyed(&format!("{name}-right")).port];
         self.plan.meet(&[right.plan], &inputs);
         let (layout, stores) = Layout::new(self.plan, name, inputs, window, kept);
         let output = self.plan.graph().port(false);
         let other = Arc::clone(&join);
-        self.plan.operator(
-            "join-left",
-            (inputs[0], &[output]),
-            &stores,
-            move |out, wiring| {
-                let join = Join {
-                    layout,
-                    join,
-                    out,
-                    node: wiring.node,
-                };
-                push(move |record: Record<K, L>, task| {
-                    join.add(0, record, task, |join, own, other| join(own, other))
-                })
-            },
-        );
-        self.plan.operator(
-            "join-right",
-            (inputs[1], &[output]),
-            &stores,
-            move |out, wiring| {
-                let join = Arc::new(Join {
-                    layout,
-                    join: other,
-                    out,
-                    node: wiring.node,
-                });
-                let own = Arc::clone(&join);
-                wiring.hook(move |event, task| match event {
-                    Event::Release => own.release(task),
-                    Event::Advance(to) => {
-                        task.observe(layout.time, to);
-                        own.release(task)
-                    }
-                    _ => Ok(()),
-                });
-                push(move |record: Record<K, R>, task| {
-                    join.add(1, record, task, |join, own, other| join(other, own))
-                })
-            },
-        );
+        self.plan.operator("join-left", (inputs[0], &[output]), &stores, move |out, wiring| {
+            let join = Join { layout, join, out, node: wiring.node };
+            push(move |record: Record<K, L>, task| {
+                join.add(0, record, task, |join, own, other| join(own, other))
+            })
+        });
+        self.plan.operator("join-right", (inputs[1], &[output]), &stores, move |out, wiring| {
+            let join = Arc::new(Join { layout, join: other, out, node: wiring.node });
+            let own = Arc::clone(&join);
+            wiring.hook(move |event, task| match event {
+                Event::Release => own.release(task),
+                Event::Advance(to) => {
+                    task.observe(layout.time, to);
+                    own.release(task)
+                }
+                _ => Ok(()),
+            });
+            push(move |record: Record<K, R>, task| {
+                join.add(1, record, task, |join, own, other| join(other, own))
+            })
+        });
         Stream::new(self.plan, output)
     }
 }
@@ -172,11 +150,7 @@ impl Layout {
         kept: [bool; 2],
     ) -> (Self, Vec<StoreId>) {
         let mut graph = plan.graph();
-        let JoinWindow {
-            before,
-            after,
-            grace,
-        } = window;
+        let JoinWindow { before, after, grace } = window;
         // A window of no length still has to find the records of the same millisecond.
         let retention = (before + after + grace).max(1);
         let layout = format!("join(before={before},after={after},grace={grace})");
@@ -187,38 +161,18 @@ impl Layout {
             let store = graph.store(&format!("{name}-{suffix}"), layout.clone(), Some(retention));
             let newest = graph.operator_clock(format!("store/{name}-{suffix}"), inputs[0]);
             Side {
-                records: Timeline {
-                    store,
-                    segment: retention,
-                },
+                records: Timeline { store, segment: retention },
                 newest,
                 reach,
                 kept: kept[side],
             }
         });
         let unmatched = kept[0].then(|| {
-            graph.store(
-                &format!("{name}-unmatched"),
-                format!("unmatched-{layout}"),
-                None,
-            )
+            graph.store(&format!("{name}-unmatched"), format!("unmatched-{layout}"), None)
         });
-        let stores = sides
-            .iter()
-            .map(|side| side.records.store)
-            .chain(unmatched)
-            .collect();
+        let stores = sides.iter().map(|side| side.records.store).chain(unmatched).collect();
         let time = graph.operator_clock(format!("join/{name}"), inputs[0]);
-        (
-            Self {
-                sides,
-                unmatched: unmatched.map(DueQueue),
-                time,
-                grace,
-                retention,
-            },
-            stores,
-        )
+        (Self { sides, unmatched: unmatched.map(DueQueue), time, grace, retention }, stores)
     }
 
     /// The first time at which a record of a side comes out without a partner.
@@ -240,33 +194,19 @@ type Orient<L, R, W, Own, Other> = fn(&Joiner<L, R, W>, Option<&Own>, Option<&Ot
 impl<K: Key, L: Stored, R: Stored, W: Data> Join<K, L, R, W> {
     fn send(&self, key: Option<&K>, value: Option<W>, timestamp: i64, task: &mut Task<'_>) -> Flow {
         value.map_or(Ok(()), |value| {
-            self.out.send(
-                Record {
-                    key: key.cloned(),
-                    value,
-                    timestamp,
-                },
-                task,
-            )
+            self.out.send(Record { key: key.cloned(), value, timestamp }, task)
         })
     }
 
     fn add<Own: Stored, Other: Stored>(
         &self,
         side: usize,
-        Record {
-            key,
-            value,
-            timestamp: time,
-        }: Record<K, Own>,
+        Record { key, value, timestamp: time }: Record<K, Own>,
         task: &mut Task<'_>,
         join: Orient<L, R, W, Own, Other>,
     ) -> Flow {
-        let (layout, own, other) = (
-            &self.layout,
-            self.layout.sides[side],
-            self.layout.sides[1 - side],
-        );
+        let (layout, own, other) =
+            (&self.layout, self.layout.sides[side], self.layout.sides[1 - side]);
         let now = task.observe(layout.time, time);
         self.release(task)?;
         let Some(key) = &key else {
@@ -280,26 +220,21 @@ impl<K: Key, L: Stored, R: Stored, W: Data> Join<K, L, R, W> {
             (time - other.reach).max(task.time(other.newest) - layout.retention + 1),
             (time + own.reach).min(newest),
         );
-        other.records.visit(
-            key,
-            times,
-            task,
-            &mut |partner_time, sequence, partner, task| {
-                let partner = Reader(partner)
-                    .value()
-                    .map_err(|error| task.corrupt(other.records.store, error))?;
-                let joined = join(&self.join, Some(&value), Some(&partner));
-                if let Some(unmatched) = layout.unmatched.filter(|_| other.kept) {
-                    unmatched.remove(
-                        layout.due(1 - side, partner_time),
-                        &sequence.to_be_bytes(),
-                        task,
-                    )?;
-                }
-                matched = true;
-                self.send(Some(key), joined, time.max(partner_time), task)
-            },
-        )?;
+        other.records.visit(key, times, task, &mut |partner_time, sequence, partner, task| {
+            let partner = Reader(partner)
+                .value()
+                .map_err(|error| task.corrupt(other.records.store, error))?;
+            let joined = join(&self.join, Some(&value), Some(&partner));
+            if let Some(unmatched) = layout.unmatched.filter(|_| other.kept) {
+                unmatched.remove(
+                    layout.due(1 - side, partner_time),
+                    &sequence.to_be_bytes(),
+                    task,
+                )?;
+            }
+            matched = true;
+            self.send(Some(key), joined, time.max(partner_time), task)
+        })?;
 
         let oldest = task.observe(own.newest, time) - layout.retention + 1;
         task.open.expire(own.records.store, oldest);
@@ -337,11 +272,8 @@ impl<K: Key, L: Stored, R: Stored, W: Data> Join<K, L, R, W> {
             let read = || {
                 let mut row = Reader(row);
                 let (side, time, key) = (row.take(1)?[0], row.time()?, K::decode(row.sized()?)?);
-                let sides = if side == 0 {
-                    (Some(row.value()?), None)
-                } else {
-                    (None, Some(row.value()?))
-                };
+                let sides =
+                    if side == 0 { (Some(row.value()?), None) } else { (None, Some(row.value()?)) };
                 Ok((key, sides, time))
             };
             let (key, (left, right), time) =

@@ -32,12 +32,7 @@ impl Plan {
         let mut graph = self.graph();
         graph.check_name("the name", name);
         let id = graph.external_topic(&topic.name);
-        if graph
-            .description
-            .stores
-            .iter()
-            .any(|store| store.topic == id)
-        {
+        if graph.description.stores.iter().any(|store| store.topic == id) {
             let topic = &topic.name;
             graph.mistake(format!(
                 "topic {topic} has two global tables; define one and use the handle twice"
@@ -46,11 +41,7 @@ impl Plan {
         let store = graph.add_store(name, id, "global".to_owned(), None);
         graph.expose::<K, V>(store, QueryKind::KeyValue);
         graph.description.stores[store].global = Some(Arc::new(topic.clone()));
-        GlobalTable {
-            plan: self,
-            store,
-            types: PhantomData,
-        }
+        GlobalTable { plan: self, store, types: PhantomData }
     }
 }
 
@@ -77,9 +68,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         K: Key,
         V: Stored,
     {
-        self.look_up(table.with_same_key(), false, move |value, row| {
-            Some(join(value, row?))
-        })
+        self.look_up(table.with_same_key(), false, move |value, row| Some(join(value, row?)))
     }
 
     /// Like [`Stream::join_table`], but a record without a key or a row is joined with `None`.
@@ -92,9 +81,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         K: Key,
         V: Stored,
     {
-        self.look_up(table.with_same_key(), true, move |value, row| {
-            Some(join(value, row))
-        })
+        self.look_up(table.with_same_key(), true, move |value, row| Some(join(value, row)))
     }
 
     fn look_up<R: Data, W: Data>(
@@ -107,10 +94,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         K: Key,
         V: Stored,
     {
-        let (stream, rows) = (
-            self.keyed(&format!("{}-join", table.name())),
-            table.lookup(),
-        );
+        let (stream, rows) = (self.keyed(&format!("{}-join", table.name())), table.lookup());
         self.plan.meet(&[table.plan], &[stream.port, table.port]);
         if kept {
             self.plan.graph().keep_null_keys(stream.port);
@@ -118,13 +102,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
         let joined = stream.stateless(
             "join-table",
             false,
-            move |Record {
-                      key,
-                      value,
-                      timestamp,
-                  },
-                  out,
-                  task| {
+            move |Record { key, value, timestamp }, out, task| {
                 let found = match &key {
                     Some(key) => {
                         rows.find(key, timestamp, task, |row, _| join(&value, Some(row)))?
@@ -133,16 +111,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
                     None => return task.drop_record(DropReason::NullKey),
                 };
                 let joined = found.unwrap_or_else(|| join(&value, None));
-                joined.map_or(Ok(()), |value| {
-                    out.send(
-                        Record {
-                            key,
-                            value,
-                            timestamp,
-                        },
-                        task,
-                    )
-                })
+                joined.map_or(Ok(()), |value| out.send(Record { key, value, timestamp }, task))
             },
         );
         // The drawing of the topology shows which store the join reads.
@@ -151,11 +120,7 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
             .table
             .as_ref()
             .and_then(|table| graph.description.store(&table.name));
-        graph
-            .nodes
-            .last_mut()
-            .into_iter()
-            .for_each(|node| node.stores.extend(store));
+        graph.nodes.last_mut().into_iter().for_each(|node| node.stores.extend(store));
         joined
     }
 
@@ -199,50 +164,28 @@ impl<'p, K: Data, V: Data> Stream<'p, K, V> {
             .expect("the table's own types")
             .clone();
         let output = self.next_port(false);
-        plan.operator(
-            "join-global",
-            (self.port, &[output]),
-            &[store],
-            move |out, _| {
-                push(
-                    move |Record {
-                              key,
-                              value,
-                              timestamp,
-                          }: Record<K, V>,
-                          task| {
-                        let bytes = match select(key.as_ref(), &value) {
-                            Some(selected) => task.get(store, &crate::key::encoded(&selected))?,
-                            None => None,
-                        };
-                        let row = bytes
-                            .map(|bytes| topic.format.decode(&bytes))
-                            .transpose()
-                            .map_err(|error| {
-                                if let Some(outage @ crate::Error::Unavailable(_)) =
-                                    error.downcast_ref::<crate::Error>()
-                                {
-                                    return Fault::from(outage.clone());
-                                }
-                                // The record that joins is not at fault, so the error handler does not get it.
-                                let error =
-                                    format!("invalid record in topic {}: {error}", topic.name);
-                                task.corrupt(store, error.into())
-                            })?;
-                        join(&value, row.as_ref()).map_or(Ok(()), |value| {
-                            out.send(
-                                Record {
-                                    key,
-                                    value,
-                                    timestamp,
-                                },
-                                task,
-                            )
-                        })
+        plan.operator("join-global", (self.port, &[output]), &[store], move |out, _| {
+            push(move |Record { key, value, timestamp }: Record<K, V>, task| {
+                let bytes = match select(key.as_ref(), &value) {
+                    Some(selected) => task.get(store, &crate::key::encoded(&selected))?,
+                    None => None,
+                };
+                let row = bytes.map(|bytes| topic.format.decode(&bytes)).transpose().map_err(
+                    |error| {
+                        if let Some(outage @ crate::Error::Unavailable(_)) =
+                            error.downcast_ref::<crate::Error>()
+                        {
+                            return Fault::from(outage.clone());
+                        }
+                        // The record that joins is not at fault, so the error handler does not get it.
+                        let error = format!("invalid record in topic {}: {error}", topic.name);
+                        task.corrupt(store, error.into())
                     },
-                )
-            },
-        );
+                )?;
+                join(&value, row.as_ref())
+                    .map_or(Ok(()), |value| out.send(Record { key, value, timestamp }, task))
+            })
+        });
         Stream::new(plan, output)
     }
 }

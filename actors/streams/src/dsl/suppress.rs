@@ -34,10 +34,7 @@ pub enum WhenFull {
 impl Suppress {
     /// Holds a key until the table's time is `limit` past that of the key's first held update.
     pub fn for_time(limit: Duration) -> Self {
-        Self {
-            limit: millis(limit),
-            bound: None,
-        }
+        Self { limit: millis(limit), bound: None }
     }
 
     /// Limits the number of keys that each task holds. Default: no limit, since they are in a store on disk.
@@ -71,11 +68,8 @@ impl<K: Key, V: Stored> Table<'_, K, V> {
         let (input, knows_old, current) = (self.port, self.knows_old(), self.lookup());
         let mut graph = self.plan.graph();
         let rows = Rows::<Held<V>>::new(graph.store(name, "suppress".to_owned(), None));
-        let timers = DueQueue(graph.store(
-            &format!("{name}-timers"),
-            "suppress-timers".to_owned(),
-            None,
-        ));
+        let timers =
+            DueQueue(graph.store(&format!("{name}-timers"), "suppress-timers".to_owned(), None));
         let clock = graph.clock(format!("store/{name}"), input);
         drop(graph);
         let lookup = Lookup::new(move |key, time, task, found| {
@@ -94,13 +88,7 @@ impl<K: Key, V: Stored> Table<'_, K, V> {
             &[rows.store, timers.0],
             move |out: Out<K, Change<V>>, wiring| {
                 wiring.graph.ports[input].wants_old = true;
-                let buffer = Arc::new(Buffer {
-                    rows,
-                    timers,
-                    clock,
-                    settings,
-                    out,
-                });
+                let buffer = Arc::new(Buffer { rows, timers, clock, settings, out });
                 let own = Arc::clone(&buffer);
                 wiring.hook(move |event, task| match event {
                     Event::Flush => rows.flush(task, None),
@@ -129,18 +117,10 @@ struct Buffer<K, V> {
 impl<K: Key, V: Stored> Buffer<K, V> {
     fn hold(
         &self,
-        Record {
-            key,
-            value: change,
-            timestamp,
-        }: Record<K, Change<V>>,
+        Record { key, value: change, timestamp }: Record<K, Change<V>>,
         task: &mut Task<'_>,
     ) -> Flow {
-        let Some(key) = key
-            .filter(|_| change.is_newest)
-            .as_ref()
-            .map(crate::key::encoded)
-        else {
+        let Some(key) = key.filter(|_| change.is_newest).as_ref().map(crate::key::encoded) else {
             return Ok(());
         };
         let index = self.rows.load(&key, task)?;
@@ -159,8 +139,7 @@ impl<K: Key, V: Stored> Buffer<K, V> {
             false => self.rows.put_back(index, held, timestamp, task),
         }
         if added {
-            self.timers
-                .push(timestamp + self.settings.limit, &key, &[], task);
+            self.timers.push(timestamp + self.settings.limit, &key, &[], task);
             self.count(1, task)?;
         }
         task.observe(self.clock, timestamp);
@@ -171,10 +150,9 @@ impl<K: Key, V: Stored> Buffer<K, V> {
         match (self.count(0, task)?.saturating_sub(most), when_full) {
             (0, _) => Ok(()),
             (excess, WhenFull::EmitEarly) => {
-                self.timers
-                    .release_some(i64::MAX, excess as usize, task, &mut |key, _, task| {
-                        self.emit(key, task)
-                    })
+                self.timers.release_some(i64::MAX, excess as usize, task, &mut |key, _, task| {
+                    self.emit(key, task)
+                })
             }
             // Keys that are due but did not fit into the bundle are about to leave.
             (_, WhenFull::Fail) if task.backlog => Ok(()),
@@ -190,26 +168,17 @@ impl<K: Key, V: Stored> Buffer<K, V> {
 
     /// Changes the number of held keys, and returns it.
     fn count(&self, change: i64, task: &mut Task<'_>) -> Flow<u64> {
-        let stored = task
-            .get(self.timers.0, COUNT)?
-            .map(|count| u64::decode(&count))
-            .transpose();
-        let count = stored
-            .map_err(|error| task.corrupt(self.timers.0, error))?
-            .unwrap_or(0);
+        let stored = task.get(self.timers.0, COUNT)?.map(|count| u64::decode(&count)).transpose();
+        let count = stored.map_err(|error| task.corrupt(self.timers.0, error))?.unwrap_or(0);
         let (count, time) = (count.saturating_add_signed(change), task.stream_time());
         if change != 0 {
-            task.open
-                .put(self.timers.0, COUNT, Some(&count.to_be_bytes()), time);
+            task.open.put(self.timers.0, COUNT, Some(&count.to_be_bytes()), time);
         }
         Ok(count)
     }
 
     fn release(&self, task: &mut Task<'_>) -> Flow {
-        self.timers
-            .release(task.clocks[self.clock], task, &mut |key, _, task| {
-                self.emit(key, task)
-            })
+        self.timers.release(task.clocks[self.clock], task, &mut |key, _, task| self.emit(key, task))
     }
 
     fn emit(&self, key: &[u8], task: &mut Task<'_>) -> Flow {
@@ -221,11 +190,7 @@ impl<K: Key, V: Stored> Buffer<K, V> {
         self.count(-1, task)?;
         let key = K::decode(key).map_err(|error| task.corrupt(self.timers.0, error))?;
         self.out.send(
-            Record::new(
-                key,
-                Change::new(new.map(|new| new.0), old.map(|old| old.0)),
-                timestamp,
-            ),
+            Record::new(key, Change::new(new.map(|new| new.0), old.map(|old| old.0)), timestamp),
             task,
         )
     }

@@ -51,9 +51,7 @@ impl<K, V> Lookup<K, V> {
         mut read: impl FnMut(&V, i64) -> R,
     ) -> Flow<Option<R>> {
         let mut result = None;
-        (self.0)(key, time, task, &mut |value, time| {
-            result = Some(read(value, time))
-        })?;
+        (self.0)(key, time, task, &mut |value, time| result = Some(read(value, time)))?;
         Ok(result)
     }
 }
@@ -74,11 +72,7 @@ impl<'p, K, V> Table<'p, K, V> {
     where
         K: SameKey<L>,
     {
-        Table {
-            plan: self.plan,
-            port: self.port,
-            types: PhantomData,
-        }
+        Table { plan: self.plan, port: self.port, types: PhantomData }
     }
 }
 
@@ -88,17 +82,8 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
         let mut graph = plan.graph();
         let port = graph.port(false);
         let (name, lookup) = (name.to_owned(), Box::new(lookup));
-        graph.ports[port].table = Some(TablePort {
-            name,
-            lookup,
-            knows_old,
-            store: None,
-        });
-        Self {
-            plan,
-            port,
-            types: PhantomData,
-        }
+        graph.ports[port].table = Some(TablePort { name, lookup, knows_old, store: None });
+        Self { plan, port, types: PhantomData }
     }
 
     /// Like [`Table::new`], with a key-value store.
@@ -118,12 +103,7 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
     }
 
     fn with_port<R>(self, read: impl FnOnce(&mut TablePort) -> R) -> R {
-        read(
-            self.plan.graph().ports[self.port]
-                .table
-                .as_mut()
-                .expect("the port of a table"),
-        )
+        read(self.plan.graph().ports[self.port].table.as_mut().expect("the port of a table"))
     }
 
     pub(crate) fn name(self) -> String {
@@ -135,12 +115,7 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
     }
 
     pub(crate) fn lookup(self) -> Lookup<K, V> {
-        self.with_port(|port| {
-            port.lookup
-                .downcast_ref()
-                .cloned()
-                .expect("the table's own types")
-        })
+        self.with_port(|port| port.lookup.downcast_ref().cloned().expect("the table's own types"))
     }
 
     pub(crate) fn changes(self) -> Stream<'p, K, Change<V>> {
@@ -149,19 +124,15 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
 
     /// The table's updates. A deletion has the value `None`.
     pub fn to_stream(self) -> Stream<'p, K, Option<V>> {
-        self.changes()
-            .stateless("to-stream", false, |record, out, task| {
-                out.send(record.map(|change| change.new), task)
-            })
+        self.changes().stateless("to-stream", false, |record, out, task| {
+            out.send(record.map(|change| change.new), task)
+        })
     }
 
     /// Writes the table's updates to a topic. A deletion is written as a null value.
     pub fn to(self, topic: &Topic<K, V>) {
         let id = self.plan.graph().external_topic(&topic.name);
-        self.plan
-            .sink(self.port, (id, topic.clone()), |change: &Change<V>| {
-                change.new.as_ref()
-            });
+        self.plan.sink(self.port, (id, topic.clone()), |change: &Change<V>| change.new.as_ref());
     }
 
     /// The rows for which the function returns true. A row that stops matching is deleted.
@@ -178,31 +149,22 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
             (Arc::new(keep), self.lookup(), self.knows_old(), self.port);
         let test = Arc::clone(&keep);
         let lookup = Lookup::new(move |key, time, task, found| {
-            all.find(key, time, task, |value, time| {
-                test(key, value).then(|| found(value, time))
-            })
-            .map(drop)
+            all.find(key, time, task, |value, time| test(key, value).then(|| found(value, time)))
+                .map(drop)
         });
         let table = Self::new(self.plan, &self.name(), knows_old, lookup);
-        self.plan
-            .operator("filter", (input, &[table.port]), &[], move |out, wiring| {
-                wiring.graph.ports[input].wants_old = true;
-                push(move |mut record: Record<K, Change<V>>, task| {
-                    let (key, change) = (record.key.as_ref(), &mut record.value);
-                    for value in [&mut change.new, &mut change.old] {
-                        value.take_if(|value| !key.is_some_and(|key| keep(key, value)));
-                    }
-                    let silent = knows_old
-                        && change.is_newest
-                        && change.new.is_none()
-                        && change.old.is_none();
-                    if silent {
-                        Ok(())
-                    } else {
-                        out.send(record, task)
-                    }
-                })
-            });
+        self.plan.operator("filter", (input, &[table.port]), &[], move |out, wiring| {
+            wiring.graph.ports[input].wants_old = true;
+            push(move |mut record: Record<K, Change<V>>, task| {
+                let (key, change) = (record.key.as_ref(), &mut record.value);
+                for value in [&mut change.new, &mut change.old] {
+                    value.take_if(|value| !key.is_some_and(|key| keep(key, value)));
+                }
+                let silent =
+                    knows_old && change.is_newest && change.new.is_none() && change.old.is_none();
+                if silent { Ok(()) } else { out.send(record, task) }
+            })
+        });
         table
     }
 
@@ -225,45 +187,27 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
         let (map, inner, input) = (Arc::new(map), self.lookup(), self.port);
         let compute = Arc::clone(&map);
         let lookup = Lookup::new(move |key, time, task, found| {
-            inner
-                .find(key, time, task, |value, time| {
-                    found(&compute(key, value), time)
-                })
-                .map(drop)
+            inner.find(key, time, task, |value, time| found(&compute(key, value), time)).map(drop)
         });
         let table = Table::new(self.plan, &self.name(), self.knows_old(), lookup);
         let output = table.port;
-        self.plan
-            .operator("map-values", (input, &[output]), &[], move |out, wiring| {
-                let wants_old = wiring.graph.ports[output].wants_old;
-                wiring.graph.ports[input].wants_old |= wants_old;
-                push(
-                    move |Record {
-                              key,
-                              value: change,
-                              timestamp,
-                          }: Record<K, Change<V>>,
-                          task| {
-                        let apply = |value: Option<V>| {
-                            key.as_ref().zip(value).map(|(key, value)| map(key, &value))
-                        };
-                        let (new, old) =
-                            (apply(change.new), apply(change.old.filter(|_| wants_old)));
-                        out.send(
-                            Record {
-                                key,
-                                value: Change {
-                                    new,
-                                    old,
-                                    is_newest: change.is_newest,
-                                },
-                                timestamp,
-                            },
-                            task,
-                        )
+        self.plan.operator("map-values", (input, &[output]), &[], move |out, wiring| {
+            let wants_old = wiring.graph.ports[output].wants_old;
+            wiring.graph.ports[input].wants_old |= wants_old;
+            push(move |Record { key, value: change, timestamp }: Record<K, Change<V>>, task| {
+                let apply =
+                    |value: Option<V>| key.as_ref().zip(value).map(|(key, value)| map(key, &value));
+                let (new, old) = (apply(change.new), apply(change.old.filter(|_| wants_old)));
+                out.send(
+                    Record {
+                        key,
+                        value: Change { new, old, is_newest: change.is_newest },
+                        timestamp,
                     },
+                    task,
                 )
-            });
+            })
+        });
         table
     }
 
@@ -272,9 +216,7 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
     where
         V: Stored,
     {
-        keep_in_store(self.changes(), name, |change| {
-            change.is_newest.then_some(change.new)
-        })
+        keep_in_store(self.changes(), name, |change| change.is_newest.then_some(change.new))
     }
 
     /// Deletes each row once stream time is `lifetime` past the row's time. The deletions are passed on and
@@ -300,13 +242,8 @@ impl<'p, K: Key, V: Data> Table<'p, K, V> {
             return self;
         };
         let timers = graph.store(&format!("{name}-expiry"), "expiry".to_owned(), None);
-        graph
-            .expiries
-            .push((store, DueQueue(timers), millis(lifetime)));
-        let writers = graph
-            .nodes
-            .iter_mut()
-            .filter(|node| node.outputs.contains(&self.port));
+        graph.expiries.push((store, DueQueue(timers), millis(lifetime)));
+        let writers = graph.nodes.iter_mut().filter(|node| node.outputs.contains(&self.port));
         writers.for_each(|node| node.stores.push(timers));
         self
     }
@@ -321,21 +258,14 @@ pub(crate) fn keep_in_store<'p, K: Key, R: Data, V: Stored>(
 ) -> Table<'p, K, V> {
     let (table, store) = Table::with_store(stream.plan, name);
     let port = table.port;
-    stream.plan.operator(
-        "table",
-        (stream.port, &[port]),
-        &[store],
-        move |out, wiring| {
-            let table = TableStore::new((store, port), out, wiring);
-            push(
-                move |record: Record<K, R>, task| match (&record.key, update(record.value)) {
-                    (None, _) => task.drop_record(DropReason::NullKey),
-                    (Some(key), Some(value)) => table.set(key, value, record.timestamp, task),
-                    (Some(_), None) => Ok(()),
-                },
-            )
-        },
-    );
+    stream.plan.operator("table", (stream.port, &[port]), &[store], move |out, wiring| {
+        let table = TableStore::new((store, port), out, wiring);
+        push(move |record: Record<K, R>, task| match (&record.key, update(record.value)) {
+            (None, _) => task.drop_record(DropReason::NullKey),
+            (Some(key), Some(value)) => table.set(key, value, record.timestamp, task),
+            (Some(_), None) => Ok(()),
+        })
+    });
     table
 }
 
@@ -374,48 +304,22 @@ impl<'p, K: Key, V: Stored> Stream<'p, K, Option<V>> {
                 .map(|row| row.map_or((), |(value, time)| found(&value, time)))
         });
         let table = Table::new(self.plan, name, true, lookup);
-        self.plan.operator(
-            "versioned-table",
-            (input, &[table.port]),
-            &[store],
-            move |out, _| {
-                push(
-                    move |Record {
-                              key,
-                              value: new,
-                              timestamp,
-                          }: Record<K, Option<V>>,
-                          task| {
-                        let Some(key) = key else {
-                            return task.drop_record(DropReason::NullKey);
-                        };
-                        if timestamp < task.time(versions.clock) - versions.history {
-                            return task.drop_record(DropReason::Late);
-                        }
-                        let newest = if out.is_empty() {
-                            None
-                        } else {
-                            versions.find::<V>(&key, NEWEST, task)?
-                        };
-                        versions.put(&key, new.as_ref(), timestamp, task)?;
-                        let is_newest = newest.as_ref().is_none_or(|(_, time)| *time <= timestamp);
-                        let old = newest.and_then(|(value, _)| value).filter(|_| is_newest);
-                        out.send(
-                            Record::new(
-                                key,
-                                Change {
-                                    new,
-                                    old,
-                                    is_newest,
-                                },
-                                timestamp,
-                            ),
-                            task,
-                        )
-                    },
-                )
-            },
-        );
+        self.plan.operator("versioned-table", (input, &[table.port]), &[store], move |out, _| {
+            push(move |Record { key, value: new, timestamp }: Record<K, Option<V>>, task| {
+                let Some(key) = key else {
+                    return task.drop_record(DropReason::NullKey);
+                };
+                if timestamp < task.time(versions.clock) - versions.history {
+                    return task.drop_record(DropReason::Late);
+                }
+                let newest =
+                    if out.is_empty() { None } else { versions.find::<V>(&key, NEWEST, task)? };
+                versions.put(&key, new.as_ref(), timestamp, task)?;
+                let is_newest = newest.as_ref().is_none_or(|(_, time)| *time <= timestamp);
+                let old = newest.and_then(|(value, _)| value).filter(|_| is_newest);
+                out.send(Record::new(key, Change { new, old, is_newest }, timestamp), task)
+            })
+        });
         table
     }
 }

@@ -71,9 +71,8 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
         self.plan.meet(&[right.plan], &[self.port, right.port]);
         let (lefts, rights, compute) = (self.lookup(), right.lookup(), Arc::clone(&join));
         let lookup = Lookup::new(move |key, time, task, found| {
-            let (left, written) = lefts
-                .find(key, time, task, |left, written| (left.clone(), written))?
-                .unzip();
+            let (left, written) =
+                lefts.find(key, time, task, |left, written| (left.clone(), written))?.unzip();
             let written = written.unwrap_or(-1);
             let both = rights.find(key, time, task, |right, at| {
                 (compute(left.as_ref(), Some(right)), written.max(at))
@@ -106,35 +105,24 @@ impl<'p, K: Key, L: Data> Table<'p, K, L> {
         join: Joiner<L, R, W>,
     ) {
         let (input, knows_old) = (self.port, self.knows_old());
-        self.plan
-            .operator(kind, (input, &[output]), &[], move |out, wiring| {
-                wiring.graph.ports[input].wants_old |= kept;
-                push(
-                    move |Record {
-                              key,
-                              value: change,
-                              timestamp,
-                          }: Record<K, Change<L>>,
-                          task| {
-                        let Some(key) = key.filter(|_| change.is_newest) else {
-                            return Ok(());
-                        };
-                        let new = change.new.as_ref();
-                        let (row, timestamp) =
-                            match others.find(&key, NEWEST, task, |other, at| {
-                                (join(new, Some(other)), at)
-                            })? {
-                                Some((row, at)) => (row, timestamp.max(at)),
-                                None if kept
-                                    && (new.is_some() || change.old.is_some() || !knows_old) =>
-                                {
-                                    (join(new, None), timestamp)
-                                }
-                                None => return Ok(()),
-                            };
-                        out.send(Record::new(key, Change::new(row, None), timestamp), task)
-                    },
-                )
-            });
+        self.plan.operator(kind, (input, &[output]), &[], move |out, wiring| {
+            wiring.graph.ports[input].wants_old |= kept;
+            push(move |Record { key, value: change, timestamp }: Record<K, Change<L>>, task| {
+                let Some(key) = key.filter(|_| change.is_newest) else {
+                    return Ok(());
+                };
+                let new = change.new.as_ref();
+                let (row, timestamp) = match others
+                    .find(&key, NEWEST, task, |other, at| (join(new, Some(other)), at))?
+                {
+                    Some((row, at)) => (row, timestamp.max(at)),
+                    None if kept && (new.is_some() || change.old.is_some() || !knows_old) => {
+                        (join(new, None), timestamp)
+                    }
+                    None => return Ok(()),
+                };
+                out.send(Record::new(key, Change::new(row, None), timestamp), task)
+            })
+        });
     }
 }

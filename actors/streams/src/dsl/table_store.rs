@@ -27,11 +27,7 @@ impl<K: Data, V: Stored> Changes<K, V> {
     ) -> Self {
         let mut rows = Rows::new(store);
         rows.send_old = wiring.graph.ports[port].wants_old;
-        Self {
-            rows,
-            out,
-            decode_key,
-        }
+        Self { rows, out, decode_key }
     }
 
     pub(crate) fn flush(&self, task: &mut Task<'_>) -> Flow {
@@ -49,11 +45,7 @@ impl<K: Data, V: Stored> Changes<K, V> {
     /// Without a cache, passes each update on as it happens.
     #[inline]
     pub(crate) fn updated(&self, task: &mut Task<'_>) -> Flow {
-        if task.config.cache_bytes == 0 {
-            self.flush(task)
-        } else {
-            Ok(())
-        }
+        if task.config.cache_bytes == 0 { self.flush(task) } else { Ok(()) }
     }
 }
 
@@ -69,16 +61,9 @@ impl<K: Key, V: Stored> TableStore<K, V> {
         out: Out<K, Change<V>>,
         wiring: &mut Wiring<'_>,
     ) -> Arc<Self> {
-        let expiry = wiring
-            .graph
-            .expiries
-            .iter()
-            .find(|(store, ..)| *store == table.0);
+        let expiry = wiring.graph.expiries.iter().find(|(store, ..)| *store == table.0);
         let expiry = expiry.map(|(_, timers, lifetime)| (*timers, *lifetime));
-        let table = Arc::new(Self {
-            changes: Changes::new(table, out, K::decode, wiring),
-            expiry,
-        });
+        let table = Arc::new(Self { changes: Changes::new(table, out, K::decode, wiring), expiry });
         if expiry.is_some() {
             wiring.use_timers();
         }
@@ -162,11 +147,9 @@ impl<K: Key, V: Stored> TableStore<K, V> {
 
 /// Makes a store's cache flush with the others, for rows whose changes go nowhere.
 pub(crate) fn flush_silently<V: Stored>(rows: Rows<V>, wiring: &mut Wiring<'_>) {
-    wiring.hook(move |event, task| {
-        if event == Event::Flush {
-            rows.flush(task, None)
-        } else {
-            Ok(())
-        }
-    });
+    wiring.hook(
+        move |event, task| {
+            if event == Event::Flush { rows.flush(task, None) } else { Ok(()) }
+        },
+    );
 }

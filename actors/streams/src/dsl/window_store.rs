@@ -82,14 +82,7 @@ where
         + Sync
         + 'static,
 {
-    let WindowSpec {
-        kind,
-        layout,
-        delay,
-        retain,
-        reach,
-        helper,
-    } = spec;
+    let WindowSpec { kind, layout, delay, retain, reach, helper } = spec;
     let mut graph = stream.plan.graph();
     let store = graph.store(name, layout, Some(reach + delay + retain));
     graph.expose::<K, A>(store, QueryKind::Windows);
@@ -99,10 +92,8 @@ where
     drop(graph);
     let lookup = Lookup::new(move |key: &Windowed<K>, _, task, found| {
         let rows = Rows::<A>::new(store);
-        let index = rows.load_with(
-            |buffer| put_window(buffer, &key.key, (key.start, key.end)),
-            task,
-        )?;
+        let index =
+            rows.load_with(|buffer| put_window(buffer, &key.key, (key.start, key.end)), task)?;
         if let Some((value, time)) = rows.at(index, task) {
             found(value, time);
         }
@@ -112,54 +103,35 @@ where
     let port = table.port;
     let outputs: Vec<PortId> = [port, finals].into_iter().chain(late).collect();
     let stores: Vec<StoreId> = [store].into_iter().chain(helper).collect();
-    stream.plan.operator(
-        kind,
-        (stream.port, &outputs),
-        &stores,
-        move |out, wiring| {
-            let (finals, late) = (
-                wiring.out(finals),
-                late.map(|late| wiring.out::<K, V>(late)),
-            );
-            let changes = Changes::new((store, port), out, window_key, wiring);
-            let windows = Arc::new(WindowStore {
-                changes,
-                finals,
-                delay,
-                retain,
-                time,
-                emitted,
-            });
-            let (own, add) = (Arc::clone(&windows), make(wiring));
-            wiring.hook(move |event, task| match event {
-                Event::Flush | Event::Release => own.close(task),
-                Event::Advance(to) => {
-                    task.observe(time, to);
-                    own.close(task)
-                }
-                _ => Ok(()),
-            });
-            push(move |record: Record<K, V>, task| {
-                let Some(key) = &record.key else {
-                    return task.drop_record(DropReason::NullKey);
+    stream.plan.operator(kind, (stream.port, &outputs), &stores, move |out, wiring| {
+        let (finals, late) = (wiring.out(finals), late.map(|late| wiring.out::<K, V>(late)));
+        let changes = Changes::new((store, port), out, window_key, wiring);
+        let windows = Arc::new(WindowStore { changes, finals, delay, retain, time, emitted });
+        let (own, add) = (Arc::clone(&windows), make(wiring));
+        wiring.hook(move |event, task| match event {
+            Event::Flush | Event::Release => own.close(task),
+            Event::Advance(to) => {
+                task.observe(time, to);
+                own.close(task)
+            }
+            _ => Ok(()),
+        });
+        push(move |record: Record<K, V>, task| {
+            let Some(key) = &record.key else {
+                return task.drop_record(DropReason::NullKey);
+            };
+            let now = task.observe(time, record.timestamp);
+            if !add(&windows, (key, &record.value, record.timestamp), now, task)? {
+                let Some(late) = late.as_ref().filter(|late| !late.is_empty()) else {
+                    return task.drop_record(DropReason::Late);
                 };
-                let now = task.observe(time, record.timestamp);
-                if !add(&windows, (key, &record.value, record.timestamp), now, task)? {
-                    let Some(late) = late.as_ref().filter(|late| !late.is_empty()) else {
-                        return task.drop_record(DropReason::Late);
-                    };
-                    task.count_drop(DropReason::Late);
-                    return late.send(record, task);
-                }
-                // With a cache, windows close at the next flush. That is before the bundle is sealed.
-                if task.config.cache_bytes == 0 {
-                    windows.close(task)
-                } else {
-                    Ok(())
-                }
-            })
-        },
-    );
+                task.count_drop(DropReason::Late);
+                return late.send(record, task);
+            }
+            // With a cache, windows close at the next flush. That is before the bundle is sealed.
+            if task.config.cache_bytes == 0 { windows.close(task) } else { Ok(()) }
+        })
+    });
     WindowedTable { table, finals }
 }
 
@@ -172,9 +144,7 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
     #[inline]
     pub(crate) fn load(&self, key: &K, window: (i64, i64), task: &mut Task<'_>) -> Flow<usize> {
         self.will_close(window.1, task);
-        self.changes
-            .rows
-            .load_with(|buffer| put_window(buffer, key, window), task)
+        self.changes.rows.load_with(|buffer| put_window(buffer, key, window), task)
     }
 
     /// The time of the newest record. After a repartition, it can be ahead of the operator's time.
@@ -197,14 +167,9 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
         let (store, now) = (self.changes.rows.store, task.time(self.time));
         let closed = now - self.delay;
         let waiting = !self.finals.is_empty() && task.first_due[store] <= now;
-        let emitted = if waiting {
-            self.emit_finals(closed, task)?
-        } else {
-            closed
-        };
+        let emitted = if waiting { self.emit_finals(closed, task)? } else { closed };
         task.observe(self.emitted, emitted);
-        task.open
-            .expire(store, emitted.min(closed - self.retain) + 1);
+        task.open.expire(store, emitted.min(closed - self.retain) + 1);
         Ok(())
     }
 
@@ -222,9 +187,7 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
             store,
             (marker.as_deref().unwrap_or(&first), None),
             &mut |task, key, value| {
-                let end = Reader(key)
-                    .time()
-                    .map_err(|error| task.corrupt(store, error))?;
+                let end = Reader(key).time().map_err(|error| task.corrupt(store, error))?;
                 if key.len() == first.len() {
                     return Ok(true);
                 }
@@ -238,9 +201,7 @@ impl<K: Key, A: Stored> WindowStore<K, A> {
                 }
                 let row = window_key(key).and_then(|key| Ok((key, timed_value(value)?)));
                 let (key, (value, time)) = row.map_err(|error| task.corrupt(store, error))?;
-                self.finals
-                    .send(Record::new(key, value, time), task)
-                    .map(|()| true)
+                self.finals.send(Record::new(key, value, time), task).map(|()| true)
             },
         )?;
         Ok(reached)

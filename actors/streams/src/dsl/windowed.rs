@@ -46,11 +46,7 @@ impl<'p, K: Key, V: Stored> Grouped<'p, K, V> {
     /// # plan.build().unwrap();
     /// ```
     pub fn windowed<W: Windows>(self, windows: W) -> WindowedStream<'p, K, V, W> {
-        WindowedStream {
-            stream: self.stream,
-            windows,
-            late: self.stream.plan.graph().port(false),
-        }
+        WindowedStream { stream: self.stream, windows, late: self.stream.plan.graph().port(false) }
     }
 }
 
@@ -113,13 +109,9 @@ impl<'p, K: Key, V: Stored, W: FixedWindows> WindowedStream<'p, K, V, W> {
 impl<'p, K: Key, V: Stored> WindowedStream<'p, K, V, Sessions> {
     /// Counts the records of each session.
     pub fn count(self, name: &str) -> WindowedTable<'p, K, i64> {
-        fold_sessions(
-            self.input(name),
-            name,
-            self.windows,
-            counting,
-            |count, other| *count += other,
-        )
+        fold_sessions(self.input(name), name, self.windows, counting, |count, other| {
+            *count += other
+        })
     }
 
     /// Combines the values of each session. The function also merges the rows of two sessions.
@@ -131,13 +123,9 @@ impl<'p, K: Key, V: Stored> WindowedStream<'p, K, V, Sessions> {
         let reduce = std::sync::Arc::new(reduce);
         let merge = std::sync::Arc::clone(&reduce);
         let fold = reducing(move |row: &mut V, value: &V| reduce(row, value));
-        fold_sessions(
-            self.input(name),
-            name,
-            self.windows,
-            fold,
-            move |row, other| merge(row, &other),
-        )
+        fold_sessions(self.input(name), name, self.windows, fold, move |row, other| {
+            merge(row, &other)
+        })
     }
 
     /// Adds the values of each session to a row that starts as `initial()`. `merge` adds the row of a later
@@ -149,13 +137,7 @@ impl<'p, K: Key, V: Stored> WindowedStream<'p, K, V, Sessions> {
         add: impl Fn(&mut A, &V) + Send + Sync + 'static,
         merge: impl Fn(&mut A, A) + Send + Sync + 'static,
     ) -> WindowedTable<'p, K, A> {
-        fold_sessions(
-            self.input(name),
-            name,
-            self.windows,
-            aggregating(initial, add),
-            merge,
-        )
+        fold_sessions(self.input(name), name, self.windows, aggregating(initial, add), merge)
     }
 }
 

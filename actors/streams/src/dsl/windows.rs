@@ -16,11 +16,7 @@ pub(crate) struct Span {
 
 impl Span {
     fn new(length: Duration) -> Self {
-        Self {
-            length: millis(length),
-            grace: 0,
-            retain: millis(length),
-        }
+        Self { length: millis(length), grace: 0, retain: millis(length) }
     }
 }
 
@@ -57,46 +53,34 @@ pub struct Sessions {
 impl Tumbling {
     /// Windows of this size, without grace.
     pub fn of(size: Duration) -> Self {
-        Self {
-            span: Span::new(size),
-        }
+        Self { span: Span::new(size) }
     }
 }
 
 impl Hopping {
     /// Windows of `size` that start every `advance`, without grace. A record is in at most 10,000 of them.
     pub fn of(size: Duration, advance: Duration) -> Self {
-        Self {
-            span: Span::new(size),
-            advance: millis(advance),
-        }
+        Self { span: Span::new(size), advance: millis(advance) }
     }
 }
 
 impl From<Tumbling> for Hopping {
     fn from(Tumbling { span }: Tumbling) -> Self {
-        Self {
-            span,
-            advance: span.length,
-        }
+        Self { span, advance: span.length }
     }
 }
 
 impl Sliding {
     /// Windows of records that are at most `difference` apart, without grace.
     pub fn of(difference: Duration) -> Self {
-        Self {
-            span: Span::new(difference),
-        }
+        Self { span: Span::new(difference) }
     }
 }
 
 impl Sessions {
     /// Sessions that end after `gap` without a record, without grace.
     pub fn with_gap(gap: Duration) -> Self {
-        Self {
-            span: Span::new(gap),
-        }
+        Self { span: Span::new(gap) }
     }
 }
 
@@ -177,11 +161,7 @@ pub struct JoinWindow {
 impl JoinWindow {
     /// The right record may be up to `difference` before or after the left one. There is no grace.
     pub fn of(difference: Duration) -> Self {
-        Self {
-            before: millis(difference),
-            after: millis(difference),
-            grace: 0,
-        }
+        Self { before: millis(difference), after: millis(difference), grace: 0 }
     }
 
     /// How long before the left record the right one may be.

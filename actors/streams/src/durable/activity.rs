@@ -96,21 +96,14 @@ pub(crate) struct Search {
 
 impl Default for Search {
     fn default() -> Self {
-        Self {
-            limit: usize::MAX,
-            remaining: 0,
-            culprit: None,
-        }
+        Self { limit: usize::MAX, remaining: 0, culprit: None }
     }
 }
 
 impl Search {
     /// Returns the next step after a rejected commit, or `None` if no command can be the cause.
     pub(crate) fn narrow(self, rejected: &Work, error: String) -> Option<Self> {
-        let has_failed_already = self
-            .culprit
-            .as_ref()
-            .is_some_and(|(id, _)| *id == rejected.last);
+        let has_failed_already = self.culprit.as_ref().is_some_and(|(id, _)| *id == rejected.last);
         match rejected.commands {
             0 => None,
             1 if has_failed_already => None,
@@ -119,11 +112,7 @@ impl Search {
                 remaining: PARTS,
                 culprit: Some((rejected.last.clone(), error)),
             }),
-            count => Some(Self {
-                limit: count.div_ceil(PARTS),
-                remaining: count,
-                ..self
-            }),
+            count => Some(Self { limit: count.div_ceil(PARTS), remaining: count, ..self }),
         }
     }
 }
@@ -189,10 +178,7 @@ impl Activity {
     ) {
         self.problems.retain(|_, (_, until)| *until > now);
         let until = if lasts { i64::MAX } else { now + PROBLEM_MS };
-        let entry = self
-            .problems
-            .entry((kind, Bytes::copy_from_slice(key)))
-            .or_default();
+        let entry = self.problems.entry((kind, Bytes::copy_from_slice(key))).or_default();
         *entry = (reason.to_owned(), until.max(entry.1));
         if self.problems.len() > MAX_PROBLEMS {
             self.problems.pop_last();

@@ -121,8 +121,7 @@ pub(crate) struct Policy {
 impl Policy {
     /// The least time between the starts of two attempts on one host.
     pub(crate) fn interval(&self) -> Duration {
-        self.rate_limit
-            .map_or(Duration::ZERO, |(attempts, period)| period / attempts)
+        self.rate_limit.map_or(Duration::ZERO, |(attempts, period)| period / attempts)
     }
 }
 
@@ -238,17 +237,11 @@ impl Service {
         if earlier.iter().any(|other| other.name == name) {
             Some(format!("call {name} is declared twice"))
         } else if !(1..=MAX_NAME_BYTES).contains(&name.len()) {
-            Some(format!(
-                "the name of call {name:?} needs 1 to {MAX_NAME_BYTES} bytes"
-            ))
+            Some(format!("the name of call {name:?} needs 1 to {MAX_NAME_BYTES} bytes"))
         } else if !(1..=10_000).contains(&policy.concurrency) || policy.attempts == 0 {
-            Some(format!(
-                "call {name} needs a concurrency from 1 to 10000, and at least 1 attempt"
-            ))
+            Some(format!("call {name} needs a concurrency from 1 to 10000, and at least 1 attempt"))
         } else if policy.timeout.min(policy.deadline).as_millis() == 0 {
-            Some(format!(
-                "call {name} needs a timeout and a deadline of at least 1 ms"
-            ))
+            Some(format!("call {name} needs a timeout and a deadline of at least 1 ms"))
         } else if let Some((attempts, period)) = policy.rate_limit
             && (attempts == 0 || period.as_millis() == 0 || period > DAY)
         {

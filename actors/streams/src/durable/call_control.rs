@@ -55,10 +55,7 @@ impl Argument {
         let read = |json: &str| {
             serde_json::from_slice(&serde_json::to_vec(&serde_json::from_str::<In>(json)?)?)
         };
-        Ok(Self {
-            value: read(json).map_err(failed)?,
-            read,
-        })
+        Ok(Self { value: read(json).map_err(failed)?, read })
     }
 
     fn matches(&self, stored: &str) -> bool {
@@ -100,13 +97,9 @@ impl Actors {
 
     /// Carries out an operator's request, if the command has one and the call is still pending.
     pub(super) fn control_call(&self, command: &Command, task: &mut Task<'_>) -> Flow {
-        let request = [Action::Retry, Action::Cancel, Action::Discard]
-            .into_iter()
-            .find_map(|action| {
-                let header = command
-                    .headers
-                    .iter()
-                    .find(|one| one.key == action.header())?;
+        let request =
+            [Action::Retry, Action::Cancel, Action::Discard].into_iter().find_map(|action| {
+                let header = command.headers.iter().find(|one| one.key == action.header())?;
                 Some((action, header.value.as_ref()?))
             });
         let Some((action, key)) = request.filter(|(_, key)| key.starts_with(&[CALLS])) else {
@@ -184,10 +177,7 @@ fn dequeue(call: &StoredCall, task: &mut Task<'_>) {
     queue.remove(call.id, call.progress.due);
     queue.remove(call.id, NEVER);
     if queue.finish(call.id, false) {
-        activity
-            .work
-            .started
-            .retain(|started| started.row != call.key);
+        activity.work.started.retain(|started| started.row != call.key);
         activity.work.cancelled.push(call.key.clone());
     }
 }
@@ -203,18 +193,8 @@ mod tests {
             cents: u8,
             note: Option<u8>,
         }
-        let argument = Argument::new::<Charge>(r#"{"cents":1,"note":null}"#)
-            .ok()
-            .unwrap();
-        let stored = [
-            r#"{"cents":1}"#,
-            r#"{"cents":1,"new":2}"#,
-            r#"{"cents":2}"#,
-            "1",
-        ];
-        assert_eq!(
-            stored.map(|json| argument.matches(json)),
-            [true, true, false, false]
-        );
+        let argument = Argument::new::<Charge>(r#"{"cents":1,"note":null}"#).ok().unwrap();
+        let stored = [r#"{"cents":1}"#, r#"{"cents":1,"new":2}"#, r#"{"cents":2}"#, "1"];
+        assert_eq!(stored.map(|json| argument.matches(json)), [true, true, false, false]);
     }
 }

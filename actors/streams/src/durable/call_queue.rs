@@ -82,11 +82,7 @@ pub(super) struct CallQueue {
 
 impl CallQueue {
     pub(super) fn new(concurrency: usize, rate: (Duration, Arc<Pacer>)) -> Self {
-        Self {
-            concurrency,
-            rate,
-            ..Self::default()
-        }
+        Self { concurrency, rate, ..Self::default() }
     }
 
     pub(super) fn push(&mut self, (actor, row): CallId, due: i64) {
@@ -172,9 +168,7 @@ impl CallQueue {
     }
 
     fn waiting_of(&self, actor: ActorId) -> impl Iterator<Item = (i64, RowId)> {
-        let calls = self
-            .waiting
-            .range((actor, i64::MIN, FIRST)..=(actor, NEVER, LAST));
+        let calls = self.waiting.range((actor, i64::MIN, FIRST)..=(actor, NEVER, LAST));
         calls.map(|(_, due, row)| (*due, *row))
     }
 
@@ -224,11 +218,7 @@ mod tests {
         for (expected, has_timed_out) in [(8, true), (2, true), (2, false), (8, false)] {
             let started = start_all(&mut queue, 0);
             assert_eq!(started.len(), expected);
-            assert!(
-                started
-                    .iter()
-                    .all(|call| queue.finish(*call, has_timed_out))
-            );
+            assert!(started.iter().all(|call| queue.finish(*call, has_timed_out)));
         }
     }
 

@@ -45,15 +45,10 @@ impl Actors {
         for (index, service) in self.services.iter().enumerate() {
             let pacer = calls.pacers.get(index).cloned().unwrap_or_default();
             let rate = (service.policy.interval(), pacer);
-            calls
-                .queues
-                .push(CallQueue::new(service.policy.concurrency, rate));
+            calls.queues.push(CallQueue::new(service.policy.concurrency, rate));
         }
         calls.catching_up_since = Some(now);
-        calls.recovery = Some(Recovery {
-            from: vec![CALLS],
-            pauses: BTreeMap::new(),
-        });
+        calls.recovery = Some(Recovery { from: vec![CALLS], pauses: BTreeMap::new() });
     }
 
     /// Continues to read the stored calls. If the task must pause, it sets the task's backlog.
@@ -128,10 +123,7 @@ impl Actors {
     fn count_interruption(&self, call: &mut StoredCall, task: &mut Task<'_>) {
         let interruptions = call.progress.interruptions.saturating_add(1);
         let delay = least_delay(interruptions);
-        let random = digest(&[
-            call.row.idempotency_key.as_bytes(),
-            &interruptions.to_be_bytes(),
-        ]);
+        let random = digest(&[call.row.idempotency_key.as_bytes(), &interruptions.to_be_bytes()]);
         let jitter = random.as_u64_pair().1.cast_signed().rem_euclid(delay + 1);
         call.progress.is_running = false;
         call.progress.interruptions = interruptions;

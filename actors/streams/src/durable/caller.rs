@@ -80,9 +80,7 @@ pub struct Caller<A> {
 
 impl<A> fmt::Debug for Caller<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Caller")
-            .field(&self.connection.commands)
-            .finish()
+        f.debug_tuple("Caller").field(&self.connection.commands).finish()
     }
 }
 
@@ -112,22 +110,15 @@ impl<A: DurableActor> Caller<A> {
     /// Returns a clone whose calls end with [`AskError::OutcomeUnknown`] after this time. Default: 30 s.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self {
-            timeout,
-            ..self.clone()
-        }
+        Self { timeout, ..self.clone() }
     }
 
     /// Returns a clone whose commands have this header, such as `traceparent`. It replaces one of the same name.
     #[must_use]
     pub fn with_header(&self, name: &str, value: impl Into<Bytes>) -> Self {
         let mut caller = self.clone();
-        caller
-            .headers
-            .retain(|header| header.key != name.as_bytes());
-        caller
-            .headers
-            .push(RecordHeader::new(name.to_owned(), value));
+        caller.headers.retain(|header| header.key != name.as_bytes());
+        caller.headers.push(RecordHeader::new(name.to_owned(), value));
         caller
     }
 
@@ -170,9 +161,7 @@ impl<A: DurableActor> Caller<A> {
         key: impl Into<A::Key>,
         command: A::Command,
     ) -> Result<A::Reply, AskError> {
-        self.with_header(REQUEST_ID, id.to_owned())
-            .ask(key, command)
-            .await
+        self.with_header(REQUEST_ID, id.to_owned()).ask(key, command).await
     }
 
     /// Makes one attempt of another actor's call. Only an outcome that a retry cannot change is a [`CallError`].
@@ -182,10 +171,7 @@ impl<A: DurableActor> Caller<A> {
         command: A::Command,
         attempt: Attempt,
     ) -> Result<A::Reply, BoxError> {
-        let caller = Self {
-            headers: attempt.headers,
-            ..self.clone()
-        };
+        let caller = Self { headers: attempt.headers, ..self.clone() };
         let record = caller
             .record(key, command)?
             .header(HOLD, "")
@@ -210,9 +196,7 @@ impl<A: DurableActor> Caller<A> {
         let mut record = self.record(key.into(), command)?;
         let encoded = record.value.as_deref().unwrap_or_default();
         let is_readable = serde_json::from_slice::<A::Command>(encoded).is_ok();
-        record
-            .headers
-            .extend(is_readable.then(|| RecordHeader::new(HOLD, "")));
+        record.headers.extend(is_readable.then(|| RecordHeader::new(HOLD, "")));
         self.in_time(self.connection.send(record)).await
     }
 
@@ -222,9 +206,7 @@ impl<A: DurableActor> Caller<A> {
         let mut record =
             Record::to(Arc::clone(&self.connection.commands)).partition(partition.cast_signed());
         record.headers.clone_from(&self.headers);
-        Ok(record
-            .key(key)
-            .value(serde_json::to_vec(&command).map_err(not_sent)?))
+        Ok(record.key(key).value(serde_json::to_vec(&command).map_err(not_sent)?))
     }
 
     async fn in_time<T>(
@@ -314,18 +296,14 @@ impl Connection {
     }
 
     async fn send(&self, record: Record) -> Result<(), AskError> {
-        let mut delivery = Box::pin(self.producer.enqueue(record))
-            .await
-            .map_err(not_sent)?;
+        let mut delivery = Box::pin(self.producer.enqueue(record)).await.map_err(not_sent)?;
         delivery.wait().await.map(drop).map_err(unknown)
     }
 
     async fn call(&self, record: Record) -> Result<Reply, AskError> {
         let number = self.calls.fetch_add(1, Ordering::Relaxed);
-        let (token, (sender, reply)) = (
-            Bytes::from(format!("{}-{number}", self.address)),
-            oneshot::channel(),
-        );
+        let (token, (sender, reply)) =
+            (Bytes::from(format!("{}-{number}", self.address)), oneshot::channel());
         locks::lock(&self.pending).insert(token.clone(), sender);
         let _pending = PendingCall(&self.pending, token.clone());
         tokio::select! {

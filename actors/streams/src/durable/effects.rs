@@ -104,9 +104,8 @@ impl<'a, A: DurableActor> Effects<'a, A> {
         self.fault = effect(self).err();
         self.bytes += self.task.open.bytes() - before;
         if self.bytes > MAX_BYTES {
-            self.fault = Some(failed(format!(
-                "the command's effects take more than {MAX_BYTES} bytes"
-            )));
+            self.fault =
+                Some(failed(format!("the command's effects take more than {MAX_BYTES} bytes")));
         }
     }
 
@@ -145,9 +144,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
                 return Err(failed(format!("a handler cannot set the header {name}")));
             }
             if headers.len() >= MAX_HEADERS {
-                return Err(failed(format!(
-                    "a handler can set at most {MAX_HEADERS} headers"
-                )));
+                return Err(failed(format!("a handler can set at most {MAX_HEADERS} headers")));
             }
             headers.push(RecordHeader::new(name.to_owned(), value));
             this.task.origin.headers = wire::shared(headers);
@@ -167,10 +164,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             let argument = serde_json::to_string(&argument).map_err(failed)?;
             let unread = this.actors.services[service].argument.unread(&argument);
             let unread = unread.map_err(|error| {
-                failed(format!(
-                    "the argument of call {} cannot be read back: {error}",
-                    call.name
-                ))
+                failed(format!("the argument of call {} cannot be read back: {error}", call.name))
             })?;
             let row = CallRow {
                 actor: KeyBytes(this.command.key.clone()),
@@ -233,12 +227,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             let key = encoded(&key.into());
             check_length("the key", &key, MAX_KEY_BYTES)?;
             let id = this.next_id(&[b"send", &key]);
-            this.actors.send(
-                &id,
-                &key,
-                &wire::encode_command(&command).map_err(failed)?,
-                this.task,
-            )
+            this.actors.send(&id, &key, &wire::encode_command(&command).map_err(failed)?, this.task)
         });
     }
 
@@ -246,13 +235,9 @@ impl<'a, A: DurableActor> Effects<'a, A> {
     pub fn emit<K: Key, V: 'static>(&mut self, topic: &Topic<K, V>, key: impl Into<K>, value: V) {
         self.add(|this| {
             let (plan, name) = (&this.task.description, topic.name());
-            let id = plan
-                .topic(name)
-                .filter(|id| plan.topics[*id].kind == TopicKind::External);
+            let id = plan.topic(name).filter(|id| plan.topics[*id].kind == TopicKind::External);
             let id = id.ok_or_else(|| {
-                failed(format!(
-                    "topic {name} was not declared with `Durable::output`"
-                ))
+                failed(format!("topic {name} was not declared with `Durable::output`"))
             })?;
             let mut encoded = Vec::new();
             let is_command = topic.actor_partitions.is_some()
@@ -268,9 +253,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
                 let id = this.next_id(&[b"emit", name.as_bytes(), &crate::key::encoded(&key)]);
                 headers = with_id(&headers, &id);
             }
-            this.task.with_headers(headers, |task| {
-                topic.write(to, Some(&key), Some(&value), task)
-            })
+            this.task.with_headers(headers, |task| topic.write(to, Some(&key), Some(&value), task))
         });
     }
 
@@ -282,14 +265,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
             let id = this.next_id(&[b"timer", name.as_bytes()]);
             let headers = rows::encode(&StoredHeaders::new(&with_id(this.task.headers(), &id)));
             let due = this.task.now + millis(delay).max(1);
-            this.change_timer(
-                name,
-                Some(Timer {
-                    due,
-                    command,
-                    headers,
-                }),
-            )
+            this.change_timer(name, Some(Timer { due, command, headers }))
         });
     }
 
@@ -301,9 +277,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
     fn change_timer(&mut self, name: &str, timer: Option<Timer>) -> Flow {
         check_length("the timer's name", name.as_bytes(), MAX_NAME_BYTES)?;
         let key = row_key(&self.command.key, name.as_bytes());
-        let bytes = timer
-            .as_ref()
-            .map_or(0, |timer| timer.command.len() + timer.headers.len());
+        let bytes = timer.as_ref().map_or(0, |timer| timer.command.len() + timer.headers.len());
         self.task.check_size(
             format_args!("the command of timer {name:?}"),
             key.len() + size_of::<i64>() + bytes,
@@ -329,9 +303,7 @@ impl<'a, A: DurableActor> Effects<'a, A> {
         self.add(|this| {
             let outcome = Outcome::Ok(reply).encode()?;
             this.bytes += size_of::<ReplyHandle>() + outcome.len();
-            this.changes
-                .replies
-                .add(handle, outcome, this.command, this.task)
+            this.changes.replies.add(handle, outcome, this.command, this.task)
         });
     }
 

@@ -77,52 +77,33 @@ fn apply<A: DurableActor>(
     let row = task.get(actors.state, key)?;
     let has_row = row.is_some();
     let mut state = catch(|| Loaded::<A>::new(row).map_err(failed)).map_err(|fault| {
-        let waits = |fault| {
-            format!(
-                "this host cannot read the state of actor {}: {fault}",
-                key_text(key)
-            )
-        };
-        if has_row {
-            Failure::Waits(brief(&waits(fault)))
-        } else {
-            Failure::Fault(fault)
-        }
+        let waits =
+            |fault| format!("this host cannot read the state of actor {}: {fault}", key_text(key));
+        if has_row { Failure::Waits(brief(&waits(fault))) } else { Failure::Fault(fault) }
     })?;
     let (first_output, _) = task.open.mark_outputs();
     let mut effects = Effects::new(A::Key::decode(key).map_err(failed)?, command, actors, task);
-    let reply = state
-        .actor
-        .handle(decoded, &mut effects)
-        .map_err(Failure::Rejected)?;
+    let reply = state.actor.handle(decoded, &mut effects).map_err(Failure::Rejected)?;
     let changes = effects.finish()?;
     if state.is_partly_read() {
         let is_asked_by_actor =
             to.caller.is_some() && command.headers.iter().any(|header| header.key == HOLD);
         let exchange = Exchange {
             command: &command.value,
-            reply: to
-                .caller
-                .as_ref()
-                .and_then(|_| serde_json::to_vec(&reply).ok()),
+            reply: to.caller.as_ref().and_then(|_| serde_json::to_vec(&reply).ok()),
             has_effects: is_asked_by_actor
                 || task.open.mark_outputs().0 > first_output
                 || changes.timers.iter().any(|(_, timer)| timer.is_some())
                 || !changes.calls.is_empty()
                 || !changes.replies.outcomes.is_empty(),
         };
-        state
-            .check_moves(changes.deletes_state, &exchange)
-            .map_err(unsaved)?;
+        state.check_moves(changes.deletes_state, &exchange).map_err(unsaved)?;
     }
 
     let (mut row, time) = (None, task.stream_time());
     if !changes.deletes_state {
         row = state.save(time).map_err(unsaved)?;
-        task.check_size(
-            "the actor's state",
-            key.len() + row.as_ref().map_or(0, Vec::len),
-        )?;
+        task.check_size("the actor's state", key.len() + row.as_ref().map_or(0, Vec::len))?;
     }
     actors.write_replies(command, &reply, changes.replies, to, task)?;
 
@@ -133,9 +114,7 @@ fn apply<A: DurableActor>(
     for (row, timer) in changes.timers {
         actors.timers.remove(&row, task)?;
         if let Some(timer) = timer {
-            actors
-                .timers
-                .insert(&row, timer.due, &timer.command, &timer.headers, task);
+            actors.timers.insert(&row, timer.due, &timer.command, &timer.headers, task);
         }
     }
     actors.change_calls(command, changes.calls, &changes.cancellations, task)?;
@@ -172,10 +151,7 @@ impl Actors {
         to: &Recipients,
         task: &mut TaskState,
     ) -> Flow {
-        let row_bytes = to
-            .request
-            .as_ref()
-            .map_or(0, |(row, _)| row.len() + size_of::<i64>());
+        let row_bytes = to.request.as_ref().map_or(0, |(row, _)| row.len() + size_of::<i64>());
         task.check_size("the reply", row_bytes + outcome.len())?;
         if let Some((partition, token)) = &to.caller {
             let key = |data: &mut Vec<u8>| Placement {

@@ -19,12 +19,8 @@ impl Actors {
             return Ok(None);
         }
         let prefix = rows::prefix(HELD, actor);
-        let first = task
-            .scan(self.timers.0, &prefix, prefix_end(&prefix).as_deref(), 1)?
-            .pop();
-        first
-            .map(|(_, row)| Ok(self.read(rows::decode::<HeldRow>(&row), task)?.reason))
-            .transpose()
+        let first = task.scan(self.timers.0, &prefix, prefix_end(&prefix).as_deref(), 1)?.pop();
+        first.map(|(_, row)| Ok(self.read(rows::decode::<HeldRow>(&row), task)?.reason)).transpose()
     }
 
     pub(super) fn hold(
@@ -42,21 +38,17 @@ impl Actors {
             timer: timer.map(|(row, due)| (KeyBytes(Bytes::copy_from_slice(row)), due)),
             reason: reason.clone(),
         };
-        if task
-            .check_row(self.timers.0, &key, rows::encode(&held).len())
-            .is_err()
-        {
+        if task.check_row(self.timers.0, &key, rows::encode(&held).len()).is_err() {
             held.reason.clear();
         }
         let row = rows::encode(&held);
         // Its dead letter would be too large as well, so the command would be lost.
-        task.check_size("the command", key.len() + row.len())
-            .map_err(|fault| {
-                let actor = key_text(&command.key);
-                Error::Usage(format!(
-                    "a command of actor {actor} must wait, because {reason}, but {fault}"
-                ))
-            })?;
+        task.check_size("the command", key.len() + row.len()).map_err(|fault| {
+            let actor = key_text(&command.key);
+            Error::Usage(format!(
+                "a command of actor {actor} must wait, because {reason}, but {fault}"
+            ))
+        })?;
         self.put(&key, Some(&row), task);
         self.report(ProblemKind::Waiting, &command.key, &reason, true, task);
         Ok(())
@@ -97,10 +89,7 @@ impl Actors {
     }
 
     fn update_reason(&self, key: &[u8], row: &[u8], reason: String, task: &mut Task<'_>) -> Flow {
-        let updated = rows::encode(&HeldRow {
-            reason,
-            ..self.read(rows::decode(row), task)?
-        });
+        let updated = rows::encode(&HeldRow { reason, ..self.read(rows::decode(row), task)? });
         if updated != row && task.check_row(self.timers.0, key, updated.len()).is_ok() {
             self.put(key, Some(&updated), task);
         }
@@ -121,9 +110,7 @@ impl Actors {
         task.actors.retry_from = Some(vec![HELD]);
         task.backlog = true;
         let skipped = |_: &mut Task<'_>| {
-            Err(failed(Unhandled(
-                "an operator skipped the held command".to_owned(),
-            )))
+            Err(failed(Unhandled("an operator skipped the held command".to_owned())))
         };
         self.on_behalf_of(command.raw(task.now), command.headers, task, skipped)
     }

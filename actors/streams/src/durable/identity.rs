@@ -58,9 +58,7 @@ impl Command {
     }
 
     fn identity(&self, application: &str) -> Uuid {
-        let (kind, id) = self
-            .given_id()
-            .unwrap_or_else(|| (ID, self.position_id().into()));
+        let (kind, id) = self.given_id().unwrap_or_else(|| (ID, self.position_id().into()));
         digest(&[application.as_bytes(), &self.key, kind.as_bytes(), &id])
     }
 }
@@ -76,16 +74,10 @@ pub(super) struct EffectIds {
 impl EffectIds {
     /// `target` is the kind of the effect, and its name or recipient.
     pub(super) fn next(&mut self, application: &str, command: &Command, target: &[&[u8]]) -> Uuid {
-        let command = self
-            .command
-            .get_or_insert_with(|| command.identity(application));
+        let command = self.command.get_or_insert_with(|| command.identity(application));
         let target = digest(target);
         let ordinal = self.ordinals.entry(target).or_default();
         *ordinal += 1;
-        digest(&[
-            command.as_bytes(),
-            target.as_bytes(),
-            &ordinal.to_be_bytes(),
-        ])
+        digest(&[command.as_bytes(), target.as_bytes(), &ordinal.to_be_bytes()])
     }
 }

@@ -41,35 +41,18 @@ impl<'a> Actor<'a> {
         key: Bytes,
         partition: Option<i32>,
     ) -> Result<Self, BoxError> {
-        let changelog = client
-            .topic(&format!("{name}-state-changelog"), false)
-            .await?;
-        let recorded = Box::pin(recorded_partitions(
-            client,
-            name,
-            &format!("{name}-commands"),
-        ))
-        .await?;
+        let changelog = client.topic(&format!("{name}-state-changelog"), false).await?;
+        let recorded =
+            Box::pin(recorded_partitions(client, name, &format!("{name}-commands"))).await?;
         let count = recorded.unwrap_or(changelog.partitions.len() as u32).max(1);
         let partition = partition.unwrap_or((key_hash(&key) % count).cast_signed());
-        Ok(Self {
-            client,
-            name,
-            key,
-            partition,
-        })
+        Ok(Self { client, name, key, partition })
     }
 
     /// Reads its committed state, timers, held commands and calls. That takes one partition of two changelogs whole.
     pub async fn read(&self) -> Result<Value, BoxError> {
-        let state = self
-            .rows("state", &|key, _, _| Ok(self.key == key))
-            .await?
-            .pop_first();
-        let state = state
-            .as_ref()
-            .map(|(_, row)| OldState::of_row(row))
-            .transpose()?;
+        let state = self.rows("state", &|key, _, _| Ok(self.key == key)).await?.pop_first();
+        let state = state.as_ref().map(|(_, row)| OldState::of_row(row)).transpose()?;
         let is_own = |key: &[u8], row: &[u8], found: &Rows| match key.first() {
             Some(&PROGRESS) => Ok(found.contains_key(&rows::call_key_of(key))),
             Some(&(OTHER_ROWS | HELD)) => Ok(self.key == rows::split_key(key)?.0),
@@ -80,10 +63,7 @@ impl<'a> Actor<'a> {
         let found = self.rows("timers", &is_own).await?;
         for (key, row) in found.range(..vec![PROGRESS]) {
             let progress = found.get(&rows::progress_key(key)).map(Vec::as_slice);
-            lists
-                .entry(key[0])
-                .or_default()
-                .push(describe(key, row, progress)?);
+            lists.entry(key[0]).or_default().push(describe(key, row, progress)?);
         }
         let mut list = |kind| lists.remove(&kind).unwrap_or_default();
         Ok(json!({
@@ -100,13 +80,7 @@ impl<'a> Actor<'a> {
     pub async fn skip(&self, number: u64) -> Result<(), BoxError> {
         let record = Record::to(format!("{}-commands", self.name)).partition(self.partition);
         let producer = self.client.producer(Default::default())?;
-        producer
-            .send(
-                record
-                    .key(self.key.clone())
-                    .header(SKIP, number.to_string()),
-            )
-            .await?;
+        producer.send(record.key(self.key.clone()).header(SKIP, number.to_string())).await?;
         Ok(())
     }
 
@@ -172,9 +146,8 @@ pub(crate) fn describe(key: &[u8], row: &[u8], progress: Option<&[u8]>) -> Resul
             })
         }
         _ => {
-            let (due, command) = row
-                .split_at_checked(size_of::<i64>())
-                .ok_or("a timer has no time")?;
+            let (due, command) =
+                row.split_at_checked(size_of::<i64>()).ok_or("a timer has no time")?;
             json!({"name": text(rest.0), "due": i64::decode(due)?, "command": text(command)})
         }
     })
@@ -188,22 +161,14 @@ pub(super) fn to_json(value: &rmpv::Value) -> Value {
         Array(items) => items.iter().map(to_json).collect(),
         Map(map) => {
             let name = |name: &rmpv::Value| {
-                name.as_str()
-                    .map_or_else(|| to_json(name).to_string(), str::to_owned)
+                name.as_str().map_or_else(|| to_json(name).to_string(), str::to_owned)
             };
-            Value::Object(
-                map.iter()
-                    .map(|(key, value)| (name(key), to_json(value)))
-                    .collect(),
-            )
+            Value::Object(map.iter().map(|(key, value)| (name(key), to_json(value))).collect())
         }
         Binary(bytes) => hexadecimal(bytes).into(),
         _ => match value.as_str() {
             Some(text) => text.into(),
-            None => value
-                .to_string()
-                .parse()
-                .unwrap_or_else(|_| value.to_string().into()),
+            None => value.to_string().parse().unwrap_or_else(|_| value.to_string().into()),
         },
     }
 }

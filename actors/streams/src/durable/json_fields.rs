@@ -112,38 +112,26 @@ impl Probes<'_> {
         depth: usize,
     ) -> Result<(), BoxError> {
         if depth < MAX_DEPTH && value.starts_with('[') {
-            for (index, item) in serde_json::from_str::<Vec<&RawValue>>(value)?
-                .into_iter()
-                .enumerate()
+            for (index, item) in
+                serde_json::from_str::<Vec<&RawValue>>(value)?.into_iter().enumerate()
             {
                 self.visit(item.get(), &kept[index], (path, tags), depth + 1)?;
             }
         } else if depth < MAX_DEPTH && value.starts_with('{') {
             let fields: BTreeMap<String, &RawValue> = serde_json::from_str(value)?;
-            let in_doubt = Vec::from_iter(
-                fields
-                    .keys()
-                    .filter(|name| kept.get(name).is_none())
-                    .cloned(),
-            );
-            let own_tags = fields
-                .iter()
-                .filter(|(name, _)| self.tags.contains(&field_path(path, name)));
-            let tags = own_tags.fold(tags.to_owned(), |tags, (_, tag)| {
-                field_path(&tags, tag.get())
-            });
-            let is_due = self
-                .shapes
-                .insert((path.to_owned(), tags.clone(), in_doubt))
+            let in_doubt =
+                Vec::from_iter(fields.keys().filter(|name| kept.get(name).is_none()).cloned());
+            let own_tags =
+                fields.iter().filter(|(name, _)| self.tags.contains(&field_path(path, name)));
+            let tags =
+                own_tags.fold(tags.to_owned(), |tags, (_, tag)| field_path(&tags, tag.get()));
+            let is_due = self.shapes.insert((path.to_owned(), tags.clone(), in_doubt))
                 || self.decoded_bytes < THOROUGH_BYTES;
             let is_map = fields.len() > MAP_FIELDS && (!is_due || self.is_map(value));
             for (name, field) in &fields {
                 let path = field_path(path, if is_map { "*" } else { name });
                 let needs_probe = is_due && !is_map && kept.get(name).is_none();
-                match needs_probe
-                    .then(|| self.probe(field.get(), &path))
-                    .flatten()
-                {
+                match needs_probe.then(|| self.probe(field.get(), &path)).flatten() {
                     Some(finding) => _ = self.findings.insert(finding),
                     None => self.visit(field.get(), &kept[name], (&path, &tags), depth + 1)?,
                 }
@@ -173,9 +161,7 @@ pub(super) fn check_kept(json: &[u8], kept: &[u8], decode: Decode<'_>) -> Result
         return Ok(());
     }
     let kept = serde_json::from_slice(kept).unwrap_or(Value::Null);
-    find(json, &kept, decode)?
-        .pop_first()
-        .map_or(Ok(()), |finding| Err(finding.into()))
+    find(json, &kept, decode)?.pop_first().map_or(Ok(()), |finding| Err(finding.into()))
 }
 
 /// Decodes a command, unless that would drop a field.
@@ -184,9 +170,7 @@ pub(crate) fn decode_whole<C: Serialize + DeserializeOwned>(json: &[u8]) -> Resu
     // If a command does not encode, all its fields are in doubt.
     let encode = |command: &C| serde_json::to_vec(command).unwrap_or_default();
     let command = serde_json::from_slice(json)?;
-    check_kept(json, &encode(&command), &|json| {
-        Ok(encode(&serde_json::from_slice(json)?).len())
-    })?;
+    check_kept(json, &encode(&command), &|json| Ok(encode(&serde_json::from_slice(json)?).len()))?;
     Ok(command)
 }
 

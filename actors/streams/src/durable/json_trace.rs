@@ -48,11 +48,7 @@ pub(super) struct Trace {
 /// `serde_json` must have decoded `json` as a `T`, which limits the depth of the recursion.
 pub(super) fn trace<T: DeserializeOwned>(json: &str) -> Trace {
     let (trace, errors) = (RefCell::default(), ERRORS.get());
-    let root = Node {
-        json: json.trim(),
-        path: String::new(),
-        trace: &trace,
-    };
+    let root = Node { json: json.trim(), path: String::new(), trace: &trace };
     let has_failed = T::deserialize(root).is_err();
     let mut trace = trace.into_inner();
     trace.hidden_errors = ERRORS.get().wrapping_sub(errors);
@@ -93,11 +89,7 @@ struct Node<'de> {
 
 impl<'de> Node<'de> {
     fn child(&self, json: &'de RawValue, path: String) -> Self {
-        Self {
-            json: json.get(),
-            path,
-            trace: self.trace,
-        }
+        Self { json: json.get(), path, trace: self.trace }
     }
 
     fn fields(self) -> Result<impl MapAccess<'de, Error = Error>, Error> {
@@ -110,9 +102,7 @@ impl<'de> Node<'de> {
 
     fn items(self) -> Result<impl de::SeqAccess<'de, Error = Error>, Error> {
         let items = serde_json::from_str::<Vec<&RawValue>>(self.json)?.into_iter();
-        Ok(SeqDeserializer::new(
-            items.map(move |item| self.child(item, self.path.clone())),
-        ))
+        Ok(SeqDeserializer::new(items.map(move |item| self.child(item, self.path.clone()))))
     }
 
     fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {

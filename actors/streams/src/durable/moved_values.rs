@@ -83,13 +83,7 @@ fn find_carriers<'a>(
                             find_carriers(name, key, Identity::Lost, found);
                         }
                     }
-                    (None, _) => found.push(Carrier {
-                        stored,
-                        known,
-                        name,
-                        unknown,
-                        identity,
-                    }),
+                    (None, _) => found.push(Carrier { stored, known, name, unknown, identity }),
                 }
             }
         }
@@ -100,10 +94,7 @@ fn find_carriers<'a>(
             let mut groups = BTreeMap::<_, Vec<_>>::new();
             for (known, source) in known.iter().zip(sources) {
                 if let Some(stored) = source.and_then(|index| left.remove(&index)) {
-                    groups
-                        .entry(canonical(known))
-                        .or_default()
-                        .push((stored, known));
+                    groups.entry(canonical(known)).or_default().push((stored, known));
                 }
             }
             for equal in groups.values() {
@@ -113,11 +104,7 @@ fn find_carriers<'a>(
                     find_carriers(
                         stored,
                         known,
-                        if is_ambiguous {
-                            Identity::Ambiguous
-                        } else {
-                            identity
-                        },
+                        if is_ambiguous { Identity::Ambiguous } else { identity },
                         found,
                     );
                 }
@@ -126,13 +113,9 @@ fn find_carriers<'a>(
                 find_carriers(stored, &known[0], Identity::Lost, found);
             }
         }
-        (Value::String(_), Value::String(_)) => found.push(Carrier {
-            stored,
-            known,
-            name: stored,
-            unknown: stored,
-            identity,
-        }),
+        (Value::String(_), Value::String(_)) => {
+            found.push(Carrier { stored, known, name: stored, unknown: stored, identity })
+        }
         _ => {}
     }
 }
@@ -143,11 +126,9 @@ fn with_probe(value: &Value, target: &Value, probe: &Value) -> Value {
     match value {
         _ if ptr::eq(value, target) => probe.clone(),
         Value::Array(items) => Value::Array(items.iter().map(copy).collect()),
-        Value::Map(map) => Value::Map(
-            map.iter()
-                .map(|(name, value)| (copy(name), copy(value)))
-                .collect(),
-        ),
+        Value::Map(map) => {
+            Value::Map(map.iter().map(|(name, value)| (copy(name), copy(value))).collect())
+        }
         _ => value.clone(),
     }
 }
@@ -173,28 +154,20 @@ struct Fields(BTreeMap<Vec<u8>, Vec<u8>>);
 impl Fields {
     fn of(value: &Value) -> Self {
         Self(match value {
-            Value::Map(map) => map
-                .iter()
-                .map(|(name, value)| (bytes(name), canonical(value)))
-                .collect(),
+            Value::Map(map) => {
+                map.iter().map(|(name, value)| (bytes(name), canonical(value))).collect()
+            }
             _ => [(bytes(value), Vec::new())].into(),
         })
     }
 
     fn count_equal(&self, other: &Self) -> usize {
-        self.0
-            .iter()
-            .filter(|(name, value)| other.0.get(*name) == Some(value))
-            .count()
+        self.0.iter().filter(|(name, value)| other.0.get(*name) == Some(value)).count()
     }
 
     /// Whether both can have the same type. Either can lack fields, by `skip_serializing_if`.
     fn has_type_of(&self, other: &Self) -> bool {
-        let shared = self
-            .0
-            .keys()
-            .filter(|name| other.0.contains_key(*name))
-            .count();
+        let shared = self.0.keys().filter(|name| other.0.contains_key(*name)).count();
         shared == self.0.len().min(other.0.len()).max(1)
     }
 }
@@ -222,21 +195,15 @@ impl<'a> Difference<'a> {
         // The fields of the outermost struct belong to the actor, whatever else changes.
         let is_root = self.successors.is_empty() && value.is_map();
         let known = known.filter(|known| is_root && known.is_map() || is_edit(known, value));
-        self.additions
-            .extend((known.is_none() && !is_empty(value)).then_some(value));
-        self.successors
-            .extend(known.map(|known| (ptr::from_ref(known), value)));
+        self.additions.extend((known.is_none() && !is_empty(value)).then_some(value));
+        self.successors.extend(known.map(|known| (ptr::from_ref(known), value)));
         if (value.is_map() || value.is_str()) && known != Some(value) {
             let (fields, before) = (Fields::of(value), known.map(Fields::of));
             if !fields.0.is_empty() && before.as_ref() != Some(&fields) {
                 let before =
                     before.filter(|before| before.0.keys().any(|name| fields.0.contains_key(name)));
                 let unchanged = before.map(|before| before.count_equal(&fields));
-                self.arrivals.push(Arrival {
-                    value,
-                    fields,
-                    unchanged,
-                });
+                self.arrivals.push(Arrival { value, fields, unchanged });
             }
         }
         if let Value::Map(map) = value {
@@ -249,9 +216,7 @@ impl<'a> Difference<'a> {
                 self.add(known, value);
             }
         } else if let Value::Array(items) = value {
-            let before = known
-                .and_then(Value::as_array)
-                .map_or(&[][..], Vec::as_slice);
+            let before = known.and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
             let sources = pair(before, items).unwrap_or_else(|| pair_equal(before, items));
             for (item, source) in items.iter().zip(sources) {
                 self.add(source.map(|index| &before[index]), item);
@@ -283,11 +248,7 @@ fn parts(message: &Json) -> Vec<&Json> {
     let (mut parts, mut next) = (vec![message], 0);
     while let Some(&part) = parts.get(next) {
         parts.extend(part.as_array().into_iter().flatten());
-        parts.extend(
-            part.as_object()
-                .into_iter()
-                .flat_map(|object| object.values()),
-        );
+        parts.extend(part.as_object().into_iter().flat_map(|object| object.values()));
         next += 1;
     }
     parts
@@ -330,50 +291,30 @@ pub(super) fn check(
     // `skip_serializing_if` can hide a struct that this release has read, until the command gives it another value.
     let mut hidden = Vec::new();
     for carrier in carriers.iter().filter(|carrier| carrier.unknown.is_map()) {
-        if let Some(successor) = difference
-            .successors
-            .get(&ptr::from_ref(carrier.known))
-            .copied()
+        if let Some(successor) = difference.successors.get(&ptr::from_ref(carrier.known)).copied()
             && let Some(name) = carrier.name.as_str()
         {
-            find_carriers(
-                carrier.unknown,
-                &successor[name],
-                carrier.identity,
-                &mut hidden,
-            );
+            find_carriers(carrier.unknown, &successor[name], carrier.identity, &mut hidden);
         }
     }
     carriers.extend(hidden);
-    let [command, reply] = [
-        exchange.command,
-        exchange.reply.as_deref().unwrap_or_default(),
-    ]
-    .map(|message| serde_json::from_slice(message).unwrap_or(Json::Null));
+    let [command, reply] = [exchange.command, exchange.reply.as_deref().unwrap_or_default()]
+        .map(|message| serde_json::from_slice(message).unwrap_or(Json::Null));
     let (mut command, mut reply) = (parts(&command), parts(&reply));
-    let is_root_replaced = carriers
-        .iter()
-        .any(|carrier| ptr::eq(carrier.known, &known))
+    let is_root_replaced = carriers.iter().any(|carrier| ptr::eq(carrier.known, &known))
         && is_overwritten(&known, &new, &command);
     for parts in [&mut command, &mut reply] {
         parts.retain(|part| part.is_object() || part.is_string());
     }
     let mut comparisons = 0;
-    let builds_struct = difference
-        .additions
-        .iter()
-        .filter(|value| value.is_map())
-        .any(|value| {
-            comparisons += command.len();
-            comparisons > MAX_COMPARISONS || !command.iter().any(|json| is_copy(json, value))
-        });
+    let builds_struct = difference.additions.iter().filter(|value| value.is_map()).any(|value| {
+        comparisons += command.len();
+        comparisons > MAX_COMPARISONS || !command.iter().any(|json| is_copy(json, value))
+    });
     let (mut read_fields, mut write_only) = (Vec::new(), Vec::new());
     let max_trials = MAX_TRIALS.max(MAX_TRIAL_BYTES / states[0].len());
     for carrier in carriers {
-        let successor = difference
-            .successors
-            .get(&ptr::from_ref(carrier.known))
-            .copied();
+        let successor = difference.successors.get(&ptr::from_ref(carrier.known)).copied();
         // A reply can show a value that stays in the state.
         let reply = if successor.is_some() { &[][..] } else { &reply };
         comparisons += difference.arrivals.len() + reply.len();
@@ -401,12 +342,7 @@ pub(super) fn check(
             }
             _ => continue,
         };
-        let siblings = carrier
-            .known
-            .as_map()
-            .into_iter()
-            .flatten()
-            .map(|(name, _)| name);
+        let siblings = carrier.known.as_map().into_iter().flatten().map(|(name, _)| name);
         let field = (carrier.name, Vec::from_iter(siblings));
         if read_fields.contains(&field) || write_only.contains(&ptr::from_ref(carrier.stored)) {
             continue;

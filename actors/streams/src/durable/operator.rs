@@ -41,11 +41,7 @@ pub(super) struct Command {
 
 impl Command {
     pub(super) fn raw(&self, timestamp: i64) -> Raw {
-        Raw {
-            key: Some(self.key.clone()),
-            value: Some(self.value.clone()),
-            timestamp,
-        }
+        Raw { key: Some(self.key.clone()), value: Some(self.value.clone()), timestamp }
     }
 }
 
@@ -78,25 +74,18 @@ impl Actors {
     pub(super) fn add_to(mut self, plan: &Plan) {
         // The operator decodes commands itself, so that it can reply to those that are invalid.
         let bytes = Topic::<Bytes, Bytes>::new("", crate::Raw);
-        let input = plan.source(self.commands, bytes, |value, _| {
-            Some(value.unwrap_or_default())
-        });
+        let input = plan.source(self.commands, bytes, |value, _| Some(value.unwrap_or_default()));
         let stores = [self.state, self.timers.0, self.requests.0];
-        plan.operator(
-            "durable-actor",
-            (input.port, &[]),
-            &stores,
-            |_: Out<(), ()>, wiring| {
-                self.node = wiring.node;
-                let actors = Arc::new(self);
-                let own = Arc::clone(&actors);
-                wiring.hook(move |event, task| own.react(event, task));
-                push(move |record, task| {
-                    let received = actors.receive(record, task);
-                    actors.schedule(task).and(received)
-                })
-            },
-        );
+        plan.operator("durable-actor", (input.port, &[]), &stores, |_: Out<(), ()>, wiring| {
+            self.node = wiring.node;
+            let actors = Arc::new(self);
+            let own = Arc::clone(&actors);
+            wiring.hook(move |event, task| own.react(event, task));
+            push(move |record, task| {
+                let received = actors.receive(record, task);
+                actors.schedule(task).and(received)
+            })
+        });
     }
 
     fn react(&self, event: Event, task: &mut Task<'_>) -> Flow {
@@ -181,13 +170,10 @@ impl Actors {
     /// Stores the command's offset, and returns whether it is new. The group's offsets alone would not do: they expire
     /// while no host runs.
     fn advance_offset(&self, offset: &[u8], task: &mut Task<'_>) -> Flow<bool> {
-        let is_new = task
-            .get(self.requests.0, LAST_OFFSET)?
-            .is_none_or(|last| last[..] < *offset);
+        let is_new = task.get(self.requests.0, LAST_OFFSET)?.is_none_or(|last| last[..] < *offset);
         if is_new {
             let time = task.stream_time();
-            task.open
-                .put(self.requests.0, LAST_OFFSET, Some(offset), time);
+            task.open.put(self.requests.0, LAST_OFFSET, Some(offset), time);
         }
         Ok(is_new)
     }
@@ -223,10 +209,7 @@ impl Actors {
     fn write_command(&self, key: &[u8], command: &[u8], task: &mut TaskState) -> Flow {
         task.check_size("the command", key.len() + command.len())?;
         let hash = Some(self.partition_of(key, task));
-        let key = |data: &mut Vec<u8>| Placement {
-            hash,
-            ..Placement::of_bytes(Some(key), data)
-        };
+        let key = |data: &mut Vec<u8>| Placement { hash, ..Placement::of_bytes(Some(key), data) };
         task.write((self.commands, task.now), key, |data| {
             data.extend_from_slice(command);
             Ok(true)
@@ -324,10 +307,9 @@ impl Actors {
                 return to.caller.map_or_else(|| Err(failed(error)), |_| Ok(None));
             }
             Failure::Fault(fault) => return self.respond_failed(fault, &to, task).map(|()| None),
-            Failure::Undecodable(error) => (
-                brief(&format!("the command does not decode: {error}")),
-                !is_typed,
-            ),
+            Failure::Undecodable(error) => {
+                (brief(&format!("the command does not decode: {error}")), !is_typed)
+            }
             Failure::Waits(reason) => (reason, false),
         };
         // No handler has seen the command, so its id is not used up.
@@ -337,10 +319,7 @@ impl Actors {
             self.respond(&Outcome::<()>::Failed(reason.clone()), &to, task)
         })?;
         if is_dead_letter {
-            return Err(Box::new(FaultKind::Record(
-                Stage::Decode,
-                Unhandled(reason).into(),
-            )));
+            return Err(Box::new(FaultKind::Record(Stage::Decode, Unhandled(reason).into())));
         }
         if to.caller.is_some() {
             self.report(ProblemKind::Waiting, &command.key, &reason, false, task);
@@ -355,10 +334,7 @@ impl Actors {
         fault: Box<FaultKind>,
         task: &mut Task<'_>,
     ) -> Flow {
-        let to = Recipients {
-            caller: wire::reply_address(headers)?,
-            request: None,
-        };
+        let to = Recipients { caller: wire::reply_address(headers)?, request: None };
         task.with_headers(wire::trace_headers(headers), |task| {
             self.respond_failed(fault, &to, task)
         })
@@ -386,15 +362,8 @@ impl Actors {
         work: impl FnOnce(&mut Task<'_>) -> Flow,
     ) -> Flow {
         let headers = wire::shared(headers);
-        let origin = Origin {
-            at: task.origin.at,
-            headers: headers.clone(),
-            schema_ids: None,
-        };
-        let outer = (
-            std::mem::replace(&mut task.origin, origin),
-            task.raw.replace(raw),
-        );
+        let origin = Origin { at: task.origin.at, headers: headers.clone(), schema_ids: None };
+        let outer = (std::mem::replace(&mut task.origin, origin), task.raw.replace(raw));
         let handled = work(task).or_else(|fault| {
             task.origin.headers = headers;
             if matches!(&*fault, FaultKind::Record(_, cause) if cause.is::<Unhandled>()) {

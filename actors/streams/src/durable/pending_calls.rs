@@ -143,23 +143,15 @@ impl Actors {
     /// Why this host must not use the argument of a call, if so.
     fn unreadable(&self, service: usize, call: &CallRow) -> Option<String> {
         let argument = &self.services[service].argument;
-        let error = catch(|| {
-            argument
-                .check(&call.argument, call.unread.as_ref())
-                .map_err(failed)
-        })
-        .err()?;
+        let error =
+            catch(|| argument.check(&call.argument, call.unread.as_ref()).map_err(failed)).err()?;
         Some(format!("can decode the argument: {error}"))
     }
 
     /// The index of the service that makes a call, or why the call must wait for another host.
     pub(super) fn service_for(&self, call: &StoredCall) -> Result<usize, String> {
-        let waits = |host: &str| {
-            brief(&format!(
-                "its call {} waits for a host that {host}",
-                call.name
-            ))
-        };
+        let waits =
+            |host: &str| brief(&format!("its call {} waits for a host that {host}", call.name));
         let service = call.service.ok_or_else(|| waits("declares it"))?;
         let unreadable = self.unreadable(service, &call.row);
         unreadable.map_or(Ok(service), |host| Err(waits(&host)))
@@ -188,9 +180,7 @@ impl Actors {
         let first_timer = task.first_due[self.timers.0];
         let calls = &mut task.actors.calls;
         if !calls.has_unread_commands {
-            calls
-                .catching_up_since
-                .take_if(|since| first_timer > now.min(*since));
+            calls.catching_up_since.take_if(|since| first_timer > now.min(*since));
         }
         for service in 0..task.actors.calls.queues.len() {
             if let Some(since) = task.actors.calls.catching_up_since {
@@ -309,12 +299,7 @@ impl Actors {
             call.name, call.progress.last_error
         );
         if failures >= policy.attempts {
-            self.end_call(
-                service,
-                &call,
-                Err(CallError::OutcomeUnknown(reason.clone())),
-                task,
-            )?;
+            self.end_call(service, &call, Err(CallError::OutcomeUnknown(reason.clone())), task)?;
         } else {
             self.save_progress(&call, task);
             task.actors.calls.queues[service].push(call.id, call.progress.due);
@@ -338,9 +323,7 @@ impl Actors {
                 self.send(&row.idempotency_key, &row.actor.0, &command, task)
             };
             send(result).or_else(|error| {
-                send(Err(CallError::OutcomeUnknown(format!(
-                    "its result is unusable: {error}"
-                ))))
+                send(Err(CallError::OutcomeUnknown(format!("its result is unusable: {error}"))))
             })
         });
         self.remove_call(call, sent, task)

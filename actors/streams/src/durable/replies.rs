@@ -71,10 +71,7 @@ impl Pending {
 
 /// A checksum of the actor's type and key.
 fn owner(command: &Command, task: &TaskState) -> u32 {
-    crc32fast::hash(&row_key(
-        &command.key,
-        task.description.application.as_bytes(),
-    ))
+    crc32fast::hash(&row_key(&command.key, task.description.application.as_bytes()))
 }
 
 /// What one command does with reply handles.
@@ -123,16 +120,11 @@ impl Actors {
         &self,
         command: &Command,
         returned: &impl Serialize,
-        Replies {
-            deferred,
-            mut outcomes,
-        }: Replies,
+        Replies { deferred, mut outcomes }: Replies,
         to: &Recipients,
         task: &mut Task<'_>,
     ) -> Flow {
-        let own = deferred
-            .as_ref()
-            .and_then(|request| outcomes.remove(request));
+        let own = deferred.as_ref().and_then(|request| outcomes.remove(request));
         let mut answered = Vec::new();
         for (request, outcome) in outcomes {
             let row = self.write_later_reply(&command.key, request, &outcome, task)?;
@@ -142,10 +134,7 @@ impl Actors {
             (None, ..) => self.respond(&Outcome::Ok(returned), to, task)?,
             (_, Some(outcome), _) => self.write_outcome(&outcome, to, task)?,
             (_, None, Some((row, until))) => {
-                let pending = Pending {
-                    since: command.stored_at,
-                    callers: Vec::new(),
-                };
+                let pending = Pending { since: command.stored_at, callers: Vec::new() };
                 let until = (task.now + millis(PENDING_DAYS * DAY)).max(*until);
                 self.store_pending(row, until, &pending.with_caller(to)?, task)?;
             }
@@ -172,10 +161,8 @@ impl Actors {
             Request::Caller(address) => (None, vec![address]),
             Request::Id(id, since) => {
                 let row = row_key(actor, &Vec::from_iter(id.chars().map(|byte| byte as u8)));
-                let pending = self
-                    .requests
-                    .get(&row, task)?
-                    .and_then(|(_, stored)| Pending::decode(&stored));
+                let pending =
+                    self.requests.get(&row, task)?.and_then(|(_, stored)| Pending::decode(&stored));
                 let Some(pending) = pending.filter(|pending| pending.since == since) else {
                     return Ok(None);
                 };
@@ -184,14 +171,10 @@ impl Actors {
             }
         };
         // Each copy takes memory until the commit. The earlier callers time out, and can ask again.
-        let skipped = callers
-            .len()
-            .saturating_sub((MAX_COPIED_BYTES / outcome.len()).max(1));
+        let skipped = callers.len().saturating_sub((MAX_COPIED_BYTES / outcome.len()).max(1));
         for address in callers.into_iter().skip(skipped) {
-            let to = Recipients {
-                caller: Some(wire::parse_address(address.into())?),
-                request: None,
-            };
+            let to =
+                Recipients { caller: Some(wire::parse_address(address.into())?), request: None };
             self.write_outcome(outcome, &to, task)?;
         }
         Ok(row)

@@ -84,10 +84,7 @@ pub(super) struct StoredHeaders(Vec<(Binary, Option<Binary>)>);
 impl StoredHeaders {
     pub(super) fn new(headers: &[RecordHeader]) -> Self {
         let stored = |header: &RecordHeader| {
-            (
-                KeyBytes(header.key.clone()),
-                header.value.clone().map(KeyBytes),
-            )
+            (KeyBytes(header.key.clone()), header.value.clone().map(KeyBytes))
         };
         Self(headers.iter().map(stored).collect())
     }
@@ -161,9 +158,6 @@ impl CallProgress {
             0 => String::new(),
             count => format!(" and {count} interrupted"),
         };
-        format!(
-            "{} failed{interrupted} attempts; last error: {:?}",
-            self.failures, self.last_error
-        )
+        format!("{} failed{interrupted} attempts; last error: {:?}", self.failures, self.last_error)
     }
 }

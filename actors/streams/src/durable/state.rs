@@ -27,10 +27,7 @@ impl<'a> OldState<'a> {
             Some(&VERSIONED) => u32::decode(&reader.take(5)?[1..])?,
             _ => 0,
         };
-        Ok(Self {
-            version,
-            value: reader.0,
-        })
+        Ok(Self { version, value: reader.0 })
     }
 
     /// The version of the host that stored it.
@@ -53,11 +50,10 @@ pub(super) fn read<A: DurableActor>(row: &[u8]) -> Result<A, BoxError> {
     match stored.version {
         version if version == A::VERSION => stored.decode(),
         version if version < A::VERSION => A::migrate(stored),
-        version => Err(format!(
-            "it has version {version}, and this host has version {}",
-            A::VERSION
-        )
-        .into()),
+        version => {
+            Err(format!("it has version {version}, and this host has version {}", A::VERSION)
+                .into())
+        }
     }
 }
 

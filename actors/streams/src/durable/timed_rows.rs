@@ -28,9 +28,7 @@ impl TimedRows {
         let Some(row) = task.get(self.0, key)? else {
             return Ok(None);
         };
-        let due = Reader(&row)
-            .time()
-            .map_err(|error| task.corrupt(self.0, error))?;
+        let due = Reader(&row).time().map_err(|error| task.corrupt(self.0, error))?;
         Ok(Some((due, row.slice(size_of::<i64>()..))))
     }
 
@@ -43,10 +41,7 @@ impl TimedRows {
         headers: &[u8],
         task: &mut TaskState,
     ) {
-        let (row, time) = (
-            [&due.to_be_bytes()[..], payload].concat(),
-            task.stream_time(),
-        );
+        let (row, time) = ([&due.to_be_bytes()[..], payload].concat(), task.stream_time());
         task.open.put(self.0, key, Some(&row), time);
         DueQueue(self.0).push(due, key, headers, task);
     }

@@ -33,9 +33,7 @@ impl Actors {
             let (actor, _) = self.read(rows::split_key(row), task)?;
             let mut headers = match headers {
                 [] => Vec::new(),
-                headers => self
-                    .read(rows::decode::<StoredHeaders>(headers), task)?
-                    .to_vec(),
+                headers => self.read(rows::decode::<StoredHeaders>(headers), task)?.to_vec(),
             };
             headers.push(RecordHeader::new(HOLD, ""));
             self.take_timer(row, due, task, &mut |value, task| {
@@ -67,21 +65,14 @@ impl Actors {
         task: &mut Task<'_>,
         fire: Fire<'_>,
     ) -> Flow<Option<Waits>> {
-        let Some((_, command)) = self
-            .timers
-            .get(row, task)?
-            .filter(|(found, _)| *found == due)
+        let Some((_, command)) = self.timers.get(row, task)?.filter(|(found, _)| *found == due)
         else {
             return Ok(None);
         };
         self.put(row, None, task);
         let waits = fire(command.clone(), task)?;
         if waits.is_some() {
-            self.put(
-                row,
-                Some(&[&due.to_be_bytes()[..], &command].concat()),
-                task,
-            );
+            self.put(row, Some(&[&due.to_be_bytes()[..], &command].concat()), task);
         }
         Ok(waits)
     }
@@ -96,17 +87,13 @@ impl Actors {
     /// Writes a tick if a timer is due. Returns when it must be called again.
     pub(super) fn request_tick(&self, task: &mut Task<'_>) -> Flow<i64> {
         let (store, now) = (self.timers.0, task.now);
-        task.actors
-            .tick
-            .take_if(|written| now.abs_diff(*written) >= TICK_TIMEOUT_MS as u64);
+        task.actors.tick.take_if(|written| now.abs_diff(*written) >= TICK_TIMEOUT_MS as u64);
         if task.actors.tick.is_none() && !task.backlog && task.first_due[store] <= now {
             // The timer that was due first may have been cancelled.
             let from = task.first_due[store].to_be_bytes();
             let first = task.scan(store, &from, Some(&[OTHER_ROWS]), 1)?.pop();
-            task.first_due[store] = self.read(
-                first.map_or(Ok(i64::MAX), |(key, _)| Reader(&key).time()),
-                task,
-            )?;
+            task.first_due[store] =
+                self.read(first.map_or(Ok(i64::MAX), |(key, _)| Reader(&key).time()), task)?;
             if task.first_due[store] <= now {
                 let headers = vec![RecordHeader::new(TICK, now.to_string())];
                 task.with_headers(headers, |task| {
@@ -120,9 +107,6 @@ impl Actors {
             }
         }
         task.actors.next_timer = Some(task.first_due[store]);
-        Ok(task
-            .actors
-            .tick
-            .map_or(task.first_due[store], |written| written + TICK_TIMEOUT_MS))
+        Ok(task.actors.tick.map_or(task.first_due[store], |written| written + TICK_TIMEOUT_MS))
     }
 }

@@ -39,25 +39,17 @@ pub(super) fn bytes(value: &Value) -> Vec<u8> {
 }
 
 pub(super) fn by_name(map: &[(Value, Value)]) -> BTreeMap<Vec<u8>, &Value> {
-    map.iter()
-        .map(|(name, value)| (bytes(name), value))
-        .collect()
+    map.iter().map(|(name, value)| (bytes(name), value)).collect()
 }
 
 /// An encoding that ignores the order of maps and lists, and the fields that `only` lacks.
 pub(super) fn unordered(value: &Value, depth: usize, only: Option<&BTreeSet<Field>>) -> Vec<u8> {
     let (marker, mut parts): (u8, Vec<Vec<u8>>) = match value {
-        Value::Array(items) => (
-            0xdd,
-            items
-                .iter()
-                .map(|item| unordered(item, depth + 1, only))
-                .collect(),
-        ),
+        Value::Array(items) => {
+            (0xdd, items.iter().map(|item| unordered(item, depth + 1, only)).collect())
+        }
         Value::Map(map) => {
-            let fields = map
-                .iter()
-                .map(|(name, value)| ((depth, bytes(name)), value));
+            let fields = map.iter().map(|(name, value)| ((depth, bytes(name)), value));
             let fields = fields.filter(|(field, _)| only.is_none_or(|only| only.contains(field)));
             (
                 0xdf,
@@ -120,11 +112,7 @@ fn is_same(one: &Value, other: &Value, again: &Value) -> bool {
                 items.sort_unstable();
                 items
             };
-            let in_order = one
-                .iter()
-                .zip(other)
-                .zip(again)
-                .all(|((a, b), c)| is_same(a, b, c));
+            let in_order = one.iter().zip(other).zip(again).all(|((a, b), c)| is_same(a, b, c));
             in_order || one != again && sorted(one) == sorted(again) && sorted(one) == sorted(other)
         }
         _ => bytes(one) == bytes(other),
@@ -141,11 +129,7 @@ pub(super) fn carry(
     new: Vec<u8>,
     decode: Decode<'_>,
 ) -> Result<Vec<u8>, BoxError> {
-    let (stored, known, tree) = (
-        Tree::parse(stored)?,
-        Tree::parse(known)?,
-        Tree::parse(&new)?,
-    );
+    let (stored, known, tree) = (Tree::parse(stored)?, Tree::parse(known)?, Tree::parse(&new)?);
     let merged = |keep: Keep<'_>| {
         merge([&stored.0, &known.0, &tree.0], (0, &[]), keep).map(|value| bytes(&value))
     };
@@ -233,9 +217,7 @@ fn merge(
 
 pub(super) fn fields_of(items: &[Value]) -> BTreeSet<Field> {
     let mut fields = BTreeSet::new();
-    items
-        .iter()
-        .for_each(|item| collect_fields(item, 0, &mut fields));
+    items.iter().for_each(|item| collect_fields(item, 0, &mut fields));
     fields
 }
 
@@ -249,12 +231,7 @@ fn unique_fields(items: &[Value]) -> BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, usize>>
             map => map,
         };
         for (name, value) in fields {
-            if found
-                .entry(bytes(name))
-                .or_default()
-                .insert(bytes(value), index)
-                .is_some()
-            {
+            if found.entry(bytes(name)).or_default().insert(bytes(value), index).is_some() {
                 repeated.insert(bytes(name));
             }
         }
@@ -268,9 +245,9 @@ fn matches(from: &[Value], to: &[Value]) -> Vec<BTreeMap<usize, usize>> {
     let (old, new) = (unique_fields(from), unique_fields(to));
     Vec::from_iter(new.iter().filter_map(|(name, values)| {
         let old = old.get(name)?;
-        Some(BTreeMap::from_iter(values.iter().filter_map(
-            |(value, index)| Some((*index, *old.get(value)?)),
-        )))
+        Some(BTreeMap::from_iter(
+            values.iter().filter_map(|(value, index)| Some((*index, *old.get(value)?))),
+        ))
     }))
 }
 
@@ -285,11 +262,7 @@ pub(super) fn pair_equal(from: &[Value], to: &[Value]) -> Vec<Option<usize>> {
         moved.entry(&old[index]).or_default().push_back(index);
     }
     let find = |index| {
-        if is_in_place(index) {
-            Some(index)
-        } else {
-            moved.get_mut(&*new[index])?.pop_front()
-        }
+        if is_in_place(index) { Some(index) } else { moved.get_mut(&*new[index])?.pop_front() }
     };
     (0..new.len()).map(find).collect()
 }
@@ -312,10 +285,7 @@ pub(super) fn pair(from: &[Value], to: &[Value]) -> Option<Vec<Option<usize>>> {
     }
     if from.len() == to.len() && gone == new {
         let most = matches.iter().map(BTreeMap::len).max();
-        let mut ids = matches
-            .iter()
-            .filter(|found| Some(found.len()) == most)
-            .flatten();
+        let mut ids = matches.iter().filter(|found| Some(found.len()) == most).flatten();
         new.iter().for_each(|index| pairs[*index] = Some(*index));
         return ids.all(|(index, at)| index == at).then_some(pairs);
     }

@@ -79,9 +79,7 @@ pub(crate) fn decode_reply<R: DeserializeOwned>(bytes: &[u8]) -> Result<R, AskEr
 pub(super) fn check_length(what: &str, bytes: &[u8], limit: usize) -> Flow {
     match bytes.len() {
         length if length <= limit => Ok(()),
-        length => Err(failed(format!(
-            "{what} has {length} bytes, but the limit is {limit}"
-        ))),
+        length => Err(failed(format!("{what} has {length} bytes, but the limit is {limit}"))),
     }
 }
 
@@ -106,9 +104,8 @@ pub(super) fn reply_address(headers: &[RecordHeader]) -> Flow<Option<(u32, Bytes
 }
 
 pub(super) fn parse_address(value: Bytes) -> Flow<(u32, Bytes)> {
-    let partition = str::from_utf8(&value)
-        .ok()
-        .and_then(|text| text.split_once(':')?.0.parse().ok());
+    let partition =
+        str::from_utf8(&value).ok().and_then(|text| text.split_once(':')?.0.parse().ok());
     let partition =
         partition.ok_or_else(|| failed(format!("{REPLY_TO} is not PARTITION:TOKEN")))?;
     Ok((partition, value))
@@ -116,9 +113,7 @@ pub(super) fn parse_address(value: Bytes) -> Flow<(u32, Bytes)> {
 
 /// Whether a host must not ignore any field of a command.
 pub(super) fn is_strict(headers: &[RecordHeader]) -> bool {
-    headers
-        .iter()
-        .any(|header| header.key == HOLD || header.key == STRICT)
+    headers.iter().any(|header| header.key == HOLD || header.key == STRICT)
 }
 
 pub(crate) fn text_header<'a>(headers: &'a [RecordHeader], name: &str) -> Option<&'a str> {
@@ -131,25 +126,14 @@ pub(super) fn number_header<N: FromStr>(headers: &[RecordHeader], name: &str) ->
 
 /// Whether a header has a meaning for hosts, so that a handler must not set it.
 pub(super) fn is_reserved(name: &str) -> bool {
-    [
-        REPLY_TO, REQUEST_ID, ID, HOLD, STRICT, SKIP, TICK, RETRIABLE, ARGUMENT,
-    ]
-    .contains(&name)
+    [REPLY_TO, REQUEST_ID, ID, HOLD, STRICT, SKIP, TICK, RETRIABLE, ARGUMENT].contains(&name)
 }
 
 pub(super) fn trace_headers(headers: &[RecordHeader]) -> Vec<RecordHeader> {
     let is_valid = |header: &&RecordHeader| {
-        header
-            .value
-            .as_ref()
-            .is_some_and(|value| value.len() <= MAX_TRACE_BYTES)
+        header.value.as_ref().is_some_and(|value| value.len() <= MAX_TRACE_BYTES)
     };
-    TRACE
-        .into_iter()
-        .filter_map(|name| last(headers, name))
-        .filter(is_valid)
-        .cloned()
-        .collect()
+    TRACE.into_iter().filter_map(|name| last(headers, name)).filter(is_valid).cloned().collect()
 }
 
 pub(super) fn shared(headers: Vec<RecordHeader>) -> Headers {

@@ -152,13 +152,8 @@ pub enum DropReason {
 
 impl DropReason {
     /// Every reason.
-    pub const ALL: &[Self] = &[
-        Self::NullKey,
-        Self::NullValue,
-        Self::NegativeTime,
-        Self::Late,
-        Self::Failed,
-    ];
+    pub const ALL: &[Self] =
+        &[Self::NullKey, Self::NullValue, Self::NegativeTime, Self::Late, Self::Failed];
 
     /// The value of the metrics' `reason` label.
     pub fn name(self) -> &'static str {

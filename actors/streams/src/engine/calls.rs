@@ -63,26 +63,16 @@ impl CallQueues {
     #[inline]
     pub(super) fn is_saturated(&self) -> bool {
         self.count > 0
-            && self
-                .queues
-                .values()
-                .any(|queue| queue.calls.len() >= queue.limits.at_once)
+            && self.queues.values().any(|queue| queue.calls.len() >= queue.limits.at_once)
     }
 
     /// Starts the call at an index of a queue, if it is within the limit.
     fn start(&mut self, node: NodeId, index: usize, now: i64) {
-        let Some(queue) = self
-            .queues
-            .get_mut(&node)
-            .filter(|queue| index < queue.limits.at_once)
+        let Some(queue) = self.queues.get_mut(&node).filter(|queue| index < queue.limits.at_once)
         else {
             return;
         };
-        let Some(Call {
-            state: state @ State::Waiting(_),
-            ..
-        }) = queue.calls.get_mut(index)
-        else {
+        let Some(Call { state: state @ State::Waiting(_), .. }) = queue.calls.get_mut(index) else {
             return;
         };
         let State::Waiting(future) =
@@ -91,15 +81,11 @@ impl CallQueues {
             return;
         };
         let (future, abort) = abortable(AssertUnwindSafe(future).catch_unwind());
-        *state = State::Running {
-            deadline: now.saturating_add(queue.limits.timeout),
-            abort,
-        };
+        *state = State::Running { deadline: now.saturating_add(queue.limits.timeout), abort };
         let number = queue.delivered + index as u64;
         self.running.push(Box::pin(future.map(move |result| {
-            let result = result
-                .ok()
-                .map(|result| result.unwrap_or_else(|panic| Err(panicked(&*panic))));
+            let result =
+                result.ok().map(|result| result.unwrap_or_else(|panic| Err(panicked(&*panic))));
             (node, number, result)
         })));
     }
@@ -115,9 +101,7 @@ impl CallQueues {
                 call.state = State::Done(result);
             }
         }
-        let done = self
-            .firsts()
-            .any(|call| matches!(call.state, State::Done(_)));
+        let done = self.firsts().any(|call| matches!(call.state, State::Done(_)));
         if done { Poll::Ready(()) } else { Poll::Pending }
     }
 
@@ -157,18 +141,11 @@ pub(crate) fn submit(
     limits: CallLimits,
     call: BoxFuture<'static, Flow<Delivery>>,
 ) {
-    let call = Call {
-        state: State::Waiting(call),
-        origin: task.origin.clone(),
-        raw: task.raw.clone(),
-    };
+    let call =
+        Call { state: State::Waiting(call), origin: task.origin.clone(), raw: task.raw.clone() };
     let now = task.now;
     let queue = task.calls.queues.entry(node);
-    let queue = queue.or_insert_with(|| Queue {
-        limits,
-        calls: VecDeque::new(),
-        delivered: 0,
-    });
+    let queue = queue.or_insert_with(|| Queue { limits, calls: VecDeque::new(), delivered: 0 });
     queue.calls.push_back(call);
     let index = queue.calls.len() - 1;
     task.calls.count += 1;

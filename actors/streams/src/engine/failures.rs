@@ -83,10 +83,7 @@ impl TaskState {
     }
 
     #[cold]
-    #[expect(
-        clippy::boxed_local,
-        reason = "keeps the unboxing out of each generic caller"
-    )]
+    #[expect(clippy::boxed_local, reason = "keeps the unboxing out of each generic caller")]
     pub(crate) fn handle(&mut self, node: NodeId, fault: Fault) -> Flow {
         Ok(self.decide(node, *fault)?)
     }
@@ -112,8 +109,7 @@ impl TaskState {
         }
         if let Some(topic) = self.description.dead_letters {
             // Without its dead letter, the record would be lost.
-            self.dead_letter(topic, &failure)
-                .map_err(|_| Error::Record(Box::new(failure)))?;
+            self.dead_letter(topic, &failure).map_err(|_| Error::Record(Box::new(failure)))?;
         }
         Ok(())
     }
@@ -130,39 +126,23 @@ impl TaskState {
         let causes = std::iter::successors(failure.cause.source(), |cause| cause.source()).take(16);
         add(
             "stacktrace",
-            causes.fold(failure.to_string(), |text, cause| {
-                format!("{text}\ncaused by: {cause}")
-            }),
+            causes.fold(failure.to_string(), |text, cause| format!("{text}\ncaused by: {cause}")),
         );
         if let Some(at) = &failure.position {
             add("topic", at.topic.to_string());
             add("partition", at.partition.to_string());
             add("offset", at.offset.to_string());
         }
-        let raw = self.raw.clone().unwrap_or(Raw {
-            timestamp: -1,
-            ..Raw::default()
-        });
-        let timestamp = if raw.timestamp < 0 {
-            self.now
-        } else {
-            raw.timestamp
-        };
+        let raw = self.raw.clone().unwrap_or(Raw { timestamp: -1, ..Raw::default() });
+        let timestamp = if raw.timestamp < 0 { self.now } else { raw.timestamp };
         let own = self.origin.headers.replace(Arc::new(headers.clone()));
         let key = |data: &mut Vec<u8>| Placement::of_bytes(raw.key.as_deref(), data);
         let value = |data: &mut Vec<u8>| {
-            Ok(raw
-                .value
-                .map(|value| data.extend_from_slice(&value))
-                .is_some())
+            Ok(raw.value.map(|value| data.extend_from_slice(&value)).is_some())
         };
         // If it is too large, the added headers still say where the input record is.
         let empty = |task: &mut Self| {
-            task.write(
-                (topic, timestamp),
-                |data| Placement::of_bytes(None, data),
-                |_| Ok(false),
-            )
+            task.write((topic, timestamp), |data| Placement::of_bytes(None, data), |_| Ok(false))
         };
         let written = self
             .write((topic, timestamp), key, value)

@@ -32,8 +32,7 @@ struct OpenStore {
 impl OpenStore {
     fn index_appended(&mut self) {
         let rows = self.appended.drain(..);
-        self.rows
-            .extend(rows.map(|row| (row.key, (row.value, row.timestamp))));
+        self.rows.extend(rows.map(|row| (row.key, (row.value, row.timestamp))));
     }
 
     /// Returns the changes for a bundle, if there are any.
@@ -49,14 +48,7 @@ impl OpenStore {
         {
             self.noticed = time;
             let value = Some(Bytes::copy_from_slice(&time.to_be_bytes()));
-            rows.insert(
-                0,
-                RowChange {
-                    key: Bytes::new(),
-                    value,
-                    timestamp: 0,
-                },
-            );
+            rows.insert(0, RowChange { key: Bytes::new(), value, timestamp: 0 });
         }
         (!rows.is_empty() || expired_before.is_some()).then_some(StoreChanges {
             store,
@@ -79,12 +71,7 @@ impl OpenStore {
         }
         self.index_appended();
         let rows = std::mem::take(&mut self.rows).into_iter();
-        rows.map(|(key, (value, timestamp))| RowChange {
-            key,
-            value,
-            timestamp,
-        })
-        .collect()
+        rows.map(|(key, (value, timestamp))| RowChange { key, value, timestamp }).collect()
     }
 }
 
@@ -166,9 +153,7 @@ impl Open {
     pub(crate) fn put(&mut self, store: StoreId, key: &[u8], value: Option<&[u8]>, timestamp: i64) {
         let row = self.change(key, value, timestamp);
         self.index(store);
-        self.stores[store]
-            .rows
-            .insert(row.key, (row.value, row.timestamp));
+        self.stores[store].rows.insert(row.key, (row.value, row.timestamp));
     }
 
     /// Like `put`, but cheaper: `get` and `scan` do not see the row until [`Open::index`] is called.
@@ -221,10 +206,7 @@ impl Open {
             return Ok(Vec::new());
         }
         self.index(store);
-        let range = (
-            Bound::Included(from),
-            to.map_or(Bound::Unbounded, Bound::Excluded),
-        );
+        let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
         let mut open = self.stores[store].rows.range::<[u8], _>(range).peekable();
         let mut lower = below.scan(store, from, to, limit)?;
         if open.peek().is_none() {
@@ -267,10 +249,8 @@ impl Open {
         let changes = stores.filter_map(|(id, store)| store.seal(id)).collect();
         self.other_bytes = 0;
         // The next bundle is probably of a similar size.
-        let (data, outputs) = (
-            Vec::with_capacity(self.data.len()),
-            Vec::with_capacity(self.outputs.len()),
-        );
+        let (data, outputs) =
+            (Vec::with_capacity(self.data.len()), Vec::with_capacity(self.outputs.len()));
         Bundle {
             data: std::mem::replace(&mut self.data, data).into(),
             outputs: std::mem::replace(&mut self.outputs, outputs),

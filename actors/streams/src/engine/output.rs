@@ -51,10 +51,8 @@ impl TaskState {
         let has_value = value(data).map_err(failed)?;
         let headers = self.origin.headers.as_ref();
         let headers = headers.map_or(0, |headers| headers.iter().map(header_weight).sum());
-        let (size, limit) = (
-            data.len() - start + headers + BATCH_OVERHEAD,
-            self.config.max_record_bytes,
-        );
+        let (size, limit) =
+            (data.len() - start + headers + BATCH_OVERHEAD, self.config.max_record_bytes);
         if size > limit {
             data.truncate(start);
             let topic = &self.description.topics[topic].name;
@@ -89,10 +87,7 @@ impl Placement {
     /// Writes a key that is already encoded.
     pub(crate) fn of_bytes(key: Option<&[u8]>, data: &mut Vec<u8>) -> Self {
         data.extend_from_slice(key.unwrap_or_default());
-        Self {
-            has_key: key.is_some(),
-            hash: key.map(key_hash),
-        }
+        Self { has_key: key.is_some(), hash: key.map(key_hash) }
     }
 }
 

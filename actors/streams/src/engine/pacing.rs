@@ -25,19 +25,16 @@ pub(super) struct Pacing {
 
 impl Default for Pacing {
     fn default() -> Self {
-        Self {
-            turn: None,
-            max_rows: FIRST_ROWS,
-        }
+        Self { turn: None, max_rows: FIRST_ROWS }
     }
 }
 
 impl Pacing {
     #[inline]
     pub(super) fn elapsed(&self) -> Duration {
-        self.turn.as_ref().map_or(Duration::ZERO, |(clock, start)| {
-            clock.monotonic().saturating_sub(*start)
-        })
+        self.turn
+            .as_ref()
+            .map_or(Duration::ZERO, |(clock, start)| clock.monotonic().saturating_sub(*start))
     }
 
     #[inline]

@@ -53,10 +53,7 @@ pub(crate) fn catch<T>(run: impl FnOnce() -> Flow<T>) -> Flow<T> {
 pub(crate) fn panicked(panic: &(dyn std::any::Any + Send)) -> Fault {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
-    Box::new(FaultKind::Record(
-        Stage::Panic,
-        text.unwrap_or("panic without a message").into(),
-    ))
+    Box::new(FaultKind::Record(Stage::Panic, text.unwrap_or("panic without a message").into()))
 }
 
 /// An operator's input.

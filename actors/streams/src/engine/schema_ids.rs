@@ -35,9 +35,7 @@ impl SchemaIds {
     }
 
     fn contains(&self, header: &RecordHeader) -> bool {
-        self.headers
-            .binary_search_by_key(&address(header), address)
-            .is_ok()
+        self.headers.binary_search_by_key(&address(header), address).is_ok()
     }
 }
 
@@ -59,11 +57,7 @@ impl TaskState {
         let keeps_value = is_internal(output.topic)
             || is_raw && self.origin.at.is_some_and(|at| is_internal(at.0));
         let parts = [output.key.clone(), output.value.clone()];
-        for (index, range) in parts
-            .into_iter()
-            .enumerate()
-            .take(if keeps_value { 1 } else { 2 })
-        {
+        for (index, range) in parts.into_iter().enumerate().take(if keeps_value { 1 } else { 2 }) {
             if range.map(|range| crc32fast::hash(&self.open.data[range])) != ids.checksums[index]
                 && let Some(headers) = &mut output.headers
             {

@@ -87,11 +87,7 @@ impl Source {
 
     pub(super) fn push(&mut self, records: impl IntoIterator<Item = Input>, task: &mut TaskState) {
         let before = self.queue.len();
-        self.queue.extend(
-            records
-                .into_iter()
-                .inspect(|input| self.bytes += input.weight()),
-        );
+        self.queue.extend(records.into_iter().inspect(|input| self.bytes += input.weight()));
         if let Some(last) = self.queue.back().filter(|_| self.queue.len() > before) {
             self.fetched = self.fetched.max(Some(last.offset + 1));
             let length = self.queue.len();
@@ -106,10 +102,7 @@ impl Source {
             return;
         };
         let partitions = task.partitions.of_topic(self.topic);
-        let expected = input
-            .key
-            .as_ref()
-            .map(|key| key_hash(placed_by(key)) % partitions);
+        let expected = input.key.as_ref().map(|key| key_hash(placed_by(key)) % partitions);
         if let Some(expected) =
             expected.filter(|expected| expected.cast_signed() != task.id.partition)
         {
@@ -138,11 +131,7 @@ impl Source {
     }
 
     pub(super) fn position(&self) -> Option<(TopicId, i64)> {
-        let offset = self
-            .queue
-            .front()
-            .map(|input| input.offset)
-            .or(self.fetched)?;
+        let offset = self.queue.front().map(|input| input.offset).or(self.fetched)?;
         Some((self.topic, offset))
     }
 
@@ -160,9 +149,8 @@ impl Source {
         let head = self.head.get_or_insert_with(|| {
             let time = catch(|| self.decoder.decode(input, task.clocks[self.clock]))?;
             let ahead = task.config.max_future.filter(|_| self.external).map(millis);
-            let latest = ahead.map_or(MAX_TIME, |ahead| {
-                task.now.saturating_add(ahead).min(MAX_TIME)
-            });
+            let latest =
+                ahead.map_or(MAX_TIME, |ahead| task.now.saturating_add(ahead).min(MAX_TIME));
             match time {
                 Some(time) if !(0..=latest).contains(&time) => Err(bad_time(time, task.now)),
                 time => Ok(time),
@@ -196,11 +184,7 @@ impl Source {
             headers: (!input.headers.is_empty()).then(|| Arc::new(input.headers)),
         };
         let timestamp = time.unwrap_or(input.timestamp);
-        task.raw = Some(Raw {
-            key: input.key,
-            value: input.value,
-            timestamp,
-        });
+        task.raw = Some(Raw { key: input.key, value: input.value, timestamp });
         let result = head.and_then(|time| match time {
             Some(time) => catch(|| self.decoder.forward(time, task)),
             None => task.drop_record(DropReason::NegativeTime),

@@ -71,10 +71,7 @@ impl MemoryStores {
 
 impl Stores for MemoryStores {
     fn get(&self, store: StoreId, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        Ok(self
-            .stores
-            .get(&store)
-            .and_then(|rows| rows.get(key).cloned()))
+        Ok(self.stores.get(&store).and_then(|rows| rows.get(key).cloned()))
     }
 
     fn scan(
@@ -89,9 +86,6 @@ impl Stores for MemoryStores {
         };
         let rows = rows.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
         let rows = rows.take_while(|(key, _)| to.is_none_or(|to| &key[..] < to));
-        Ok(rows
-            .take(limit)
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect())
+        Ok(rows.take(limit).map(|(key, value)| (key.clone(), value.clone())).collect())
     }
 }

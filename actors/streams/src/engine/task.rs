@@ -192,11 +192,7 @@ impl TaskState {
     }
 
     pub(super) fn held_until(&self) -> Option<i64> {
-        self.first_due
-            .iter()
-            .copied()
-            .filter(|due| (1..i64::MAX).contains(due))
-            .min()
+        self.first_due.iter().copied().filter(|due| (1..i64::MAX).contains(due)).min()
     }
 
     /// The error for a cached row that cannot be written.
@@ -261,10 +257,7 @@ impl<'a> Task<'a> {
         to: Option<&[u8]>,
         limit: usize,
     ) -> Flow<Vec<(Bytes, Bytes)>> {
-        Ok(self
-            .state
-            .open
-            .scan(self.stores, store, (from, to), limit)?)
+        Ok(self.state.open.scan(self.stores, store, (from, to), limit)?)
     }
 
     /// Visits the rows with `from <= key < to` until `visit` returns false. It reads them in growing pages,
@@ -306,11 +299,7 @@ impl<'a> Task<'a> {
 
     #[inline]
     pub(super) fn limit_cache(&mut self, program: &Program) -> Result<(), Error> {
-        if self.cache_used > self.config.cache_bytes {
-            self.evict(program)
-        } else {
-            Ok(())
-        }
+        if self.cache_used > self.config.cache_bytes { self.evict(program) } else { Ok(()) }
     }
 
     /// Shrinks the caches to half of their limit, so that the cost of a sweep is spread over many records.

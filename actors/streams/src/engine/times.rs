@@ -72,10 +72,7 @@ impl Times {
         let clock = |word: &str| {
             let (name, time) = word.split_once('=')?;
             let name = u32::from_str_radix(name, 16).ok()?;
-            names
-                .iter()
-                .position(|known| *known == name)
-                .zip(number(time))
+            names.iter().position(|known| *known == name).zip(number(time))
         };
         for text in texts {
             let mut words = words(text).peekable();
@@ -83,9 +80,7 @@ impl Times {
                 times.has_backlog |= word == "b";
                 times.has_misplaced_keys |= word == "m";
                 if let Some((index, time)) = clock(word) {
-                    let delay = words
-                        .peek()
-                        .and_then(|word| number(word.strip_prefix('-')?));
+                    let delay = words.peek().and_then(|word| number(word.strip_prefix('-')?));
                     times.clocks[index] = times.clocks[index].max(time);
                     times.limits[index] = times.limits[index].max(time - delay.unwrap_or(0));
                 }

@@ -50,20 +50,14 @@ impl Engine {
             (self.state.backlog, self.moved) = (true, true);
         }
         for clock in &self.program.operator_clocks {
-            self.state.limits[*clock] = if holds {
-                self.state.time(*clock)
-            } else {
-                i64::MAX
-            };
+            self.state.limits[*clock] = if holds { self.state.time(*clock) } else { i64::MAX };
         }
     }
 
     /// The highest time that an operator has seen but not reached.
     pub(crate) fn held_time(&self) -> Option<i64> {
         let clocks = self.state.clocks.iter().zip(&self.state.limits);
-        clocks
-            .filter_map(|(time, limit)| (limit < time).then_some(*time))
-            .max()
+        clocks.filter_map(|(time, limit)| (limit < time).then_some(*time)).max()
     }
 
     pub(crate) fn push_watermark(&mut self, watermark: Watermark) {
@@ -76,16 +70,9 @@ impl Engine {
         let mut time = -1;
         while let Some(next) = self.watermarks.queued.front() {
             let is_behind = |(topic, position)| {
-                next.offsets
-                    .iter()
-                    .any(|(other, end)| *other == topic && position < *end)
+                next.offsets.iter().any(|(other, end)| *other == topic && position < *end)
             };
-            if self
-                .sources
-                .iter()
-                .filter_map(Source::position)
-                .any(is_behind)
-            {
+            if self.sources.iter().filter_map(Source::position).any(is_behind) {
                 break;
             }
             time = time.max(next.time);

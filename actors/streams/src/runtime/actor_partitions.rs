@@ -22,10 +22,7 @@ pub(crate) async fn recorded(
     commands: &str,
 ) -> Result<Option<u32>, Error> {
     let registry = Registry::read(client, name).await?.unwrap_or_default();
-    Ok(registry
-        .entries
-        .get(commands)
-        .and_then(|entry| entry.partitions))
+    Ok(registry.entries.get(commands).and_then(|entry| entry.partitions))
 }
 
 /// Checks and records the number of partitions, and gives all internal topics the same number.
@@ -42,16 +39,12 @@ pub(super) async fn align(
     let Some(commands) = topics.get(&plan.topics[id].name).cloned() else {
         return Ok(());
     };
-    let changelogs = plan
-        .stores
-        .iter()
-        .filter_map(|store| topics.get(&plan.topics[store.topic].name));
+    let changelogs =
+        plan.stores.iter().filter_map(|store| topics.get(&plan.topics[store.topic].name));
     let changelogs = Vec::from_iter(changelogs.cloned());
     let mut entries = recorded.entries.clone();
     // Release 0.1.1 records no number, and adds no partitions to changelogs.
-    let divided = entries
-        .get(&*commands.name)
-        .and_then(|entry| entry.partitions);
+    let divided = entries.get(&*commands.name).and_then(|entry| entry.partitions);
     let divided = divided.or(changelogs.iter().map(|topic| partitions(topic)).min());
     if let Some(divided) = divided.filter(|divided| *divided != declared) {
         return Err(Error::Incompatible(format!(
@@ -59,17 +52,12 @@ pub(super) async fn align(
         )));
     }
     let entry = entries.entry(commands.name.to_string());
-    entry
-        .or_insert_with(|| Entry::new(plan, id, &commands, lineages))
-        .partitions = Some(declared);
+    entry.or_insert_with(|| Entry::new(plan, id, &commands, lineages)).partitions = Some(declared);
     recorded.update(context, entries.clone()).await?;
     recorded.entries = entries;
 
     let internal = [changelogs, vec![commands]].concat();
-    let count = internal
-        .iter()
-        .map(|topic| partitions(topic))
-        .fold(declared, u32::max);
+    let count = internal.iter().map(|topic| partitions(topic)).fold(declared, u32::max);
     for topic in internal.iter().filter(|topic| partitions(topic) < count) {
         topics.extend(grow(context, &topic.name, count).await?);
     }
@@ -87,11 +75,7 @@ pub(super) async fn align(
 /// Adds partitions, unless another host was faster, and waits until the brokers report them.
 async fn grow(context: &Context, name: &Arc<str>, count: u32) -> Result<Topics, Error> {
     let (client, clock) = (&context.client, &context.seams.clock);
-    match client
-        .admin()
-        .create_partitions(name, count.cast_signed())
-        .await
-    {
+    match client.admin().create_partitions(name, count.cast_signed()).await {
         Err(error) if error.code() != Some(ErrorCode::InvalidPartitions) => {
             return Err(error.into());
         }

@@ -26,10 +26,8 @@ impl Topology {
             signal(kind)
                 .map_err(|error| Error::Runtime(format!("failed to handle signals: {error}")))
         };
-        let (mut interrupt, mut terminate) = (
-            listen(SignalKind::interrupt())?,
-            listen(SignalKind::terminate())?,
-        );
+        let (mut interrupt, mut terminate) =
+            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
         tokio::select! {
             biased;
             outcome = application.ended() => outcome,
@@ -75,10 +73,7 @@ impl Topology {
             let outcome = Box::pin(drive(&driver, directory, root)).await;
             driver.outcome.send_replace(Some(outcome));
         });
-        Ok(Application {
-            shared,
-            _driver: Arc::new(driver),
-        })
+        Ok(Application { shared, _driver: Arc::new(driver) })
     }
 }
 
@@ -120,10 +115,7 @@ impl Application {
     /// Restarts the tasks that have stopped after repeated failures.
     pub fn retry_failed(&self) {
         let instance = self.instance();
-        instance
-            .slots
-            .keys()
-            .for_each(|task| instance.report(*task, |report| report.strikes = 0));
+        instance.slots.keys().for_each(|task| instance.report(*task, |report| report.strikes = 0));
     }
 
     /// Waits until the instance has ended: it was stopped, it had all tasks and all have failed, or it hit an error
@@ -153,15 +145,9 @@ async fn launch(
 ) -> Result<(Arc<Instance>, RootSupervisor), Error> {
     let mut layout = Box::pin(Layout::establish(context)).await?;
     Box::pin(layout.find_latest(context, previous)).await?;
-    let instance = Arc::new(Instance::new(
-        context.clone(),
-        layout,
-        directory.instance_id(),
-    ));
-    let (known, stale): (Vec<String>, _) = (
-        instance.slots.keys().map(ToString::to_string).collect(),
-        Arc::clone(directory),
-    );
+    let instance = Arc::new(Instance::new(context.clone(), layout, directory.instance_id()));
+    let (known, stale): (Vec<String>, _) =
+        (instance.slots.keys().map(ToString::to_string).collect(), Arc::clone(directory));
     let clean = move || {
         stale.delete_other_tasks(|name| name == "global" || known.iter().any(|task| task == name))
     };
@@ -195,11 +181,7 @@ async fn drive(
             () = all_tasks_failed(&instance) => End::Stop,
             () = topics_changed(&instance) => End::TopicsChanged,
         };
-        let failed = instance
-            .status()
-            .tasks
-            .into_values()
-            .find(|task| task.phase == Phase::Failed);
+        let failed = instance.status().tasks.into_values().find(|task| task.phase == Phase::Failed);
         shut_down(&instance, root, &end).await;
         match end {
             End::Stop => return failed.and_then(|task| task.error).map_or(Ok(()), Err),
@@ -210,13 +192,7 @@ async fn drive(
             ),
         }
         let launched = loop {
-            match Box::pin(launch(
-                &instance.context,
-                &directory,
-                Some(&instance.layout),
-            ))
-            .await
-            {
+            match Box::pin(launch(&instance.context, &directory, Some(&instance.layout))).await {
                 Err(Error::Client(error)) if error.is_retriable() && !*shared.stop.borrow() => {
                     tracing::warn!(application = instance.application(), %error, "failed to restart; retrying");
                     instance.sleep(Duration::from_secs(1)).await;
@@ -237,35 +213,17 @@ async fn fatal_error(instance: &Instance) -> Option<Error> {
 /// Waits until this instance has all tasks of the application, and none of them can work.
 async fn all_tasks_failed(instance: &Instance) {
     let has_failed = |reports: &std::collections::BTreeMap<_, super::instance::TaskReport>| {
-        let active: Vec<_> = instance
-            .assignment
-            .borrow()
-            .active
-            .keys()
-            .copied()
-            .collect();
+        let active: Vec<_> = instance.assignment.borrow().active.keys().copied().collect();
         active.len() == reports.len()
-            && active
-                .iter()
-                .all(|task| reports[task].status.phase == Phase::Failed)
+            && active.iter().all(|task| reports[task].status.phase == Phase::Failed)
     };
-    instance
-        .until_reports(|reports| !reports.is_empty() && has_failed(reports))
-        .await;
+    instance.until_reports(|reports| !reports.is_empty() && has_failed(reports)).await;
 }
 
 async fn topics_changed(instance: &Instance) {
     loop {
-        instance
-            .within(
-                instance.config().maintenance_interval,
-                instance.recheck.notified(),
-            )
-            .await;
-        if matches!(
-            Box::pin(instance.layout.is_outdated(&instance.context)).await,
-            Ok(true)
-        ) {
+        instance.within(instance.config().maintenance_interval, instance.recheck.notified()).await;
+        if matches!(Box::pin(instance.layout.is_outdated(&instance.context)).await, Ok(true)) {
             return;
         }
     }
@@ -275,14 +233,10 @@ async fn shut_down(instance: &Instance, root: RootSupervisor, end: &End) {
     let config = instance.config();
     let clock = &instance.context.seams.clock;
     let deadline = clock.monotonic().saturating_add(config.stop_timeout);
-    instance
-        .assignment
-        .send_modify(|assignment| assignment.is_stopping = true);
+    instance.assignment.send_modify(|assignment| assignment.is_stopping = true);
     if !matches!(end, End::Failure(_)) {
         let closed = instance.until_reports(|reports| {
-            reports
-                .values()
-                .all(|report| report.status.phase == Phase::Idle)
+            reports.values().all(|report| report.status.phase == Phase::Idle)
         });
         if instance.within(config.stop_timeout, closed).await.is_none() {
             let application = instance.application();
@@ -308,19 +262,12 @@ async fn shut_down(instance: &Instance, root: RootSupervisor, end: &End) {
     for slot in slots {
         // A function that does not return keeps its task's state locked.
         let left = deadline.saturating_sub(clock.monotonic());
-        let (Some(mut state), now) = (
-            instance
-                .within(left, Arc::clone(&slot.state).lock_owned())
-                .await,
-            instance.now_ms(),
-        ) else {
+        let (Some(mut state), now) =
+            (instance.within(left, Arc::clone(&slot.state).lock_owned()).await, instance.now_ms())
+        else {
             continue;
         };
-        let close = move || {
-            state
-                .take()
-                .map_or(Ok(()), |mut state| state.checkpoint(now))
-        };
+        let close = move || state.take().map_or(Ok(()), |mut state| state.checkpoint(now));
         if let Err(error) = instance.context.seams.blocking.run(close).await {
             let application = instance.application();
             tracing::warn!(application, %error, "failed to write a checkpoint; the next start restores more");

@@ -52,15 +52,7 @@ impl Link {
         ownership: u64,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Outcome>) {
         let (outcomes, receiver) = mpsc::unbounded_channel();
-        (
-            Arc::new(Self {
-                task,
-                ownership,
-                outcomes,
-                is_rejected: false.into(),
-            }),
-            receiver,
-        )
+        (Arc::new(Self { task, ownership, outcomes, is_rejected: false.into() }), receiver)
     }
 
     fn is_open(&self) -> bool {
@@ -98,10 +90,7 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
         let group = {
             let assignment = assignments.borrow_and_update();
             let is_owner = |link: &Link| {
-                assignment
-                    .active
-                    .get(&link.task)
-                    .is_some_and(|one| one.number == link.ownership)
+                assignment.active.get(&link.task).is_some_and(|one| one.number == link.ownership)
             };
             queue.retain(|pending| pending.link.is_open() && is_owner(&pending.link));
             assignment.group.clone()
@@ -116,15 +105,10 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
             acknowledge(&instance, round);
             continue;
         };
-        instance
-            .totals
-            .failed_commits
-            .fetch_add(1, Ordering::Relaxed);
+        instance.totals.failed_commits.fetch_add(1, Ordering::Relaxed);
         if !is_rejection(&error) {
             log_retry(&instance, &error);
-            instance
-                .within(backoff.next_delay(), assignments.changed())
-                .await;
+            instance.within(backoff.next_delay(), assignments.changed()).await;
         } else if round.len() == 1 {
             suspects = suspects.saturating_sub(round.len());
             round[0].link.is_rejected.store(true, Ordering::Relaxed);
@@ -133,20 +117,15 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
         } else {
             suspects = round.len();
         }
-        round
-            .into_iter()
-            .rev()
-            .for_each(|pending| queue.push_front(pending));
+        round.into_iter().rev().for_each(|pending| queue.push_front(pending));
     }
 }
 
 fn accept(request: Option<Request>, queue: &mut VecDeque<Pending>) {
     match request {
-        Some(Request::Commit(link, bundle)) => queue.push_back(Pending {
-            link,
-            bundle,
-            written: None,
-        }),
+        Some(Request::Commit(link, bundle)) => {
+            queue.push_back(Pending { link, bundle, written: None })
+        }
         Some(Request::Barrier(reply)) => reply.send(()).unwrap_or_default(),
         None => {}
     }
@@ -155,22 +134,10 @@ fn accept(request: Option<Request>, queue: &mut VecDeque<Pending>) {
 fn acknowledge(instance: &Instance, round: Vec<Pending>) {
     let topics = &instance.context.topology.description().topics;
     instance.totals.commits.fetch_add(1, Ordering::Relaxed);
-    for Pending {
-        link,
-        bundle,
-        written,
-    } in round
-    {
+    for Pending { link, bundle, written } in round {
         let records = bundle.outputs().len()
-            + bundle
-                .changes
-                .iter()
-                .map(|store| store.rows.len())
-                .sum::<usize>();
-        instance
-            .totals
-            .records_written
-            .fetch_add(records as u64, Ordering::Relaxed);
+            + bundle.changes.iter().map(|store| store.rows.len()).sum::<usize>();
+        instance.totals.records_written.fetch_add(records as u64, Ordering::Relaxed);
         for (topic, offset) in &bundle.offsets {
             if topics[*topic].kind == TopicKind::Repartition {
                 let partition =

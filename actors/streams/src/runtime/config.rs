@@ -107,19 +107,13 @@ impl Config {
     /// `odeon-streams` in `$XDG_STATE_HOME` or `~/.local/state`. It is in the system's temporary directory if the
     /// application already has state there, or if the other cannot be used.
     pub fn state_dir(self, directory: impl Into<PathBuf>) -> Self {
-        Self {
-            state_dir: Some(directory.into()),
-            ..self
-        }
+        Self { state_dir: Some(directory.into()), ..self }
     }
 
     /// Sets the memory for the caches, changes and buffers of all tasks together, in bytes. At least 1 MiB.
     /// Default: 256 MiB.
     pub fn memory_bytes(self, memory_bytes: usize) -> Self {
-        Self {
-            memory_bytes,
-            ..self
-        }
+        Self { memory_bytes, ..self }
     }
 
     /// Sets whether tables cache their rows and pass on only the last update of a key in each commit. Without the
@@ -130,18 +124,12 @@ impl Config {
 
     /// Sets the time between commits (`commit.interval.ms`). A busy task commits sooner. Default: 100 ms.
     pub fn commit_interval(self, commit_interval: Duration) -> Self {
-        Self {
-            commit_interval,
-            ..self
-        }
+        Self { commit_interval, ..self }
     }
 
     /// Sets the time between writes of committed state to a task's file. Default: 30 s.
     pub fn checkpoint_interval(self, checkpoint_interval: Duration) -> Self {
-        Self {
-            checkpoint_interval,
-            ..self
-        }
+        Self { checkpoint_interval, ..self }
     }
 
     /// Sets where an input without a committed offset starts (`auto.offset.reset`). Default: at its first record.
@@ -157,106 +145,70 @@ impl Config {
     /// Sets how many extra copies may be restored at a time to prepare moves of tasks (`max.warmup.replicas`).
     /// At least 1. Default: 2.
     pub fn max_warmups(self, max_warmups: usize) -> Self {
-        Self {
-            max_warmups,
-            ..self
-        }
+        Self { max_warmups, ..self }
     }
 
     /// Sets how many changelog records an instance may lack and still get the task (`acceptable.recovery.lag`).
     /// Default: 10,000.
     pub fn acceptable_lag(self, acceptable_lag: u64) -> Self {
-        Self {
-            acceptable_lag,
-            ..self
-        }
+        Self { acceptable_lag, ..self }
     }
 
     /// Sets how long an unresponsive instance keeps its tasks (`session.timeout.ms`). Default: 6 s, the least that
     /// brokers allow by default.
     pub fn session_timeout(self, session_timeout: Duration) -> Self {
-        Self {
-            session_timeout,
-            ..self
-        }
+        Self { session_timeout, ..self }
     }
 
     /// Sets when the brokers abort an unfinished commit (`transaction.timeout.ms`). Processing time does not count.
     /// Default: 10 s.
     pub fn transaction_timeout(self, transaction_timeout: Duration) -> Self {
-        Self {
-            transaction_timeout,
-            ..self
-        }
+        Self { transaction_timeout, ..self }
     }
 
     /// Sets how long a task may take for its last commit when it stops or moves. The running calls of durable
     /// actors get the first third of it. Default: 30 s.
     pub fn stop_timeout(self, stop_timeout: Duration) -> Self {
-        Self {
-            stop_timeout,
-            ..self
-        }
+        Self { stop_timeout, ..self }
     }
 
     /// Sets how long the file of a task that moved away is kept (`state.cleanup.delay.ms`). Default: 10 minutes.
     pub fn cleanup_delay(self, cleanup_delay: Duration) -> Self {
-        Self {
-            cleanup_delay,
-            ..self
-        }
+        Self { cleanup_delay, ..self }
     }
 
     /// Sets the time between purges of repartition topics (`repartition.purge.interval.ms`), and between checks for
     /// new partitions and deleted topics. Default: 30 s.
     pub fn maintenance_interval(self, maintenance_interval: Duration) -> Self {
-        Self {
-            maintenance_interval,
-            ..self
-        }
+        Self { maintenance_interval, ..self }
     }
 
     /// Sets whether a stopping instance leaves its group. If it does not, its tasks wait for its restart until the
     /// session times out. Default: `true`.
     pub fn leave_on_stop(self, leave_on_stop: bool) -> Self {
-        Self {
-            leave_on_stop,
-            ..self
-        }
+        Self { leave_on_stop, ..self }
     }
 
     /// Sets the address that other instances report for this one's keys (`application.server`). Default: none.
     pub fn address(self, address: impl Into<String>) -> Self {
-        Self {
-            address: Some(address.into()),
-            ..self
-        }
+        Self { address: Some(address.into()), ..self }
     }
 
     /// Sets the replication factor of new internal topics (`replication.factor`). Default: the brokers'.
     pub fn replication_factor(self, replication_factor: i16) -> Self {
-        Self {
-            replication_factor: Some(replication_factor),
-            ..self
-        }
+        Self { replication_factor: Some(replication_factor), ..self }
     }
 
     /// Sets the compression of everything that the instance writes (`compression.type`). Default: none.
     pub fn compression(self, compression: impl Into<Codec>) -> Self {
-        Self {
-            compression: compression.into(),
-            ..self
-        }
+        Self { compression: compression.into(), ..self }
     }
 
     /// Sets the size of the largest output record or state row, in bytes (`max.request.size`). The instance raises
     /// the `max.message.bytes` of its internal topics to it; that of output topics must allow it too. Default: 1 MiB.
     pub fn max_record_bytes(mut self, max_record_bytes: usize) -> Self {
         self.engine.max_record_bytes = max_record_bytes;
-        Self {
-            max_record_bytes,
-            ..self
-        }
+        Self { max_record_bytes, ..self }
     }
 
     /// Confirms that a store or a repartition topic was removed from the topology on purpose. Takes the name of the
@@ -290,10 +242,7 @@ impl Config {
     /// Replaces the disk, the clock, randomness and the blocking pool, for simulations.
     #[doc(hidden)]
     pub fn seams(self, seams: Seams) -> Self {
-        Self {
-            seams: Some(seams),
-            ..self
-        }
+        Self { seams: Some(seams), ..self }
     }
 
     pub(super) fn check(&self) -> Result<(), Error> {

@@ -71,17 +71,13 @@ fn claim_first(
                 let id = new_id();
                 disk.write_atomic(&path.join(ID_FILE), format!("{id}\n").as_bytes())?;
                 // Some may be unreadable. A directory that a power loss removes only costs a restore.
-                parent
-                    .ancestors()
-                    .for_each(|ancestor| drop(disk.sync_dir(ancestor)));
+                parent.ancestors().for_each(|ancestor| drop(disk.sync_dir(ancestor)));
                 id
             }
         };
         return Ok((Claim { path, _lock: lock }, id));
     }
-    Err(io::Error::other(format!(
-        "{MAX_INSTANCES} instances are using it"
-    )))
+    Err(io::Error::other(format!("{MAX_INSTANCES} instances are using it")))
 }
 
 impl StateDirectory {
@@ -91,17 +87,9 @@ impl StateDirectory {
         let new_id = || format!("{:016x}", seams.rng.next_u64());
         let (claim, instance_id) =
             claim_first(&disk, &parent, &new_id, &|_| true).map_err(|error| {
-                Error::Runtime(format!(
-                    "cannot use state directory {}: {error}",
-                    parent.display()
-                ))
+                Error::Runtime(format!("cannot use state directory {}: {error}", parent.display()))
             })?;
-        Ok(Self {
-            disk,
-            parent,
-            instance_id,
-            claim: claim.into(),
-        })
+        Ok(Self { disk, parent, instance_id, claim: claim.into() })
     }
 
     /// Takes a directory under `home`, unless the application has state in the temporary directory. Blocks.

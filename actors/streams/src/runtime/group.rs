@@ -13,10 +13,6 @@ pub(super) use protocol::{Grant, Peer, Report, Shape, SubShape, Task, decode, en
 /// Treats any bytes as a grant, and as a report to a leader.
 pub(crate) fn fuzz(bytes: &[u8]) {
     drop(decode::<Grant>(bytes));
-    let rules = Rules {
-        standbys: 1,
-        max_warmups: 2,
-        acceptable_lag: 0,
-    };
+    let rules = Rules { standbys: 1, max_warmups: 2, acceptable_lag: 0 };
     lead(&Vec::from_iter(decode(bytes)), rules);
 }

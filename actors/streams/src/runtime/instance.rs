@@ -78,10 +78,7 @@ pub(super) struct Mailbox<T> {
 impl<T> Mailbox<T> {
     fn new() -> Self {
         let (sender, receiver) = mpsc::unbounded_channel();
-        Self {
-            sender,
-            receiver: receiver.into(),
-        }
+        Self { sender, receiver: receiver.into() }
     }
 
     pub(super) fn send(&self, request: T) {
@@ -160,17 +157,9 @@ impl Instance {
             budget: Budget(context.config.memory_bytes),
             assignment: watch::Sender::new(Assignment::default()),
             reports: watch::Sender::new(
-                layout
-                    .counts
-                    .tasks()
-                    .map(|id| (id, TaskReport::default()))
-                    .collect(),
+                layout.counts.tasks().map(|id| (id, TaskReport::default())).collect(),
             ),
-            slots: layout
-                .counts
-                .tasks()
-                .map(|id| (id, StateSlot::default()))
-                .collect(),
+            slots: layout.counts.tasks().map(|id| (id, StateSlot::default())).collect(),
             watermarks: layout
                 .counts
                 .tasks()
@@ -215,28 +204,18 @@ impl Instance {
         limit: Duration,
         work: impl Future<Output = T>,
     ) -> Option<T> {
-        odeon_kernel::clock::timeout(&*self.context.seams.clock, limit, work)
-            .await
-            .ok()
+        odeon_kernel::clock::timeout(&*self.context.seams.clock, limit, work).await.ok()
     }
 
     pub(super) fn is_stateful(&self, task: TaskId) -> bool {
-        !self.context.topology.description().sub_topologies[task.sub_topology]
-            .stores
-            .is_empty()
+        !self.context.topology.description().sub_topologies[task.sub_topology].stores.is_empty()
     }
 
     /// How many of the tasks on this instance have state. The global tables count as one.
     pub(super) fn local_stateful_tasks(&self) -> usize {
         let assignment = self.assignment.borrow();
-        let active = assignment
-            .active
-            .keys()
-            .filter(|task| !assignment.copies.contains(task));
-        active
-            .chain(&assignment.copies)
-            .filter(|task| self.is_stateful(**task))
-            .count()
+        let active = assignment.active.keys().filter(|task| !assignment.copies.contains(task));
+        active.chain(&assignment.copies).filter(|task| self.is_stateful(**task)).count()
             + self.global_files()
     }
 
@@ -255,12 +234,8 @@ impl Instance {
         directory: &Arc<StateDirectory>,
         task: Option<TaskId>,
     ) -> StateSpec {
-        let files = self
-            .slots
-            .keys()
-            .filter(|task| self.is_stateful(**task))
-            .count()
-            + self.global_files();
+        let files =
+            self.slots.keys().filter(|task| self.is_stateful(**task)).count() + self.global_files();
         StateSpec {
             directory: Arc::clone(directory),
             name: task.map_or_else(|| "global".to_owned(), |task| task.to_string()),
@@ -319,11 +294,7 @@ impl Instance {
         Status {
             instance_id: self.instance_id.clone(),
             instances: assignment.peers.len(),
-            is_assigned: assignment
-                .peers
-                .iter()
-                .map(|peer| peer.active.len())
-                .sum::<usize>()
+            is_assigned: assignment.peers.iter().map(|peer| peer.active.len()).sum::<usize>()
                 == self.slots.len(),
             tasks,
             rebalances: count(&self.totals.rebalances),

@@ -40,9 +40,8 @@ impl Layout {
     /// Checks that the topology fits what the application has stored, and creates the internal topics that are new.
     pub(super) async fn establish(context: &Context) -> Result<Self, Error> {
         let (client, description) = (&context.client, context.topology.description());
-        let mut recorded = Registry::read(client, &description.application)
-            .await?
-            .unwrap_or_default();
+        let mut recorded =
+            Registry::read(client, &description.application).await?.unwrap_or_default();
         let mut topics = describe(context).await?;
         for topic in &description.topics {
             // It should exist, so a broker that does not know it may only be behind.
@@ -50,20 +49,12 @@ impl Layout {
                 topic.kind == TopicKind::External || recorded.entries.contains_key(&*topic.name);
             if is_expected && !topics.contains_key(&topic.name) {
                 topics.extend(
-                    find(client, &topic.name)
-                        .await?
-                        .map(|found| (Arc::clone(&topic.name), found)),
+                    find(client, &topic.name).await?.map(|found| (Arc::clone(&topic.name), found)),
                 );
             }
         }
         let lineages = lineages(client, &topics).await?;
-        Box::pin(actor_partitions::align(
-            context,
-            &mut recorded,
-            &mut topics,
-            &lineages,
-        ))
-        .await?;
+        Box::pin(actor_partitions::align(context, &mut recorded, &mut topics, &lineages)).await?;
         let counts = context
             .topology
             .partition_counts(&|name| topics.get(name).map(|topic| partitions(topic)))?;
@@ -99,10 +90,7 @@ impl Layout {
             .enumerate()
             .filter(|(_, topic)| topic.kind != TopicKind::External);
         let entries = internal.map(|(id, topic)| {
-            (
-                topic.name.to_string(),
-                Entry::new(description, id, &topics[&topic.name], &lineages),
-            )
+            (topic.name.to_string(), Entry::new(description, id, &topics[&topic.name], &lineages))
         });
         let entries: BTreeMap<String, Entry> = entries.collect();
         recorded.update(context, entries).await?;
@@ -128,25 +116,16 @@ impl Layout {
     ) -> Result<(), Error> {
         if let Some(previous) = previous {
             self.latest.clone_from(&previous.latest);
-            self.latest
-                .retain(|at, _| self.topics[&at.topic].id == previous.topics[&at.topic].id);
+            self.latest.retain(|at, _| self.topics[&at.topic].id == previous.topics[&at.topic].id);
         } else if context.config.start_from == StartFrom::Latest {
             let plan = context.topology.description();
-            let sources = plan
-                .sub_topologies
-                .iter()
-                .flat_map(|sub| sub.sources.clone());
+            let sources = plan.sub_topologies.iter().flat_map(|sub| sub.sources.clone());
             let inputs =
                 Vec::from_iter(sources.filter(|id| plan.topics[*id].kind == TopicKind::External));
             let partitions = self.partitions(plan, &inputs).into_iter();
-            let wanted = partitions
-                .map(|partition| (partition, OffsetSpec::Latest))
-                .collect();
+            let wanted = partitions.map(|partition| (partition, OffsetSpec::Latest)).collect();
             let admin = context.client.admin();
-            for (partition, found) in admin
-                .list_offsets(&wanted, Isolation::ReadCommitted)
-                .await?
-            {
+            for (partition, found) in admin.list_offsets(&wanted, Isolation::ReadCommitted).await? {
                 let found = found.ok_or_else(|| ClientError::NoLeader(partition.clone()))?;
                 self.latest.insert(partition, found.offset);
             }
@@ -204,14 +183,13 @@ impl Layout {
         let logs = stores.flat_map(|(id, store)| {
             let topic = &self.topics[&description.topics[store.topic].name];
             let all = 0..partitions(topic).cast_signed();
-            task.map_or(all, |task| task.partition..task.partition + 1)
-                .map(move |partition| Log {
-                    store: id,
-                    store_name: store.name.clone(),
-                    partition: TopicPartition::new(Arc::clone(&topic.name), partition),
-                    topic_id: format!("{}{suffix}{}", topic.id, self.history),
-                    retention_ms: store.retention_ms,
-                })
+            task.map_or(all, |task| task.partition..task.partition + 1).map(move |partition| Log {
+                store: id,
+                store_name: store.name.clone(),
+                partition: TopicPartition::new(Arc::clone(&topic.name), partition),
+                topic_id: format!("{}{suffix}{}", topic.id, self.history),
+                retention_ms: store.retention_ms,
+            })
         });
         logs.collect()
     }
@@ -231,8 +209,7 @@ async fn lineages(client: &Client, topics: &Topics) -> Result<Lineages, ClientEr
 /// other records at the same offsets, so earlier state files must not match. It is empty for other clusters.
 fn history(client: &Client) -> String {
     let id = client.cluster().id.clone();
-    id.filter(|id| id.starts_with("recovered"))
-        .map_or_else(String::new, |id| format!("/{id}"))
+    id.filter(|id| id.starts_with("recovered")).map_or_else(String::new, |id| format!("/{id}"))
 }
 
 pub(super) fn partitions(topic: &Topic) -> u32 {
@@ -245,18 +222,9 @@ fn shape(topology: &Topology, counts: &PartitionCounts) -> Shape {
         sources: sub
             .sources
             .iter()
-            .map(|id| {
-                (
-                    description.topics[*id].name.to_string(),
-                    counts.of_topic(*id),
-                )
-            })
+            .map(|id| (description.topics[*id].name.to_string(), counts.of_topic(*id)))
             .collect(),
-        stores: sub
-            .stores
-            .iter()
-            .map(|id| description.stores[*id].name.clone())
-            .collect(),
+        stores: sub.stores.iter().map(|id| description.stores[*id].name.clone()).collect(),
     });
     Shape(subs.collect())
 }
@@ -283,13 +251,8 @@ pub(crate) async fn existing(client: &Client, names: &[&str]) -> Result<Topics, 
 }
 
 async fn describe(context: &Context) -> Result<Topics, ClientError> {
-    let names: Vec<&str> = context
-        .topology
-        .description()
-        .topics
-        .iter()
-        .map(|topic| &*topic.name)
-        .collect();
+    let names: Vec<&str> =
+        context.topology.description().topics.iter().map(|topic| &*topic.name).collect();
     existing(&context.client, &names).await
 }
 
@@ -303,9 +266,7 @@ pub(crate) async fn create(
     if topics.is_empty() {
         return Ok(created);
     }
-    topics
-        .iter_mut()
-        .for_each(|topic| topic.replication_factor = config.replication_factor);
+    topics.iter_mut().for_each(|topic| topic.replication_factor = config.replication_factor);
     for (name, result) in client.admin().create_topics(&topics, false).await? {
         match result {
             Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
@@ -325,17 +286,10 @@ pub(super) async fn log_ranges(
     }
     let admin = client.admin();
     let all = |spec| {
-        partitions
-            .iter()
-            .map(|partition| (partition.clone(), spec))
-            .collect::<BTreeMap<_, _>>()
+        partitions.iter().map(|partition| (partition.clone(), spec)).collect::<BTreeMap<_, _>>()
     };
-    let starts = admin
-        .list_offsets(&all(OffsetSpec::Earliest), Isolation::ReadUncommitted)
-        .await?;
-    let ends = admin
-        .list_offsets(&all(OffsetSpec::Latest), Isolation::ReadUncommitted)
-        .await?;
+    let starts = admin.list_offsets(&all(OffsetSpec::Earliest), Isolation::ReadUncommitted).await?;
+    let ends = admin.list_offsets(&all(OffsetSpec::Latest), Isolation::ReadUncommitted).await?;
     let range = |partition: &TopicPartition| {
         let found = starts
             .get(partition)

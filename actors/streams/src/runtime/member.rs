@@ -37,10 +37,7 @@ struct Member {
 }
 
 fn task_id((sub_topology, partition): &Task) -> TaskId {
-    TaskId {
-        sub_topology: *sub_topology,
-        partition: *partition,
-    }
+    TaskId { sub_topology: *sub_topology, partition: *partition }
 }
 
 pub(super) fn task_of(id: &TaskId) -> Task {
@@ -53,9 +50,8 @@ pub(super) async fn run(instance: Arc<Instance>) -> Result<(), Error> {
     config.instance_id = Some(instance.instance_id.clone());
     config.session_timeout = settings.session_timeout;
     config.heartbeat_interval = HEARTBEAT_INTERVAL.min(settings.session_timeout / 4);
-    config.rebalance_timeout = settings
-        .stop_timeout
-        .saturating_add(settings.session_timeout + 2 * LAG_TIMEOUT);
+    config.rebalance_timeout =
+        settings.stop_timeout.saturating_add(settings.session_timeout + 2 * LAG_TIMEOUT);
     let mut member = Member {
         membership: Membership::new(&instance.context.client, config),
         instance: Arc::clone(&instance),
@@ -97,17 +93,10 @@ impl Member {
     /// Takes part in one rebalance. Returns whether it ended with an assignment.
     async fn join(&mut self) -> Result<bool, Error> {
         let report = self.report().await;
-        let topics = report
-            .shape
-            .0
-            .iter()
-            .flat_map(|sub| &sub.sources)
-            .map(|(topic, _)| topic.clone());
+        let topics =
+            report.shape.0.iter().flat_map(|sub| &sub.sources).map(|(topic, _)| topic.clone());
         let topics: Vec<String> = topics.collect();
-        let Joined::Member(members) = self
-            .membership
-            .join(&topics, group::encode(&report))
-            .await?
+        let Joined::Member(members) = self.membership.join(&topics, group::encode(&report)).await?
         else {
             self.lose_tasks();
             return Ok(false);
@@ -128,11 +117,7 @@ impl Member {
                 "another instance has a newer topology or more partitions; this one runs no tasks"
             );
             self.instance.recheck.notify_one();
-            grant = Grant {
-                release: grant.release,
-                peers: grant.peers,
-                ..Grant::default()
-            };
+            grant = Grant { release: grant.release, peers: grant.peers, ..Grant::default() };
         }
         self.publish(grant);
         Ok(true)
@@ -140,15 +125,10 @@ impl Member {
 
     async fn report(&self) -> Report {
         let instance = &self.instance;
-        let lags = instance
-            .within(LAG_TIMEOUT, Box::pin(self.lags_of_files()))
-            .await;
+        let lags = instance.within(LAG_TIMEOUT, Box::pin(self.lags_of_files())).await;
         let mut lags = lags.and_then(Result::ok).unwrap_or_default();
-        for (id, report) in instance
-            .reports
-            .borrow()
-            .iter()
-            .filter(|(id, _)| instance.is_stateful(**id))
+        for (id, report) in
+            instance.reports.borrow().iter().filter(|(id, _)| instance.is_stateful(**id))
         {
             match report.status.phase {
                 Phase::Idle => None,
@@ -165,13 +145,7 @@ impl Member {
             address: instance.config().address.clone(),
             shape: instance.layout.shape.clone(),
             shaped_at_ms: instance.layout.found_at_ms,
-            active: instance
-                .assignment
-                .borrow()
-                .active
-                .keys()
-                .map(task_of)
-                .collect(),
+            active: instance.assignment.borrow().active.keys().map(task_of).collect(),
             promised: self.grant.promised.clone(),
             standby: self.grant.standby.clone(),
             warmup: self.grant.warmup.clone(),
@@ -182,41 +156,25 @@ impl Member {
     /// What each stateful task would have to restore from its file, or without one.
     async fn lags_of_files(&self) -> Result<BTreeMap<Task, u64>, Error> {
         let (instance, mut lags) = (&self.instance, BTreeMap::new());
-        let tasks = instance
-            .slots
-            .keys()
-            .filter(|id| instance.is_stateful(**id));
-        let logs = tasks.map(|id| {
-            (
-                *id,
-                instance.layout.logs(&instance.context.topology, Some(*id)),
-            )
-        });
+        let tasks = instance.slots.keys().filter(|id| instance.is_stateful(**id));
+        let logs =
+            tasks.map(|id| (*id, instance.layout.logs(&instance.context.topology, Some(*id))));
         let logs: Vec<_> = logs.collect();
-        let all: Vec<_> = logs
-            .iter()
-            .flat_map(|(_, logs)| logs)
-            .map(|log| log.partition.clone())
-            .collect();
-        let mut ranges = log_ranges(&instance.context.client, &all)
-            .await?
-            .into_iter();
+        let all: Vec<_> =
+            logs.iter().flat_map(|(_, logs)| logs).map(|log| log.partition.clone()).collect();
+        let mut ranges = log_ranges(&instance.context.client, &all).await?.into_iter();
         instance
             .until_reports(|reports| reports.values().all(|report| report.stored.is_some()))
             .await;
         let reports = instance.reports.borrow();
         for (id, logs) in &logs {
             let stored = reports[id].stored.as_deref().unwrap_or_default();
-            let missing = ranges
-                .by_ref()
-                .take(logs.len())
-                .enumerate()
-                .map(|(index, range)| {
-                    let position = stored.get(index).copied().flatten();
-                    let position =
-                        position.filter(|position| (range.start..=range.end).contains(position));
-                    range.end.abs_diff(position.unwrap_or(range.start))
-                });
+            let missing = ranges.by_ref().take(logs.len()).enumerate().map(|(index, range)| {
+                let position = stored.get(index).copied().flatten();
+                let position =
+                    position.filter(|position| (range.start..=range.end).contains(position));
+                range.end.abs_diff(position.unwrap_or(range.start))
+            });
             lags.insert(task_of(id), missing.sum());
         }
         Ok(lags)
@@ -250,10 +208,7 @@ impl Member {
     fn fence_departed(&mut self, present: &[Report]) {
         self.fencing.retain(|task| !task.is_finished());
         for peer in std::mem::take(&mut self.grant.peers) {
-            if present
-                .iter()
-                .all(|report| report.instance != peer.instance)
-            {
+            if present.iter().all(|report| report.instance != peer.instance) {
                 let instance = Arc::clone(&self.instance);
                 self.fencing.push(TaskGuard::spawn(async move {
                     if let Err(error) = Box::pin(committer::fence(&instance, &peer.instance)).await {
@@ -267,11 +222,7 @@ impl Member {
     fn publish(&mut self, grant: Grant) {
         let (instance, group) = (&self.instance, self.membership.metadata());
         let known = |tasks: &BTreeSet<Task>| -> Vec<TaskId> {
-            tasks
-                .iter()
-                .map(task_id)
-                .filter(|id| instance.slots.contains_key(id))
-                .collect()
+            tasks.iter().map(task_id).filter(|id| instance.slots.contains_key(id)).collect()
         };
         instance.assignment.send_modify(|assignment| {
             let before = std::mem::take(&mut assignment.active);
@@ -279,29 +230,15 @@ impl Member {
                 let number = before.get(&id).map(|ownership| ownership.number);
                 let number = number
                     .unwrap_or_else(|| instance.totals.ownerships.fetch_add(1, Ordering::Relaxed));
-                assignment.active.insert(
-                    id,
-                    Ownership {
-                        number,
-                        is_ending: false,
-                    },
-                );
+                assignment.active.insert(id, Ownership { number, is_ending: false });
             }
-            for (id, ownership) in before
-                .into_iter()
-                .filter(|(id, _)| grant.release.contains(&task_of(id)))
+            for (id, ownership) in
+                before.into_iter().filter(|(id, _)| grant.release.contains(&task_of(id)))
             {
-                assignment.active.insert(
-                    id,
-                    Ownership {
-                        is_ending: true,
-                        ..ownership
-                    },
-                );
+                assignment.active.insert(id, Ownership { is_ending: true, ..ownership });
             }
-            let copies = [&grant.standby, &grant.warmup, &grant.promised]
-                .into_iter()
-                .flat_map(known);
+            let copies =
+                [&grant.standby, &grant.warmup, &grant.promised].into_iter().flat_map(known);
             assignment.copies = copies.filter(|id| instance.is_stateful(*id)).collect();
             assignment.peers.clone_from(&grant.peers);
             assignment.group = Some(group);
@@ -330,12 +267,7 @@ impl Member {
     /// Waits for a reason to join again.
     async fn stay(&mut self) {
         let instance = Arc::clone(&self.instance);
-        let unassigned = self
-            .grant
-            .peers
-            .iter()
-            .map(|peer| peer.active.len())
-            .sum::<usize>()
+        let unassigned = self.grant.peers.iter().map(|peer| peer.active.len()).sum::<usize>()
             < instance.slots.len();
         if !self.grant.release.is_empty() {
             let ending: Vec<TaskId> = instance
@@ -349,13 +281,9 @@ impl Member {
 
             let released = instance
                 .until_reports(|reports| ending.iter().all(|id| reports[id].ownership.is_none()));
-            instance
-                .within(instance.config().stop_timeout, released)
-                .await;
+            instance.within(instance.config().stop_timeout, released).await;
             return instance.assignment.send_modify(|assignment| {
-                assignment
-                    .active
-                    .retain(|_, ownership| !ownership.is_ending)
+                assignment.active.retain(|_, ownership| !ownership.is_ending)
             });
         }
         let warmups: Vec<TaskId> = self.grant.warmup.iter().map(task_id).collect();

@@ -38,8 +38,7 @@ impl Budget {
 
     /// One bundle. A task has an open one and the sealed ones.
     pub(super) fn bundle(self, local_tasks: usize) -> usize {
-        self.share(15, local_tasks * (MAX_SEALED + 1))
-            .clamp(16 * KIB, 2 * MIB)
+        self.share(15, local_tasks * (MAX_SEALED + 1)).clamp(16 * KIB, 2 * MIB)
     }
 
     /// One partition in a fetch. A task queues up to two, and the consumer prefetches a third.

@@ -114,18 +114,14 @@ impl<Q: Send + Sync + 'static> StoreHandle<Q> {
     /// Also reads from standbys on this instance, which may lag.
     #[must_use]
     pub fn allow_stale(self) -> Self {
-        Self {
-            allows_stale: true,
-            ..self
-        }
+        Self { allows_stale: true, ..self }
     }
 
     /// The number of the store's partitions. A global table counts as one.
     pub fn partitions(&self) -> i32 {
         let instance = self.application.instance();
-        self.sub_topology(&instance).map_or(1, |sub| {
-            instance.layout.counts.of_sub_topology(sub).cast_signed()
-        })
+        self.sub_topology(&instance)
+            .map_or(1, |sub| instance.layout.counts.of_sub_topology(sub).cast_signed())
     }
 
     fn sub_topology(&self, instance: &Instance) -> Option<usize> {
@@ -157,10 +153,8 @@ impl<Q: Send + Sync + 'static> StoreHandle<Q> {
         });
         let count = instance.layout.counts.of_topic(store.keyed_like);
         let candidates = (0..count).filter(|other| is_misplaced || *other == crc32 % count);
-        let candidates: Vec<i32> = candidates
-            .map(u32::cast_signed)
-            .filter(|other| *other != partition)
-            .collect();
+        let candidates: Vec<i32> =
+            candidates.map(u32::cast_signed).filter(|other| *other != partition).collect();
         let mut result = Ok(first);
         for other in candidates {
             result = match self.read(other, read.clone()).await {
@@ -189,20 +183,13 @@ impl<Q: Send + Sync + 'static> StoreHandle<Q> {
                 .unwrap_or_else(|| Error::Usage("the instance has stopped".to_owned())));
         }
         let instance = self.application.instance();
-        let task = self.sub_topology(&instance).map(|sub_topology| TaskId {
-            sub_topology,
-            partition,
-        });
+        let task =
+            self.sub_topology(&instance).map(|sub_topology| TaskId { sub_topology, partition });
         if task.is_some_and(|task| !instance.slots.contains_key(&task)) {
-            return Err(Error::Usage(format!(
-                "the store has no partition {partition}"
-            )));
+            return Err(Error::Usage(format!("the store has no partition {partition}")));
         }
-        let (query, allows_stale, blocking) = (
-            Arc::clone(&self.query),
-            self.allows_stale,
-            instance.context.seams.blocking,
-        );
+        let (query, allows_stale, blocking) =
+            (Arc::clone(&self.query), self.allows_stale, instance.context.seams.blocking);
         let work = move || {
             let view = locks::read(&instance.slot(task).view);
             let is_stale = task.is_some() && view.input_offsets().is_empty();
@@ -213,10 +200,7 @@ impl<Q: Send + Sync + 'static> StoreHandle<Q> {
             let topics = &instance.context.topology.description().topics;
             let offsets = view.input_offsets().iter();
             let offsets = offsets.map(|(topic, offset)| {
-                (
-                    TopicPartition::new(Arc::clone(&topics[*topic].name), partition),
-                    *offset,
-                )
+                (TopicPartition::new(Arc::clone(&topics[*topic].name), partition), *offset)
             });
             Ok(Answer::Here(Found {
                 value: read(&query, &*view)?,
@@ -256,11 +240,8 @@ impl<K: Key, V: Stored> StoreHandle<KeyValueQuery<K, V>> {
     /// # Errors
     /// See [`StoreHandle`].
     pub async fn get(&self, key: K) -> Result<Answer<Option<V>>, Error> {
-        let partition = self
-            .query
-            .partition(&key, &self.application.instance().layout.counts);
-        self.read_key((key, partition), Option::is_none, KeyValueQuery::get)
-            .await
+        let partition = self.query.partition(&key, &self.application.instance().layout.counts);
+        self.read_key((key, partition), Option::is_none, KeyValueQuery::get).await
     }
 
     /// Returns the first `limit` rows of a partition in a range of keys, in the order of the encoded keys.
@@ -273,10 +254,7 @@ impl<K: Key, V: Stored> StoreHandle<KeyValueQuery<K, V>> {
         keys: impl RangeBounds<K> + Send + 'static,
         limit: usize,
     ) -> Result<Answer<Vec<(K, V)>>, Error> {
-        self.read(partition, move |query, stores| {
-            query.range(stores, keys, limit)
-        })
-        .await
+        self.read(partition, move |query, stores| query.range(stores, keys, limit)).await
     }
 }
 
@@ -290,15 +268,11 @@ impl<K: Key, V: Stored> StoreHandle<WindowQuery<K, V>> {
         key: K,
         starts: impl RangeBounds<i64> + Send + 'static,
     ) -> Result<Answer<Vec<(Windowed<K>, V)>>, Error> {
-        let partition = self
-            .query
-            .partition(&key, &self.application.instance().layout.counts);
+        let partition = self.query.partition(&key, &self.application.instance().layout.counts);
         let starts = (starts.start_bound().cloned(), starts.end_bound().cloned());
-        self.read_key(
-            (key, partition),
-            Vec::is_empty,
-            move |query, stores, key| query.fetch(stores, key, starts),
-        )
+        self.read_key((key, partition), Vec::is_empty, move |query, stores, key| {
+            query.fetch(stores, key, starts)
+        })
         .await
     }
 
@@ -312,10 +286,7 @@ impl<K: Key, V: Stored> StoreHandle<WindowQuery<K, V>> {
         starts: impl RangeBounds<i64> + Send + 'static,
         limit: usize,
     ) -> Result<Answer<Vec<(Windowed<K>, V)>>, Error> {
-        self.read(partition, move |query, stores| {
-            query.fetch_all(stores, starts, limit)
-        })
-        .await
+        self.read(partition, move |query, stores| query.fetch_all(stores, starts, limit)).await
     }
 }
 
@@ -333,14 +304,10 @@ impl<K: Key, V: Stored> StoreHandle<VersionedQuery<K, V>> {
     /// # Errors
     /// See [`StoreHandle`].
     pub async fn get_as_of(&self, key: K, time: i64) -> Result<Answer<Option<V>>, Error> {
-        let partition = self
-            .query
-            .partition(&key, &self.application.instance().layout.counts);
-        self.read_key(
-            (key, partition),
-            Option::is_none,
-            move |query, stores, key| query.get_as_of(stores, key, time),
-        )
+        let partition = self.query.partition(&key, &self.application.instance().layout.counts);
+        self.read_key((key, partition), Option::is_none, move |query, stores, key| {
+            query.get_as_of(stores, key, time)
+        })
         .await
     }
 }

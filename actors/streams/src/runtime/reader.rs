@@ -48,9 +48,7 @@ pub(super) fn subscribe(
 
 /// Waits for the next updates. Cancel safe.
 pub(super) async fn next(feed: &mut Feed) -> Result<Vec<Update>, Error> {
-    feed.recv()
-        .await
-        .ok_or_else(|| Error::Runtime("the reader has stopped".to_owned()))
+    feed.recv().await.ok_or_else(|| Error::Runtime("the reader has stopped".to_owned()))
 }
 
 #[derive(Debug)]
@@ -72,10 +70,7 @@ pub(super) struct Fetched {
 
 impl Drop for Fetched {
     fn drop(&mut self) {
-        if self
-            .queue
-            .bytes
-            .fetch_sub(self.batches.size_bytes(), Ordering::AcqRel)
+        if self.queue.bytes.fetch_sub(self.batches.size_bytes(), Ordering::AcqRel)
             >= self.queue.limit
         {
             self.queue.drained.notify_one();
@@ -123,9 +118,8 @@ pub(super) async fn run(instance: Arc<Instance>, purpose: Purpose) -> Result<(),
     };
     let mut mailbox = mailbox.receiver.lock().await;
     let inputs = instance.layout.shape.0.iter().flat_map(|sub| &sub.sources);
-    let fetch_bytes = instance
-        .budget
-        .fetch(inputs.map(|(_, partitions)| *partitions as usize).sum());
+    let fetch_bytes =
+        instance.budget.fetch(inputs.map(|(_, partitions)| *partitions as usize).sum());
     let config = ConsumerConfig {
         max_wait: FETCH_WAIT,
         max_partition_bytes: fetch_bytes,
@@ -162,8 +156,7 @@ impl Reader {
         self.subscriptions += 1;
         self.sinks.insert(self.subscriptions, request.sink);
         for (index, partition, offset) in request.partitions {
-            self.consumer
-                .add_partition(partition.clone(), Start::At(offset))?;
+            self.consumer.add_partition(partition.clone(), Start::At(offset))?;
             let queue = Queue {
                 bytes: 0.into(),
                 limit: self.queue_bytes,
@@ -184,9 +177,8 @@ impl Reader {
     /// Removes the partitions of ended subscriptions, and resumes those whose queues have drained.
     fn tidy(&mut self) -> Result<(), Error> {
         self.sinks.retain(|_, sink| !sink.is_closed());
-        for (partition, _) in self
-            .partitions
-            .extract_if(.., |_, one| !self.sinks.contains_key(&one.subscription))
+        for (partition, _) in
+            self.partitions.extract_if(.., |_, one| !self.sinks.contains_key(&one.subscription))
         {
             self.consumer.remove_partition(&partition)?;
         }
@@ -207,9 +199,7 @@ impl Reader {
             return Ok(());
         }
         instance.recheck.notify_one();
-        Err(Error::Runtime(format!(
-            "topic {name} was deleted and created again"
-        )))
+        Err(Error::Runtime(format!("topic {name} was deleted and created again")))
     }
 
     /// Sends the polled batches, all others that are ready, and the lags that have changed.
@@ -220,32 +210,20 @@ impl Reader {
             self.check_topic_id(&partition)?;
             if let Some(subscribed) = self.partitions.get_mut(&partition) {
                 let queue = Arc::clone(&subscribed.queue);
-                queue
-                    .bytes
-                    .fetch_add(batches.size_bytes(), Ordering::AcqRel);
+                queue.bytes.fetch_add(batches.size_bytes(), Ordering::AcqRel);
                 if queue.is_full() {
                     subscribed.is_paused = true;
                     self.consumer.pause([&partition]);
                 }
-                let end = self
-                    .consumer
-                    .position(&partition)
-                    .unwrap_or(batches.position());
+                let end = self.consumer.position(&partition).unwrap_or(batches.position());
                 let lag = self.consumer.readable_lag(&partition).unwrap_or(1);
                 subscribed.reported_lag = Some(lag);
                 let update = Update {
                     index: subscribed.index,
-                    fetched: Some(Fetched {
-                        batches,
-                        end,
-                        queue,
-                    }),
+                    fetched: Some(Fetched { batches, end, queue }),
                     lag,
                 };
-                updates
-                    .entry(subscribed.subscription)
-                    .or_default()
-                    .push(update);
+                updates.entry(subscribed.subscription).or_default().push(update);
             }
             polled = self.consumer.poll_batches(Duration::ZERO).await?;
         }
@@ -253,15 +231,8 @@ impl Reader {
             if let Some(lag) = self.consumer.readable_lag(partition)
                 && subscribed.reported_lag.replace(lag) != Some(lag)
             {
-                let update = Update {
-                    index: subscribed.index,
-                    fetched: None,
-                    lag,
-                };
-                updates
-                    .entry(subscribed.subscription)
-                    .or_default()
-                    .push(update);
+                let update = Update { index: subscribed.index, fetched: None, lag };
+                updates.entry(subscribed.subscription).or_default().push(update);
             }
         }
         for (subscription, updates) in updates {

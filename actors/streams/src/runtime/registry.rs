@@ -50,9 +50,8 @@ impl Entry {
     }
 
     fn parse(value: &[u8]) -> Result<Self, String> {
-        let entry = serde_json::from_slice(value)
-            .ok()
-            .filter(|entry: &Self| entry.format == FORMAT);
+        let entry =
+            serde_json::from_slice(value).ok().filter(|entry: &Self| entry.format == FORMAT);
         entry.ok_or_else(|| "it was not written by this version of the library".to_owned())
     }
 }
@@ -97,9 +96,7 @@ impl Registry {
         let entries = entries
             .into_iter()
             .map(|(key, entry)| entry.map(|entry| (key, entry)).map_err(Error::Incompatible));
-        Ok(Some(Self {
-            entries: entries.collect::<Result<_, _>>()?,
-        }))
+        Ok(Some(Self { entries: entries.collect::<Result<_, _>>()? }))
     }
 
     /// Makes the topic hold exactly these entries. An application without internal topics needs none.
@@ -117,25 +114,17 @@ impl Registry {
             layout::create(
                 &context.client,
                 &context.config,
-                vec![NewTopic {
-                    partitions: Some(1),
-                    configs,
-                    ..NewTopic::named(&name)
-                }],
+                vec![NewTopic { partitions: Some(1), configs, ..NewTopic::named(&name) }],
             )
             .await?;
         }
         let producer = context.client.producer(Default::default())?;
         let record = |key: &String| Record::to(&*name).partition(0).key(key.clone());
         let mut records = Vec::from_iter(
-            self.entries
-                .keys()
-                .filter(|key| !entries.contains_key(*key))
-                .map(record),
+            self.entries.keys().filter(|key| !entries.contains_key(*key)).map(record),
         );
-        for (key, entry) in entries
-            .iter()
-            .filter(|(key, entry)| self.entries.get(*key) != Some(entry))
+        for (key, entry) in
+            entries.iter().filter(|(key, entry)| self.entries.get(*key) != Some(entry))
         {
             records.push(
                 record(key).value(serde_json::to_vec(entry).expect("plain data can be encoded")),
@@ -163,31 +152,22 @@ pub(super) fn check(
     allowed_removals: &[String],
 ) -> Result<(), Error> {
     let mut problems = Vec::new();
-    for (id, topic) in description
-        .topics
-        .iter()
-        .enumerate()
-        .filter(|(_, topic)| topic.kind != TopicKind::External)
+    for (id, topic) in
+        description.topics.iter().enumerate().filter(|(_, topic)| topic.kind != TopicKind::External)
     {
         let (name, (store, layout)) = (&topic.name, identify(description, id));
         let subject =
             store.map_or_else(|| format!("topic {name}"), |store| format!("store {store}"));
-        let (entry, found, needed) = (
-            recorded.entries.get(&**name),
-            topics.get(name),
-            counts.of_topic(id),
-        );
+        let (entry, found, needed) =
+            (recorded.entries.get(&**name), topics.get(name), counts.of_topic(id));
         problems.extend(match (entry, found) {
-            (Some(entry), _) if entry.layout != layout => Some(format!(
-                "{subject} was {} and is now {layout}",
-                entry.layout
-            )),
+            (Some(entry), _) if entry.layout != layout => {
+                Some(format!("{subject} was {} and is now {layout}", entry.layout))
+            }
             (Some(_), None) => Some(format!("internal topic {name} was deleted")),
             (Some(entry), Some(found)) if !lineages.matches(found.id, &entry.topic_id) => {
                 lineages.check_known(found.id)?;
-                Some(format!(
-                    "internal topic {name} was deleted and created again"
-                ))
+                Some(format!("internal topic {name} was deleted and created again"))
             }
             (_, Some(found)) if partitions(found) != needed => Some(format!(
                 "{subject} is divided into {} partitions, but its input now has {needed}",
@@ -196,25 +176,16 @@ pub(super) fn check(
             _ => None,
         });
     }
-    for (topic, entry) in recorded
-        .entries
-        .iter()
-        .filter(|(topic, _)| description.topic(topic).is_none())
+    for (topic, entry) in
+        recorded.entries.iter().filter(|(topic, _)| description.topic(topic).is_none())
     {
-        let (kind, name) = entry
-            .store
-            .as_ref()
-            .map_or(("topic", topic), |store| ("store", store));
+        let (kind, name) = entry.store.as_ref().map_or(("topic", topic), |store| ("store", store));
         if !allowed_removals.contains(name) {
             let hint = format!("if that is intended, use Config::allow_removed({name:?})");
             problems.push(format!("{kind} {name} is gone from the topology ({hint})"));
         }
     }
-    if problems.is_empty() {
-        Ok(())
-    } else {
-        Err(Error::Incompatible(problems.join("; ")))
-    }
+    if problems.is_empty() { Ok(()) } else { Err(Error::Incompatible(problems.join("; "))) }
 }
 
 #[cfg(test)]
@@ -225,10 +196,7 @@ mod tests {
     fn an_entry_of_format_1_is_read_and_written_unchanged() {
         let fixture = r#"{"format":1,"store":"counts","layout":"key-value","topic_id":"BwcHBwcHBwcHBwcHBwcHBw"}"#;
         let entry = Entry::parse(fixture.as_bytes()).unwrap();
-        assert_eq!(
-            (entry.store.as_deref(), &*entry.layout),
-            (Some("counts"), "key-value")
-        );
+        assert_eq!((entry.store.as_deref(), &*entry.layout), (Some("counts"), "key-value"));
         assert_eq!(serde_json::to_string(&entry).unwrap(), fixture);
     }
 
@@ -265,15 +233,10 @@ mod tests {
             internal: false,
             partitions: vec![partition],
         };
-        let copy = Topic {
-            id: "BwcHBwcHBwcHBwcHBwcHBw".parse().unwrap(),
-            ..original.clone()
-        };
+        let copy = Topic { id: "BwcHBwcHBwcHBwcHBwcHBw".parse().unwrap(), ..original.clone() };
         let mut lineages = Lineages::default();
         let entry = Entry::new(description, id, &original, &lineages);
-        let recorded = Registry {
-            entries: [(original.name.to_string(), entry.clone())].into(),
-        };
+        let recorded = Registry { entries: [(original.name.to_string(), entry.clone())].into() };
         let topics = Topics::from([(copy.name.clone(), copy.clone().into())]);
         assert!(check(&recorded, description, &counts, &topics, &lineages, &[]).is_err());
 
@@ -285,10 +248,7 @@ mod tests {
 
     #[test]
     fn an_entry_of_another_format_is_unreadable() {
-        for value in [
-            r#"{"format":2,"store":null,"layout":"x","topic_id":"y"}"#,
-            "not JSON",
-        ] {
+        for value in [r#"{"format":2,"store":null,"layout":"x","topic_id":"y"}"#, "not JSON"] {
             assert!(Entry::parse(value.as_bytes()).is_err(), "{value}");
         }
     }

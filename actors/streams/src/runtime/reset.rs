@@ -48,10 +48,7 @@ impl Topology {
         let mut inputs = Vec::new();
         for (id, source) in description.topics.iter().enumerate() {
             if source.kind != TopicKind::External
-                || !description
-                    .sub_topologies
-                    .iter()
-                    .any(|sub| sub.sources.contains(&id))
+                || !description.sub_topologies.iter().any(|sub| sub.sources.contains(&id))
             {
                 continue;
             }
@@ -66,20 +63,17 @@ impl Topology {
             let wanted = inputs
                 .iter()
                 .map(|partition| (partition.clone(), OffsetSpec::Timestamp(time.max(0))));
-            at_time = client
-                .admin()
-                .list_offsets(&wanted.collect(), Isolation::ReadCommitted)
-                .await?;
+            at_time =
+                client.admin().list_offsets(&wanted.collect(), Isolation::ReadCommitted).await?;
         }
         let ranges = layout::log_ranges(client, &inputs).await?;
         let offsets = inputs.into_iter().zip(ranges).map(|(partition, range)| {
             let offset = match to {
                 ResetTo::Earliest => range.start,
                 ResetTo::Latest => range.end,
-                ResetTo::Time(_) => at_time
-                    .remove(&partition)
-                    .flatten()
-                    .map_or(range.end, |found| found.offset),
+                ResetTo::Time(_) => {
+                    at_time.remove(&partition).flatten().map_or(range.end, |found| found.offset)
+                }
                 ResetTo::Offset(offset) => offset.min(range.end).max(range.start),
             };
             (partition, offset)
@@ -91,21 +85,12 @@ impl Topology {
         };
         // Anyone who can write the registry can name a topic in it, so only this application's names count.
         let is_ours = |name: &&String| {
-            name.strip_prefix(application)
-                .is_some_and(|rest| rest.starts_with('-'))
+            name.strip_prefix(application).is_some_and(|rest| rest.starts_with('-'))
         };
-        let recorded = recorded
-            .iter()
-            .flat_map(|registry| registry.entries.keys())
-            .filter(is_ours);
-        let internal = description
-            .topics
-            .iter()
-            .filter(|topic| topic.kind != TopicKind::External);
-        let names: BTreeSet<&str> = internal
-            .map(|topic| &*topic.name)
-            .chain(recorded.map(String::as_str))
-            .collect();
+        let recorded = recorded.iter().flat_map(|registry| registry.entries.keys()).filter(is_ours);
+        let internal = description.topics.iter().filter(|topic| topic.kind != TopicKind::External);
+        let names: BTreeSet<&str> =
+            internal.map(|topic| &*topic.name).chain(recorded.map(String::as_str)).collect();
         // The registry goes last, so that an application cannot start after half a reset.
         let registry = registry::topic_name(application);
         let names: Vec<&str> = names.into_iter().chain([&*registry]).collect();
@@ -160,8 +145,6 @@ impl fmt::Display for ResetPlan {
         for (partition, offset) in &self.offsets {
             writeln!(f, "  set {partition} to offset {offset}")?;
         }
-        self.topics
-            .iter()
-            .try_for_each(|topic| writeln!(f, "  delete topic {topic}"))
+        self.topics.iter().try_for_each(|topic| writeln!(f, "  delete topic {topic}"))
     }
 }

@@ -182,8 +182,7 @@ impl TaskState {
         self.spec.delete()?;
         self.positions.fill(None);
         (self.complete_at_ms, self.changed_bytes, self.was_discarded) = (now_ms, 0, true);
-        self.load()?
-            .map_or(Ok(()), |reason| Err(self.spec.error(reason)))
+        self.load()?.map_or(Ok(()), |reason| Err(self.spec.error(reason)))
     }
 
     pub(super) fn positions(&self) -> &[Option<i64>] {
@@ -193,9 +192,7 @@ impl TaskState {
     /// Gives each log of which nothing has been read its start offset. Returns all positions.
     pub(super) fn start_at(&mut self, starts: &[i64]) -> Vec<i64> {
         let positions = self.positions.iter_mut().zip(starts);
-        positions
-            .map(|(position, start)| *position.get_or_insert(*start))
-            .collect()
+        positions.map(|(position, start)| *position.get_or_insert(*start)).collect()
     }
 
     pub(super) fn complete_at_ms(&self) -> i64 {
@@ -275,9 +272,7 @@ impl TaskState {
             return self.checkpoint(now_ms);
         }
         let mut view = locks::write(&self.spec.view);
-        self.runs
-            .append(view.changes())
-            .map_err(|error| self.spec.error(error))?;
+        self.runs.append(view.changes()).map_err(|error| self.spec.error(error))?;
         view.clear_changes();
         self.changed_bytes = 0;
         Ok(())
@@ -286,11 +281,7 @@ impl TaskState {
     /// Merges the sorted runs of a restore into the file.
     pub(super) fn finish_restore(&mut self, now_ms: i64) -> Result<(), Error> {
         self.mark_complete(now_ms);
-        if self.runs.is_empty() {
-            Ok(())
-        } else {
-            self.checkpoint(now_ms)
-        }
+        if self.runs.is_empty() { Ok(()) } else { self.checkpoint(now_ms) }
     }
 
     /// Writes a checkpoint if the changes exceed `limit_bytes`, or the last one is older than `interval`.

@@ -75,10 +75,7 @@ impl TaskStatus {
             Some(key) => format!("the handler of actor {key} has not returned for {time:.0?}"),
             None => format!("a function or the state file has blocked the task for {time:.0?}"),
         });
-        let problem = self
-            .problems
-            .iter()
-            .find(|problem| problem.kind != ProblemKind::Call);
+        let problem = self.problems.iter().find(|problem| problem.kind != ProblemKind::Call);
         let problem =
             problem.map(|ActorProblem { key, reason, .. }| format!("actor {key}: {reason}"));
         self.error = self.error.or(stalled.or(problem).map(Error::Runtime));
@@ -122,9 +119,6 @@ impl Status {
 
     /// The input records that this instance has processed and committed.
     pub fn processed(&self) -> u64 {
-        self.tasks
-            .values()
-            .map(|task| task.counters.processed)
-            .sum()
+        self.tasks.values().map(|task| task.counters.processed).sum()
     }
 }

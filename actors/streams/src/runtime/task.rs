@@ -56,12 +56,7 @@ struct Stored {
 impl Stored {
     /// Starts without the state that a previous run left open: after a failure, only the file is trusted.
     async fn new(instance: Arc<Instance>, task: Option<TaskId>, spec: StateSpec) -> Self {
-        let stored = Self {
-            instance,
-            task,
-            spec: Arc::new(spec),
-            thread: Mutex::default(),
-        };
+        let stored = Self { instance, task, spec: Arc::new(spec), thread: Mutex::default() };
         stored.with_slot(|slot| *slot = None).await;
         stored
     }
@@ -80,9 +75,7 @@ impl Stored {
         &self,
         work: impl FnOnce(&mut Option<TaskState>) -> T + Send + 'static,
     ) -> T {
-        let mut slot = Arc::clone(&self.instance.slot(self.task).state)
-            .lock_owned()
-            .await;
+        let mut slot = Arc::clone(&self.instance.slot(self.task).state).lock_owned().await;
         let (work, thread) = (move || work(&mut slot), locks::lock(&self.thread).clone());
         match thread {
             Some(thread) => thread.run(work).await,
@@ -98,10 +91,7 @@ impl Stored {
         let (spec, now) = (Arc::clone(&self.spec), self.instance.now_ms());
         let work = move |slot: &mut Option<TaskState>| match slot {
             Some(state) => work(state, now),
-            None => work(
-                slot.insert(TaskState::open(StateSpec::clone(&spec), now)?),
-                now,
-            ),
+            None => work(slot.insert(TaskState::open(StateSpec::clone(&spec), now)?), now),
         };
         self.start_thread();
         self.with_slot(work).await
@@ -132,9 +122,7 @@ impl Stored {
 
     /// The memory for its changes, in bytes.
     fn changes_limit(&self) -> usize {
-        self.instance
-            .budget
-            .changes(self.instance.local_stateful_tasks())
+        self.instance.budget.changes(self.instance.local_stateful_tasks())
     }
 }
 
@@ -201,11 +189,8 @@ async fn follow_assignment(stored: &Stored, id: TaskId) -> Result<(), Error> {
                 }
             }
             Role::Active(_) if strikes >= MAX_STRIKES => {
-                let error = instance.reports.borrow()[&id]
-                    .status
-                    .error
-                    .as_ref()
-                    .map(Error::to_string);
+                let error =
+                    instance.reports.borrow()[&id].status.error.as_ref().map(Error::to_string);
                 let application = instance.application();
                 tracing::error!(application, task = %id, error, "a task failed repeatedly and has stopped");
                 enter(Phase::Failed, None);

@@ -24,9 +24,7 @@ pub(super) fn size_limit(context: &Context) -> Option<(String, String)> {
 }
 
 fn max_message_bytes(context: &Context) -> i64 {
-    i32::try_from(context.config.max_record_bytes)
-        .unwrap_or(i32::MAX)
-        .into()
+    i32::try_from(context.config.max_record_bytes).unwrap_or(i32::MAX).into()
 }
 
 /// Raises the size limits that are too low. Returns the `delete.retention.ms` of each store's topic.
@@ -53,10 +51,7 @@ pub(super) async fn reconcile(context: &Context) -> Result<BTreeMap<Arc<str>, i6
             entry.value.as_ref()?.parse().ok()
         };
         // If a broker does not report it, a state file that is behind is never trusted.
-        retentions.insert(
-            Arc::clone(&info.name),
-            number(DELETE_RETENTION_MS).unwrap_or(0),
-        );
+        retentions.insert(Arc::clone(&info.name), number(DELETE_RETENTION_MS).unwrap_or(0));
         if is_internal && number(MAX_MESSAGE_BYTES) < Some(max_message_bytes(context)) {
             raise_size_limit(context, topic).await?;
         }
@@ -84,12 +79,7 @@ async fn describe(context: &Context, topic: &str) -> Result<Option<Vec<ConfigEnt
 async fn raise_size_limit(context: &Context, topic: &str) -> Result<(), ClientError> {
     let (application, bytes) = (context.topology.application(), max_message_bytes(context));
     let change = ConfigChange::Set(MAX_MESSAGE_BYTES.to_owned(), bytes.to_string());
-    match context
-        .client
-        .admin()
-        .alter_topic_configs(topic, &[change])
-        .await
-    {
+    match context.client.admin().alter_topic_configs(topic, &[change]).await {
         Ok(()) => tracing::info!(
             application,
             topic,

@@ -37,31 +37,26 @@ fn worker(
         });
         work.map(|outcome| outcome.map_err(|error| error.to_string()))
     });
-    spec.backoff(Backoff::new(
-        Duration::from_millis(100),
-        Duration::from_secs(10),
-    ))
+    spec.backoff(Backoff::new(Duration::from_millis(100), Duration::from_secs(10)))
 }
 
 /// Whether an error comes from the settings or the rights of the application, so that restarts would not end it.
 fn is_fatal(error: &ClientError) -> bool {
-    matches!(
-        error,
-        ClientError::InvalidConfig(_) | ClientError::Unsupported { .. }
-    ) || matches!(
-        error.code(),
-        Some(
-            ErrorCode::TopicAuthorizationFailed
-                | ErrorCode::GroupAuthorizationFailed
-                | ErrorCode::ClusterAuthorizationFailed
-                | ErrorCode::TransactionalIdAuthorizationFailed
-                | ErrorCode::FencedInstanceId
-                | ErrorCode::InconsistentGroupProtocol
-                | ErrorCode::InvalidSessionTimeout
-                | ErrorCode::InvalidTransactionTimeout
-                | ErrorCode::GroupMaxSizeReached
+    matches!(error, ClientError::InvalidConfig(_) | ClientError::Unsupported { .. })
+        || matches!(
+            error.code(),
+            Some(
+                ErrorCode::TopicAuthorizationFailed
+                    | ErrorCode::GroupAuthorizationFailed
+                    | ErrorCode::ClusterAuthorizationFailed
+                    | ErrorCode::TransactionalIdAuthorizationFailed
+                    | ErrorCode::FencedInstanceId
+                    | ErrorCode::InconsistentGroupProtocol
+                    | ErrorCode::InvalidSessionTimeout
+                    | ErrorCode::InvalidTransactionTimeout
+                    | ErrorCode::GroupMaxSizeReached
+            )
         )
-    )
 }
 
 pub(super) async fn start(
@@ -85,22 +80,14 @@ pub(super) async fn start(
     let options = |name: &str| SupervisorOptions::new(name, Arc::clone(clock));
     let children = vec![
         worker("Member", instance, |instance| member::run(instance).boxed()),
-        worker("Committer", instance, |instance| {
-            committer::run(instance).boxed()
-        }),
+        worker("Committer", instance, |instance| committer::run(instance).boxed()),
         worker("Purger", instance, |instance| purger::run(instance).boxed()),
-        worker("Reader", instance, |instance| {
-            reader::run(instance, Purpose::Inputs).boxed()
-        }),
-        worker("Restorer", instance, |instance| {
-            reader::run(instance, Purpose::Changelogs).boxed()
-        }),
+        worker("Reader", instance, |instance| reader::run(instance, Purpose::Inputs).boxed()),
+        worker("Restorer", instance, |instance| reader::run(instance, Purpose::Changelogs).boxed()),
         worker("Global", instance, move |instance| {
             task::run_global(instance, global.clone()).boxed()
         }),
-        worker("Watermarks", instance, |instance| {
-            watermarks::run(instance).boxed()
-        }),
+        worker("Watermarks", instance, |instance| watermarks::run(instance).boxed()),
         Supervisor::child(
             &SupervisorHandle::new(Arc::clone(clock)),
             options("Tasks"),
@@ -112,6 +99,5 @@ pub(super) async fn start(
         options(instance.application()).strategy(Strategy::RestForOne),
         children,
     );
-    root.await
-        .map_err(|error| Error::Runtime(format!("failed to start the actors: {error}")))
+    root.await.map_err(|error| Error::Runtime(format!("failed to start the actors: {error}")))
 }

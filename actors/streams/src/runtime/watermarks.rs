@@ -92,9 +92,7 @@ impl Tracker<'_> {
         let running = reports.iter().filter(|(id, report)| {
             id.sub_topology == self.sub_topology && report.status.phase == Phase::Running
         });
-        running
-            .map(|(id, report)| (*id, report.held_time))
-            .collect()
+        running.map(|(id, report)| (*id, report.held_time)).collect()
     }
 
     /// Sends watermarks until each input partition has reached the time `target`, or the end that it has now.
@@ -113,9 +111,7 @@ impl Tracker<'_> {
             sources.retain(|source| tasks.iter().any(|(id, _)| id.partition == source.partition));
             let ends = self.ends(sources).await?;
             for (id, _) in &tasks {
-                let own = ends
-                    .iter()
-                    .filter(|(source, _)| source.partition == id.partition);
+                let own = ends.iter().filter(|(source, _)| source.partition == id.partition);
                 let offsets =
                     own.filter_map(|(source, end)| Some((plan.topic(&source.topic)?, *end)));
                 self.instance.watermarks[id].send_replace(Watermark {
@@ -143,10 +139,8 @@ impl Tracker<'_> {
             let Some(commit) = commits.get(partition) else {
                 return -1;
             };
-            match Times::decode(
-                [&*commit.metadata],
-                &[clock_name(&source_clock(&partition.topic))],
-            ) {
+            match Times::decode([&*commit.metadata], &[clock_name(&source_clock(&partition.topic))])
+            {
                 times if times.has_backlog => -1,
                 _ if commit.offset >= *end => i64::MAX,
                 times => times.clocks[0],
@@ -167,9 +161,7 @@ impl Tracker<'_> {
         let mut ends = self.ends(partitions.clone()).await?;
         let mut commits = self.commits().await?;
         while let Some((partition, _)) = ends.iter().find(|(partition, end)| {
-            commits
-                .get(partition)
-                .is_none_or(|commit| commit.offset < **end)
+            commits.get(partition).is_none_or(|commit| commit.offset < **end)
         }) {
             self.note_waiting(partition, &commits);
             self.pause(&mut ends).await?;
@@ -179,15 +171,10 @@ impl Tracker<'_> {
             return Ok(i64::MAX);
         }
         let names = &self.instance.context.topology.programs[self.sub_topology].clocks;
-        let commits = partitions
-            .iter()
-            .filter_map(|partition| commits.get(partition));
+        let commits = partitions.iter().filter_map(|partition| commits.get(partition));
         let limits = commits.flat_map(|commit| {
             let times = Times::decode([&*commit.metadata], names);
-            times
-                .limits
-                .into_iter()
-                .chain(times.has_backlog.then_some(-1))
+            times.limits.into_iter().chain(times.has_backlog.then_some(-1))
         });
         Ok(limits.fold(i64::MAX, i64::min))
     }
@@ -201,10 +188,8 @@ impl Tracker<'_> {
     }
 
     fn note_waiting(&mut self, partition: &TopicPartition, commits: &Commits) {
-        let (offset, now) = (
-            commits.get(partition).map(|commit| commit.offset),
-            self.instance.now_ms(),
-        );
+        let (offset, now) =
+            (commits.get(partition).map(|commit| commit.offset), self.instance.now_ms());
         if let Some((known, at, since)) = &self.slowest
             && (known, *at) == (partition, offset)
         {
@@ -230,17 +215,13 @@ impl Tracker<'_> {
     }
 
     fn partitions(&self, topics: &[TopicId]) -> Vec<TopicPartition> {
-        self.instance
-            .layout
-            .partitions(self.instance.context.topology.description(), topics)
+        self.instance.layout.partitions(self.instance.context.topology.description(), topics)
     }
 
     async fn commits(&mut self) -> Result<Commits, ClientError> {
         let instance = self.instance;
         let admin = instance.context.client.admin();
-        let mut commits = self
-            .timed(admin.group_offsets(instance.application()))
-            .await?;
+        let mut commits = self.timed(admin.group_offsets(instance.application())).await?;
         commits.retain(|partition, commit| instance.layout.is_current(partition, commit));
         Ok(commits)
     }

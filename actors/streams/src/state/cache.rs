@@ -66,11 +66,7 @@ impl<V> Default for Cache<V> {
 pub(crate) fn weight<V>(key: usize, encoded: usize) -> u32 {
     let entry = (size_of::<(u64, CacheKey, Entry<V>)>() + size_of::<usize>()) * 3 / 2;
     let key = if key > 32 { key } else { 0 };
-    let value = if std::mem::needs_drop::<V>() {
-        2 * encoded
-    } else {
-        0
-    };
+    let value = if std::mem::needs_drop::<V>() { 2 * encoded } else { 0 };
     u32::try_from(entry + key + value).unwrap_or(u32::MAX)
 }
 

@@ -33,11 +33,7 @@ pub(crate) fn put_window(buffer: &mut Vec<u8>, key: &impl Key, (start, end): (i6
 pub(crate) fn window_key<K: Key>(bytes: &[u8]) -> Result<Windowed<K>, BoxError> {
     let mut reader = Reader(bytes);
     let (end, start) = (reader.time()?, reader.time()?);
-    Ok(Windowed {
-        key: K::decode(reader.0)?,
-        start,
-        end,
-    })
+    Ok(Windowed { key: K::decode(reader.0)?, start, end })
 }
 
 /// Reads a row's value: its time, then the value.
@@ -69,10 +65,7 @@ pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 impl<'a> Reader<'a> {
     #[inline]
     pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], BoxError> {
-        Ok(self
-            .0
-            .split_off(..length)
-            .ok_or("the bytes end too early")?)
+        Ok(self.0.split_off(..length).ok_or("the bytes end too early")?)
     }
 
     #[inline]
@@ -110,8 +103,6 @@ impl<K: Key> Serialize for KeyBytes<K> {
 
 impl<'de, K: Key> serde::Deserialize<'de> for KeyBytes<K> {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        K::decode(<&[u8]>::deserialize(deserializer)?)
-            .map(Self)
-            .map_err(serde::de::Error::custom)
+        K::decode(<&[u8]>::deserialize(deserializer)?).map(Self).map_err(serde::de::Error::custom)
     }
 }

@@ -60,23 +60,19 @@ impl DueQueue {
         // Starting at the first due time skips the tombstones of the rows that were released before.
         let from = std::mem::replace(&mut task.first_due[self.0], i64::MAX).to_be_bytes();
         let (forced, mut has_released) = (count < usize::MAX, false);
-        task.for_each(
-            self.0,
-            (&from, Some(&[OTHER_ROWS])),
-            &mut |task, key, value| {
-                let mut suffix = Reader(key);
-                let due = suffix.time().map_err(|error| task.corrupt(self.0, error))?;
-                let postponed = due <= now && !forced && task.must_pause(&mut has_released);
-                if due > now || count == 0 || postponed {
-                    task.backlog |= postponed;
-                    task.first_due[self.0] = task.first_due[self.0].min(due);
-                    return Ok(false);
-                }
-                count -= 1;
-                let time = task.stream_time();
-                task.open.put(self.0, key, None, time);
-                release(suffix.0, value, task).map(|()| true)
-            },
-        )
+        task.for_each(self.0, (&from, Some(&[OTHER_ROWS])), &mut |task, key, value| {
+            let mut suffix = Reader(key);
+            let due = suffix.time().map_err(|error| task.corrupt(self.0, error))?;
+            let postponed = due <= now && !forced && task.must_pause(&mut has_released);
+            if due > now || count == 0 || postponed {
+                task.backlog |= postponed;
+                task.first_due[self.0] = task.first_due[self.0].min(due);
+                return Ok(false);
+            }
+            count -= 1;
+            let time = task.stream_time();
+            task.open.put(self.0, key, None, time);
+            release(suffix.0, value, task).map(|()| true)
+        })
     }
 }

@@ -33,11 +33,7 @@ impl<V> Copy for Rows<V> {}
 
 impl<V: Stored> Rows<V> {
     pub(crate) fn new(store: StoreId) -> Self {
-        Self {
-            store,
-            send_old: false,
-            value: PhantomData,
-        }
+        Self { store, send_old: false, value: PhantomData }
     }
 
     #[inline]
@@ -69,14 +65,11 @@ impl<V: Stored> Rows<V> {
     /// Like [`Rows::load`] without reading the store, for a row that is about to be replaced. `may_exist` is
     /// false if the store is known not to have it.
     pub(crate) fn reserve(self, key: &[u8], may_exist: bool, task: &mut Task<'_>) -> usize {
-        self.cache(task)
-            .entries
-            .get_index_of(key)
-            .unwrap_or_else(|| {
-                let index = self.insert(key, None, 0, task);
-                self.cache(task).entries[index].stored = may_exist;
-                index
-            })
+        self.cache(task).entries.get_index_of(key).unwrap_or_else(|| {
+            let index = self.insert(key, None, 0, task);
+            self.cache(task).entries[index].stored = may_exist;
+            index
+        })
     }
 
     /// Like [`Rows::load`], for a key that is not encoded yet.
@@ -109,18 +102,8 @@ impl<V: Stored> Rows<V> {
         let weight = weight::<V>(key.len(), encoded);
         task.cache_used += weight as usize;
         let (stored, timestamp) = (value.is_some(), timestamp.unwrap_or(-1));
-        let entry = Entry {
-            value,
-            timestamp,
-            weight,
-            dirty: CLEAN,
-            stored,
-            used: false,
-        };
-        self.cache(task)
-            .entries
-            .insert_full(CacheKey::from_slice(key), entry)
-            .0
+        let entry = Entry { value, timestamp, weight, dirty: CLEAN, stored, used: false };
+        self.cache(task).entries.insert_full(CacheKey::from_slice(key), entry).0
     }
 
     /// The value and the time of a loaded row.
@@ -145,17 +128,10 @@ impl<V: Stored> Rows<V> {
     pub(crate) fn edit(self, index: usize, task: &mut TaskState) -> &mut Entry<V> {
         let origin = task.origin.clone();
         let cache = self.cache(task);
-        let (key, entry) = cache
-            .entries
-            .get_index_mut(index)
-            .expect("the row was loaded");
+        let (key, entry) = cache.entries.get_index_mut(index).expect("the row was loaded");
         let mut added = 0;
         if entry.dirty == CLEAN {
-            let old = if self.send_old {
-                entry.value.clone()
-            } else {
-                None
-            };
+            let old = if self.send_old { entry.value.clone() } else { None };
             entry.dirty = cache.dirty.len() as u32;
             cache.dirty.push(Dirty { index, old, origin });
             added = DIRTY_OVERHEAD
@@ -192,11 +168,7 @@ impl<V: Stored> Rows<V> {
             row.truncate(length);
             put_value(&mut row, value).map_err(failed)?;
         }
-        task.check_row(
-            self.store,
-            &row[..length],
-            size_of::<i64>() + row.len() - length,
-        )?;
+        task.check_row(self.store, &row[..length], size_of::<i64>() + row.len() - length)?;
         task.recycle(row);
         Ok(())
     }
@@ -275,10 +247,8 @@ impl<V: Stored> Rows<V> {
         fold: impl FnOnce(Option<V>) -> Option<V>,
     ) -> Flow {
         if task.may_skip() {
-            let (value, before) = self
-                .at(index, task)
-                .map(|(value, time)| (value.clone(), time))
-                .unzip();
+            let (value, before) =
+                self.at(index, task).map(|(value, time)| (value.clone(), time)).unzip();
             let value = fold(value);
             self.check_at(index, value.as_ref(), task)?;
             self.set(index, value, before.unwrap_or(time).max(time), task);
@@ -302,25 +272,17 @@ impl<V: Stored> Rows<V> {
         if cache.dirty.is_empty() {
             return Ok(());
         }
-        let (mut dirty, bytes) = (
-            std::mem::take(&mut cache.dirty),
-            std::mem::take(&mut cache.dirty_bytes),
-        );
+        let (mut dirty, bytes) =
+            (std::mem::take(&mut cache.dirty), std::mem::take(&mut cache.dirty_bytes));
         if emit.is_some() && dirty.len() > 1 {
             dirty.sort_by_cached_key(|row| cache.entries[row.index].timestamp);
         }
         task.open.dirty_bytes -= bytes;
-        let (mut buffer, own, uncached) = (
-            task.buffer(),
-            task.origin.clone(),
-            task.config.cache_bytes == 0,
-        );
+        let (mut buffer, own, uncached) =
+            (task.buffer(), task.origin.clone(), task.config.cache_bytes == 0);
         for Dirty { index, old, origin } in dirty.drain(..) {
-            let (key, entry) = self
-                .cache(task)
-                .entries
-                .get_index_mut(index)
-                .expect("dirty rows are not evicted");
+            let (key, entry) =
+                self.cache(task).entries.get_index_mut(index).expect("dirty rows are not evicted");
             entry.dirty = CLEAN;
             let was_stored = std::mem::replace(&mut entry.stored, entry.value.is_some());
             if !was_stored && !entry.stored && !uncached {
@@ -337,11 +299,7 @@ impl<V: Stored> Rows<V> {
                     .iter()
                     .try_for_each(|value| put_value(&mut buffer, value))
                     .map_err(failed)?;
-                Ok(if emit.is_some() {
-                    entry.value.clone()
-                } else {
-                    None
-                })
+                Ok(if emit.is_some() { entry.value.clone() } else { None })
             });
             let (key, value) = buffer.split_at(length);
             let after = weight::<V>(length, value.len());
@@ -350,8 +308,7 @@ impl<V: Stored> Rows<V> {
             let checked = task.check_row(self.store, key, value.len()).and(encoded);
             let new = checked.map_err(|fault| task.unwritable(self.store, &fault))?;
             if stored || was_stored {
-                task.open
-                    .append(self.store, key, stored.then_some(value), timestamp);
+                task.open.append(self.store, key, stored.then_some(value), timestamp);
             }
             if let Some(emit) = &mut emit {
                 task.origin = origin;
@@ -377,9 +334,7 @@ fn input_size(task: &TaskState) -> usize {
 fn encoded_size<V: Stored>(entry: &Entry<V>) -> usize {
     let mut buffer = Vec::new();
     if let Some(value) = &entry.value {
-        drop(catch(|| {
-            rmp_serde::encode::write_named(&mut buffer, value).map_err(failed)
-        }));
+        drop(catch(|| rmp_serde::encode::write_named(&mut buffer, value).map_err(failed)));
     }
     buffer.len()
 }

@@ -41,8 +41,7 @@ impl Timeline {
         let length = row.len();
         put_value(&mut row, value).map_err(failed)?;
         task.check_row(self.store, &row[..length], row.len() - length)?;
-        task.open
-            .put(self.store, &row[..length], Some(&row[length..]), time);
+        task.open.put(self.store, &row[..length], Some(&row[length..]), time);
         task.recycle(row);
         Ok(sequence)
     }

@@ -56,18 +56,7 @@ fn is_always_readable<V: 'static>() -> bool {
     macro_rules! is_one_of {
         ($($known:ty),*) => { $(TypeId::of::<V>() == TypeId::of::<$known>())||* };
     }
-    is_one_of!(
-        String,
-        i64,
-        u64,
-        i32,
-        u32,
-        f64,
-        bool,
-        (),
-        Vec<u8>,
-        Vec<String>
-    )
+    is_one_of!(String, i64, u64, i32, u32, f64, bool, (), Vec<u8>, Vec<String>)
 }
 
 /// Appends a value, or fails if neither of its forms can be read back.
@@ -107,9 +96,7 @@ fn human_readable<V: Stored>(value: &V) -> Result<Vec<u8>, BoxError> {
     let write = |value: &V| {
         let mut bytes = Vec::new();
         let serializer = Serializer::new(&mut bytes).with_struct_map();
-        value
-            .serialize(&mut serializer.with_human_readable())
-            .map(|()| bytes)
+        value.serialize(&mut serializer.with_human_readable()).map(|()| bytes)
     };
     // The reader tries the compact form first, and could take text for raw bytes. The comparison ignores the order
     // of the bytes, because that of a hash map's entries varies.
@@ -123,9 +110,7 @@ fn human_readable<V: Stored>(value: &V) -> Result<Vec<u8>, BoxError> {
 /// How often each byte occurs.
 pub(crate) fn histogram(bytes: &[u8]) -> [usize; 256] {
     let mut counts = [0; 256];
-    bytes
-        .iter()
-        .for_each(|byte| counts[usize::from(*byte)] += 1);
+    bytes.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
     counts
 }
 
@@ -145,9 +130,7 @@ pub(crate) fn read_value<V: DeserializeOwned>(bytes: &[u8]) -> Result<V, BoxErro
             deserializer.set_max_depth(MAX_DEPTH);
             V::deserialize(&mut deserializer).ok()
         };
-        read(bytes)
-            .or_else(|| read(&addresses_as_text(bytes)?))
-            .ok_or_else(|| error.into())
+        read(bytes).or_else(|| read(&addresses_as_text(bytes)?)).ok_or_else(|| error.into())
     })
 }
 

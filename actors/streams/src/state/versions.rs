@@ -24,12 +24,7 @@ pub(crate) fn version<V: Stored>(
     (key, value): &(Bytes, Bytes),
 ) -> Result<(Option<V>, i64), BoxError> {
     let time = !Reader(&key[key.len().saturating_sub(8)..]).time()?;
-    Ok((
-        (!value.is_empty())
-            .then(|| Reader(value).value())
-            .transpose()?,
-        time,
-    ))
+    Ok(((!value.is_empty()).then(|| Reader(value).value()).transpose()?, time))
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -50,10 +45,7 @@ impl Versions {
     ) -> Flow<Option<(Option<V>, i64)>> {
         let (from, to) = versions_until(key, time);
         let rows = task.scan(self.store, &from, to.as_deref(), 1)?;
-        rows.first()
-            .map(version)
-            .transpose()
-            .map_err(|error| task.corrupt(self.store, error))
+        rows.first().map(version).transpose().map_err(|error| task.corrupt(self.store, error))
     }
 
     /// The row as of `time`. Before the history only the newest version counts.
@@ -87,15 +79,11 @@ impl Versions {
         task: &mut Task<'_>,
     ) -> Flow {
         let mut encoded = task.buffer();
-        value
-            .into_iter()
-            .try_for_each(|value| put_value(&mut encoded, value))
-            .map_err(failed)?;
+        value.into_iter().try_for_each(|value| put_value(&mut encoded, value)).map_err(failed)?;
         let row = versions_until(key, time).0;
         task.check_row(self.store, &row, encoded.len())?;
         let is_undone = value.is_none() && self.is_only_live_version(key, time, task)?;
-        task.open
-            .put(self.store, &row, (!is_undone).then_some(&encoded), time);
+        task.open.put(self.store, &row, (!is_undone).then_some(&encoded), time);
         task.recycle(encoded);
         let oldest = task.observe(self.clock, time) - self.history;
         if oldest < 0 {

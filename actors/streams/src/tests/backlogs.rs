@@ -16,13 +16,7 @@ fn results(operator: Operator, partitions: u32, seed: u64) -> Vec<String> {
     driver.pause();
     for _ in 0..150 {
         time += 1 + rng.below(2 + seed * 6).cast_signed();
-        send(
-            &mut driver,
-            "a",
-            &rng.below(20).to_string(),
-            &rng.below(2).to_string(),
-            time,
-        );
+        send(&mut driver, "a", &rng.below(20).to_string(), &rng.below(2).to_string(), time);
     }
     driver.resume().unwrap();
     driver.advance_stream_time(time + 1000).unwrap();
@@ -60,9 +54,7 @@ fn windows_and_joins_agree_with_a_single_partition() {
                 .to(&counts())
         },
         |stream| {
-            let right = stream
-                .filter(|_, value| value == "0")
-                .select_key(|_, _| "1".to_owned());
+            let right = stream.filter(|_, value| value == "0").select_key(|_, _| "1".to_owned());
             let pairs = stream.outer_join("j", right, JoinWindow::of(ms(5)), pair);
             let grouped = pairs.group_by("g", |_, pair| pair.clone());
             grouped
@@ -76,11 +68,7 @@ fn windows_and_joins_agree_with_a_single_partition() {
         for seed in 0..3 {
             let expected = results(operator, 1, seed);
             assert!(!expected.is_empty());
-            assert_eq!(
-                results(operator, 4, seed),
-                expected,
-                "operator {index}, seed {seed}"
-            );
+            assert_eq!(results(operator, 4, seed), expected, "operator {index}, seed {seed}");
         }
     }
 }

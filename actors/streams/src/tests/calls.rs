@@ -29,29 +29,13 @@ fn service(calls: Calls) -> (Driver, Pending) {
 }
 
 fn reply(driver: &mut Driver, pending: &Pending, word: &str) {
-    let index = pending
-        .lock()
-        .unwrap()
-        .iter()
-        .rposition(|(started, _)| started == word)
-        .unwrap();
-    pending
-        .lock()
-        .unwrap()
-        .remove(index)
-        .1
-        .send(word.to_uppercase())
-        .unwrap();
+    let index = pending.lock().unwrap().iter().rposition(|(started, _)| started == word).unwrap();
+    pending.lock().unwrap().remove(index).1.send(word.to_uppercase()).unwrap();
     driver.resume().unwrap();
 }
 
 fn started(pending: &Pending) -> Vec<String> {
-    pending
-        .lock()
-        .unwrap()
-        .iter()
-        .map(|(word, _)| word.clone())
-        .collect()
+    pending.lock().unwrap().iter().map(|(word, _)| word.clone()).collect()
 }
 
 #[test]
@@ -77,18 +61,14 @@ fn calls_are_repeated_after_a_crash_and_their_results_count_once() {
     reply(&mut driver, &pending, "x");
     driver.crash().unwrap();
     assert_eq!(started(&pending), ["y", "x", "y"]);
-    ["x", "y"]
-        .iter()
-        .for_each(|word| reply(&mut driver, &pending, word));
+    ["x", "y"].iter().for_each(|word| reply(&mut driver, &pending, word));
     assert_eq!(read(&mut driver, &text("out")), ["k=X", "k=Y"]);
 }
 
 #[test]
 fn a_timeout_cancels_the_call_and_an_error_is_a_dead_letter_too() {
     let (mut driver, pending) = service(Calls::at_once(8).timeout(ms(50)));
-    ["slow", "broken", "fine"]
-        .iter()
-        .for_each(|word| send(&mut driver, "a", "k", word, 0));
+    ["slow", "broken", "fine"].iter().for_each(|word| send(&mut driver, "a", "k", word, 0));
     pending.lock().unwrap().remove(1);
     reply(&mut driver, &pending, "fine");
     driver.advance_wall_clock(ms(49)).unwrap();
@@ -99,45 +79,27 @@ fn a_timeout_cancels_the_call_and_an_error_is_a_dead_letter_too() {
     let letters = driver.read_raw("dead").unwrap();
     let letters: Vec<_> = letters
         .iter()
-        .map(|letter| {
-            (
-                letter.value.clone(),
-                letter.header("__streams.errors.exception"),
-            )
-        })
+        .map(|letter| (letter.value.clone(), letter.header("__streams.errors.exception")))
         .collect();
     assert_eq!(
         letters,
-        [
-            (Some("slow".into()), Some("timeout")),
-            (Some("broken".into()), Some("process"))
-        ]
+        [(Some("slow".into()), Some("timeout")), (Some("broken".into()), Some("process"))]
     );
 }
 
 #[tokio::test]
 async fn calls_after_a_cached_table_end_before_its_commit() {
     let mut driver = cached(driver(|plan| {
-        let counts = plan
-            .stream(&text("a"))
-            .group_by_key()
-            .count("counts")
-            .to_stream()
-            .some_values();
+        let counts =
+            plan.stream(&text("a")).group_by_key().count("counts").to_stream().some_values();
         let slowly = |count: i64| async move {
             tokio::time::sleep(ms(1)).await;
             Ok::<_, String>(count * 10)
         };
-        counts
-            .map_async(Calls::at_once(4), slowly)
-            .to_table("tens")
-            .to(&numbers("out"));
+        counts.map_async(Calls::at_once(4), slowly).to_table("tens").to(&numbers("out"));
     }));
     send(&mut driver, "a", "k", "", 0);
-    assert_eq!(
-        driver.get::<_, i64>("counts", &"k".to_owned()).unwrap(),
-        None
-    );
+    assert_eq!(driver.get::<_, i64>("counts", &"k".to_owned()).unwrap(), None);
     driver.finish_calls().await.unwrap();
     assert_eq!(read(&mut driver, &numbers("out")), ["k=10"]);
 }

@@ -7,10 +7,8 @@ use crate::{
 };
 
 fn final_counts(plan: &Plan) {
-    let windowed = plan
-        .stream(&text("a"))
-        .group_by_key()
-        .windowed(Tumbling::of(ms(10)).grace(ms(5)));
+    let windowed =
+        plan.stream(&text("a")).group_by_key().windowed(Tumbling::of(ms(10)).grace(ms(5)));
     windowed.count("counts").when_closed().to(&counts());
 }
 
@@ -21,12 +19,7 @@ fn a_jump_in_time_loses_no_final_result() {
     send(&mut driver, "a", "k", "", 1_000_000);
     assert_eq!(read(&mut driver, &counts()), ["k@1000-1010=1"]);
     let kept = driver.windows::<_, i64>("counts", &"k".to_owned()).unwrap();
-    assert_eq!(
-        kept.iter()
-            .map(|(window, _)| window.start)
-            .collect::<Vec<_>>(),
-        [1_000_000]
-    );
+    assert_eq!(kept.iter().map(|(window, _)| window.start).collect::<Vec<_>>(), [1_000_000]);
 }
 
 #[test]
@@ -44,10 +37,8 @@ fn a_closed_window_stays_closed_after_a_restart() {
 #[test]
 fn a_closed_session_never_changes_however_long_it_is_retained() {
     let mut driver = driver(|plan| {
-        let windowed = plan
-            .stream(&text("a"))
-            .group_by_key()
-            .windowed(Sessions::with_gap(ms(6)).retain(HOUR));
+        let windowed =
+            plan.stream(&text("a")).group_by_key().windowed(Sessions::with_gap(ms(6)).retain(HOUR));
         windowed.count("sessions").when_closed().to(&counts());
     });
     // The record at 15 is within the gap of both sessions, but the first has closed.
@@ -80,10 +71,7 @@ fn a_late_record_counts_in_sliding_windows_that_are_made_later() {
     send(&mut driver, "a", "other", "", 100);
     send(&mut driver, "a", "k", "", 95);
     send(&mut driver, "a", "k", "", 101);
-    assert_eq!(
-        read(&mut driver, &counts())[1..],
-        ["k@91-101=2", "k@96-106=1"]
-    );
+    assert_eq!(read(&mut driver, &counts())[1..], ["k@91-101=2", "k@96-106=1"]);
 }
 
 fn outer_join(plan: &Plan) {
@@ -117,9 +105,7 @@ fn a_record_after_its_window_but_within_the_grace_waits_for_its_partner() {
 fn a_null_value_does_not_advance_the_time_of_a_stream_join() {
     let mut driver = driver(outer_join);
     send(&mut driver, "a", "k", "x", 100);
-    driver
-        .send_at(&Topic::new("b", Nullable(Text)), "k".to_owned(), None, 1000)
-        .unwrap();
+    driver.send_at(&Topic::new("b", Nullable(Text)), "k".to_owned(), None, 1000).unwrap();
     send(&mut driver, "b", "k", "y", 101);
     assert_eq!(read(&mut driver, &text("out")), ["k=x|y"]);
 }
@@ -127,26 +113,13 @@ fn a_null_value_does_not_advance_the_time_of_a_stream_join() {
 #[test]
 fn a_left_join_with_a_grace_passes_a_null_key_on_immediately() {
     let mut driver = driver(|plan| {
-        let (stream, table) = (
-            plan.stream(&text("a")),
-            plan.versioned_table("rows", &text("b"), ms(20)),
-        );
-        let stream = stream
-            .map_records(|record| record)
-            .reorder("waiting", ms(8));
-        stream
-            .left_join_table(table, |left, right| pair(Some(left), right))
-            .to(&text("out"));
+        let (stream, table) =
+            (plan.stream(&text("a")), plan.versioned_table("rows", &text("b"), ms(20)));
+        let stream = stream.map_records(|record| record).reorder("waiting", ms(8));
+        stream.left_join_table(table, |left, right| pair(Some(left), right)).to(&text("out"));
     });
     driver
-        .send_record(
-            &text("a"),
-            Record {
-                key: None,
-                value: "x".to_owned(),
-                timestamp: 5,
-            },
-        )
+        .send_record(&text("a"), Record { key: None, value: "x".to_owned(), timestamp: 5 })
         .unwrap();
     assert_eq!(read(&mut driver, &text("out")), ["-=x|-"]);
 }
@@ -180,23 +153,15 @@ fn a_far_future_timestamp_fails_its_record_and_closes_no_window() {
     let [letter] = &driver.read_raw("dead").unwrap()[..] else {
         panic!("expected one dead letter")
     };
-    assert_eq!(
-        letter.header("__streams.errors.exception"),
-        Some(Stage::Timestamp.name())
-    );
-    assert_eq!(
-        letter.timestamp, 0,
-        "a broker would reject the record's own timestamp"
-    );
+    assert_eq!(letter.header("__streams.errors.exception"), Some(Stage::Timestamp.name()));
+    assert_eq!(letter.timestamp, 0, "a broker would reject the record's own timestamp");
 }
 
 #[test]
 fn late_records_are_a_stream() {
     let mut driver = driver(|plan| {
-        let windowed = plan
-            .stream(&text("a"))
-            .map(|_, value| (value.clone(), value))
-            .group_by_key();
+        let windowed =
+            plan.stream(&text("a")).map(|_, value| (value.clone(), value)).group_by_key();
         let windowed = windowed.windowed(Tumbling::of(ms(10)));
         // Also if it is used before the aggregation that feeds it exists.
         windowed.late().to(&text("late"));
@@ -223,15 +188,10 @@ fn windows_close_on_idle_input_only_if_that_is_enabled() {
 #[test]
 fn a_regrouped_join_stays_right_when_both_sides_change_in_one_commit() {
     let mut driver = cached(driver(|plan| {
-        let joined = plan
-            .table("a", &numbers("a"))
-            .join(plan.table("b", &numbers("b")), |a, b| a * b);
+        let joined =
+            plan.table("a", &numbers("a")).join(plan.table("b", &numbers("b")), |a, b| a * b);
         let grouped = joined.group_by("all", |_, product| ((), *product));
-        grouped.reduce(
-            "sum",
-            |sum, value| *sum += value,
-            |sum, value| *sum -= value,
-        );
+        grouped.reduce("sum", |sum, value| *sum += value, |sum, value| *sum -= value);
     }));
     for (a, b) in [(2, 3), (5, 7)] {
         driver.pause();
@@ -246,13 +206,8 @@ fn a_regrouped_join_stays_right_when_both_sides_change_in_one_commit() {
 fn a_foreign_key_join_deletes_its_result_although_the_response_that_says_so_is_stale() {
     let mut driver = driver(|plan| {
         let (left, right) = (plan.table("a", &text("a")), plan.table("b", &text("b")));
-        left.join_by(
-            "joined",
-            right,
-            |left| Some(left[..1].to_owned()),
-            |_, right| right.clone(),
-        )
-        .to(&text("out"));
+        left.join_by("joined", right, |left| Some(left[..1].to_owned()), |_, right| right.clone())
+            .to(&text("out"));
     });
     send(&mut driver, "b", "x", "found", 0);
     send(&mut driver, "a", "k", "x", 0);

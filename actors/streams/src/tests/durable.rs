@@ -100,11 +100,7 @@ fn request(id: &str, key: &str, steps: &[Step], time: i64) -> RawRecord {
             RecordHeader::new("reply-to", "0:t"),
             RecordHeader::new("request-id", id.to_owned()),
         ],
-        ..RawRecord::new(
-            Some(key.as_bytes()),
-            Some(&serde_json::to_vec(steps).unwrap()),
-            time,
-        )
+        ..RawRecord::new(Some(key.as_bytes()), Some(&serde_json::to_vec(steps).unwrap()), time)
     }
 }
 
@@ -114,12 +110,7 @@ fn call(driver: &mut Driver, record: RawRecord) -> String {
 }
 
 fn all_effects() -> Vec<Step> {
-    vec![
-        Add('x', 1),
-        Emit("out".into(), 1),
-        Send("b".into(), add('s')),
-        Timer('t', 5, add('t')),
-    ]
+    vec![Add('x', 1), Emit("out".into(), 1), Send("b".into(), add('s')), Timer('t', 5, add('t'))]
 }
 
 #[test]
@@ -152,25 +143,13 @@ fn a_command_that_fails_has_no_effect_and_reports_why() {
             r#"the command of timer "t" is too large"#,
             1,
         ),
-        (
-            vec![Send("b".into(), vec![Read("r".repeat(1 << 20))])],
-            "the command is too large",
-            1,
-        ),
+        (vec![Send("b".into(), vec![Read("r".repeat(1 << 20))])], "the command is too large", 1),
         (vec![Emit("out".into(), 1 << 20)], "topic out takes", 1),
-        (
-            vec![Emit("out".into(), 1 << 19); 33],
-            "effects take more",
-            1,
-        ),
+        (vec![Emit("out".into(), 1 << 19); 33], "effects take more", 1),
         (vec![Emit("n-state-changelog".into(), 1)], "not declared", 1),
         (vec![Send("k".repeat(4097), vec![])], "4097 bytes", 1),
         (vec![SendNan], "cannot be read back", 1),
-        (
-            vec![Fetch("f".repeat(1 << 20))],
-            "call fetch is too large",
-            1,
-        ),
+        (vec![Fetch("f".repeat(1 << 20))], "call fetch is too large", 1),
         (vec![Set("request-id".into(), "1".into())], "cannot set", 1),
     ] {
         let mut driver = start();
@@ -180,10 +159,7 @@ fn a_command_that_fails_has_no_effect_and_reports_why() {
         assert_eq!(calls::complete(&mut driver, Ok("")), []);
         assert!(error.to_string().contains(reason), "{error}");
         driver.advance_wall_clock(DAY).unwrap();
-        assert_eq!(
-            driver.rows("state").unwrap(),
-            [("a".to_owned(), Note("a".into()))]
-        );
+        assert_eq!(driver.rows("state").unwrap(), [("a".to_owned(), Note("a".into()))]);
         assert_eq!(read(&mut driver, &text("out")), NOTHING);
         assert_eq!(driver.counters().dead_letters, dead_letters, "{reason}");
     }
@@ -195,16 +171,10 @@ fn a_repeated_id_gets_the_first_outcome_until_both_clocks_pass_its_retention() {
     let retry = |driver: &mut Driver, time| call(driver, request("1", "a", &add('x'), time));
     assert_eq!(retry(&mut driver, 0), r#"{"ok":"x"}"#);
     for steps in [vec![Reject], add('y')] {
-        assert_eq!(
-            call(&mut driver, request("2", "a", &steps, 0)),
-            r#"{"rejected":"no"}"#
-        );
+        assert_eq!(call(&mut driver, request("2", "a", &steps, 0)), r#"{"rejected":"no"}"#);
     }
     for other in ["b", "c", "d"] {
-        assert_eq!(
-            call(&mut driver, request("1", other, &add('z'), 0)),
-            r#"{"ok":"z"}"#
-        );
+        assert_eq!(call(&mut driver, request("1", other, &add('z'), 0)), r#"{"ok":"z"}"#);
     }
     driver.crash().unwrap();
     assert_eq!(retry(&mut driver, 9 * day), r#"{"ok":"x"}"#);
@@ -216,22 +186,12 @@ fn a_repeated_id_gets_the_first_outcome_until_both_clocks_pass_its_retention() {
 #[test]
 fn a_timer_can_set_itself_again_and_cancel_or_postpone_others_that_are_due() {
     let mut driver = start();
-    let first = vec![
-        Add('a', 1),
-        Timer('a', 0, add('A')),
-        Cancel('b'),
-        Timer('c', 2, add('C')),
-    ];
+    let first = vec![Add('a', 1), Timer('a', 0, add('A')), Cancel('b'), Timer('c', 2, add('C'))];
     let replaced = Timer('a', 1, add('!'));
     ask(
         &mut driver,
         "k",
-        &[
-            replaced,
-            Timer('a', 5, first),
-            Timer('b', 5, add('b')),
-            Timer('c', 5, add('c')),
-        ],
+        &[replaced, Timer('a', 5, first), Timer('b', 5, add('b')), Timer('c', 5, add('c'))],
     )
     .unwrap();
     for (wait, expected) in [(5, "a"), (1, "aA"), (1, "aAC"), (99, "aAC")] {
@@ -250,36 +210,24 @@ fn timers_that_do_not_fit_into_one_commit_all_fire_in_order() {
     )
     .unwrap();
     driver.advance_wall_clock(DAY).unwrap();
-    assert_eq!(
-        ask(&mut driver, "k", &[]).unwrap(),
-        String::from_iter('a'..='z')
-    );
+    assert_eq!(ask(&mut driver, "k", &[]).unwrap(), String::from_iter('a'..='z'));
 }
 
 #[test]
 fn after_downtime_a_timer_comes_between_the_commands_before_and_after_its_due_time() {
     for bundle_bytes in [1, 1 << 20] {
         let mut driver = start().configure(|config| config.bundle_bytes = bundle_bytes);
-        let timers = [
-            Timer('1', 10, add('!')),
-            Timer('2', 10, add('2')),
-            Timer('3', 20, add('3')),
-        ];
+        let timers = [Timer('1', 10, add('!')), Timer('2', 10, add('2')), Timer('3', 20, add('3'))];
         ask(&mut driver, "a", &timers).unwrap();
         driver.pause();
         for (wait, steps) in [(9, vec![Add('a', 1), Cancel('1')]), (2, add('b'))] {
             driver.advance_wall_clock(ms(wait)).unwrap();
-            driver
-                .send(&notes().commands(), "a".to_owned(), steps)
-                .unwrap();
+            driver.send(&notes().commands(), "a".to_owned(), steps).unwrap();
         }
         driver.advance_wall_clock(DAY).unwrap();
         driver.crash().unwrap();
         driver.resume().unwrap();
-        assert_eq!(
-            driver.get("state", &"a".to_owned()).unwrap(),
-            Some(Note("a2b3".into()))
-        );
+        assert_eq!(driver.get("state", &"a".to_owned()).unwrap(), Some(Note("a2b3".into())));
         assert_eq!(driver.counters().processed, 3, "ticks are not counted");
     }
 }
@@ -314,24 +262,16 @@ fn trace_headers_and_set_headers_follow_every_effect_and_others_none() {
         ],
     ];
     let mut record = request("1", "a", &steps.concat(), 0);
-    record.headers.extend([
-        RecordHeader::new("traceparent", "p"),
-        RecordHeader::new("tenant", "1"),
-    ]);
+    record
+        .headers
+        .extend([RecordHeader::new("traceparent", "p"), RecordHeader::new("tenant", "1")]);
     driver.send_raw("n-commands", record).unwrap();
     driver.crash().unwrap();
     driver.advance_wall_clock(DAY / 4).unwrap();
-    let both = [
-        RecordHeader::new("traceparent", "p"),
-        RecordHeader::new("tenant", "2"),
-    ];
+    let both = [RecordHeader::new("traceparent", "p"), RecordHeader::new("tenant", "2")];
     assert_eq!(calls::complete(&mut driver, Ok("r"))[0].headers, both);
     assert_eq!(driver.read_raw("n-replies").unwrap()[0].headers, both);
-    let emitted = driver
-        .read_raw("out")
-        .unwrap()
-        .into_iter()
-        .map(|record| record.headers);
+    let emitted = driver.read_raw("out").unwrap().into_iter().map(|record| record.headers);
     assert_eq!(Vec::from_iter(emitted), [&both[..1]; 4]);
     let notes = [("a", "12r"), ("b", "2")].map(|(key, text)| (key.to_owned(), Note(text.into())));
     assert_eq!(driver.rows("state").unwrap(), notes);
@@ -340,9 +280,7 @@ fn trace_headers_and_set_headers_follow_every_effect_and_others_none() {
 #[test]
 fn a_failed_command_with_huge_headers_does_not_stop_its_partition() {
     let (mut driver, mut record) = (start(), request("1", "a", &[Panic], 0));
-    record
-        .headers
-        .push(RecordHeader::new("traceparent", vec![b'x'; 1 << 20]));
+    record.headers.push(RecordHeader::new("traceparent", vec![b'x'; 1 << 20]));
     assert!(call(&mut driver, record).contains("boom"));
     assert_eq!(driver.counters().dead_letters, 1);
 }
@@ -350,17 +288,11 @@ fn a_failed_command_with_huge_headers_does_not_stop_its_partition() {
 #[test]
 fn a_failed_command_without_a_caller_becomes_a_dead_letter() {
     let mut driver = start();
-    let steps = [
-        Send("b".into(), vec![Reject]),
-        Timer('1', 1, vec![Panic]),
-        Timer('2', 1, add('t')),
-    ];
+    let steps =
+        [Send("b".into(), vec![Reject]), Timer('1', 1, vec![Panic]), Timer('2', 1, add('t'))];
     ask(&mut driver, "a", &steps).unwrap();
     driver.advance_wall_clock(DAY).unwrap();
-    assert_eq!(
-        read(&mut driver, &text("n-dead-letters")),
-        [r#"b=["Reject"]"#, r#"a=["Panic"]"#]
-    );
+    assert_eq!(read(&mut driver, &text("n-dead-letters")), [r#"b=["Reject"]"#, r#"a=["Panic"]"#]);
     assert_eq!(ask(&mut driver, "a", &[]).unwrap(), "t");
 }
 
@@ -378,42 +310,15 @@ fn an_actor_that_was_only_read_or_was_deleted_has_no_row() {
 fn an_invalid_command_gets_a_reply_with_the_reason() {
     let valid = || request("1", "a", &add('x'), 0);
     for (record, reason) in [
-        (
-            RawRecord {
-                value: Some(r#"["New"]"#.into()),
-                ..valid()
-            },
-            "unknown variant `New`",
-        ),
-        (
-            RawRecord {
-                value: None,
-                ..valid()
-            },
-            "command does not decode",
-        ),
-        (
-            RawRecord {
-                key: None,
-                ..valid()
-            },
-            "has no key",
-        ),
-        (
-            RawRecord {
-                key: Some(vec![0xff].into()),
-                ..valid()
-            },
-            "key does not decode",
-        ),
+        (RawRecord { value: Some(r#"["New"]"#.into()), ..valid() }, "unknown variant `New`"),
+        (RawRecord { value: None, ..valid() }, "command does not decode"),
+        (RawRecord { key: None, ..valid() }, "has no key"),
+        (RawRecord { key: Some(vec![0xff].into()), ..valid() }, "key does not decode"),
         (request("", "a", &[], 0), "request-id is empty"),
         (request(&"i".repeat(257), "a", &[], 0), "257 bytes"),
     ] {
         let reply = call(&mut start(), record);
-        assert!(
-            reply.starts_with(r#"{"failed":"#) && reply.contains(reason),
-            "{reply}"
-        );
+        assert!(reply.starts_with(r#"{"failed":"#) && reply.contains(reason), "{reply}");
     }
 }
 
@@ -433,50 +338,20 @@ proptest! {
 fn run_task(stores: &mut MemoryStores) -> Result<(Vec<String>, Option<i64>), Error> {
     let topology = notes().partitions(1).id_retention(ms(2)).topology()?;
     let counts = topology.partition_counts(&|_| Some(1))?;
-    let mut engine = Engine::new(
-        &topology,
-        counts.tasks().next().unwrap(),
-        &counts,
-        [],
-        Default::default(),
-    );
-    let RawRecord {
-        key,
-        value,
-        headers,
-        ..
-    } = request("i", "a", &[Add('x', 1), Timer('t', 4, vec![])], 1);
-    engine.push(
-        0,
-        [Input {
-            offset: 7,
-            timestamp: 1,
-            key,
-            value,
-            headers,
-        }],
-    );
+    let mut engine =
+        Engine::new(&topology, counts.tasks().next().unwrap(), &counts, [], Default::default());
+    let RawRecord { key, value, headers, .. } =
+        request("i", "a", &[Add('x', 1), Timer('t', 4, vec![])], 1);
+    engine.push(0, [Input { offset: 7, timestamp: 1, key, value, headers }]);
     engine.process(stores, 1, 9)?;
-    let Sealed::Bundle(bundle) = engine.seal(stores, 1)? else {
-        panic!("nothing was sealed")
-    };
+    let Sealed::Bundle(bundle) = engine.seal(stores, 1)? else { panic!("nothing was sealed") };
     stores.apply(&bundle);
-    assert_eq!(
-        bundle.outputs().len(),
-        usize::from(!bundle.changes.is_empty())
-    );
+    assert_eq!(bundle.outputs().len(), usize::from(!bundle.changes.is_empty()));
     let rows = bundle.changes.iter().flat_map(|store| &store.rows);
     let rows = rows.map(|row| {
-        format!(
-            "{}={}",
-            row.key.escape_ascii(),
-            row.value.as_ref().unwrap().escape_ascii()
-        )
+        format!("{}={}", row.key.escape_ascii(), row.value.as_ref().unwrap().escape_ascii())
     });
-    Ok((
-        rows.map(|row| row.replace(r"\x00", ".")).collect(),
-        engine.next_wakeup(),
-    ))
+    Ok((rows.map(|row| row.replace(r"\x00", ".")).collect(), engine.next_wakeup()))
 }
 
 #[test]
@@ -490,10 +365,7 @@ fn rows_keep_their_format_and_a_command_that_is_read_again_is_skipped() {
         r#"\x80...\x01ai=.......\x03{\"ok\":\"x\"}"#,
         r"\xff=.......\x07",
     ];
-    assert_eq!(
-        run_task(&mut stores).unwrap(),
-        (expected.map(String::from).into(), Some(5))
-    );
+    assert_eq!(run_task(&mut stores).unwrap(), (expected.map(String::from).into(), Some(5)));
     assert_eq!(run_task(&mut stores).unwrap(), (vec![], Some(5)));
 }
 

@@ -22,10 +22,7 @@ fn without_a_handler_a_bad_record_stops_the_task_and_names_its_position() {
         error.starts_with("source-0 failed at topic a, partition 0, offset 1 (decode): expected"),
         "{error}"
     );
-    assert_eq!(
-        driver.send_raw("a", raw("2")).unwrap_err().to_string(),
-        error
-    );
+    assert_eq!(driver.send_raw("a", raw("2")).unwrap_err().to_string(), error);
     assert_eq!(driver.crash().unwrap_err().to_string(), error);
     assert_eq!(read(&mut driver, &numbers("out")), ["k=2"]);
 }
@@ -43,28 +40,16 @@ fn a_dead_letter_has_the_bytes_and_headers_of_its_record() {
     driver.send_raw("a", bad.clone()).unwrap();
     driver.send_raw("a", good.clone()).unwrap();
     let letter = driver.read_raw("dead").unwrap().remove(0);
-    assert_eq!(
-        (&letter.key, &letter.value, letter.timestamp),
-        (&bad.key, &bad.value, 7)
-    );
-    for (name, value) in [
-        ("exception", "decode"),
-        ("topic", "a"),
-        ("partition", "0"),
-        ("offset", "0"),
-    ] {
-        assert_eq!(
-            letter.header(&format!("__streams.errors.{name}")),
-            Some(value)
-        );
+    assert_eq!((&letter.key, &letter.value, letter.timestamp), (&bad.key, &bad.value, 7));
+    for (name, value) in
+        [("exception", "decode"), ("topic", "a"), ("partition", "0"), ("offset", "0")]
+    {
+        assert_eq!(letter.header(&format!("__streams.errors.{name}")), Some(value));
     }
     assert_eq!(letter.header("trace"), Some("t1"));
     assert_eq!(driver.read_raw("out").unwrap()[0].headers, good.headers);
     assert_eq!(
-        (
-            driver.counters().dead_letters,
-            driver.counters().dropped(DropReason::Failed)
-        ),
+        (driver.counters().dead_letters, driver.counters().dropped(DropReason::Failed)),
         (1, 1)
     );
 }
@@ -74,28 +59,17 @@ fn a_skipped_panic_leaves_the_row_unchanged_and_other_branches_running() {
     for configure in [cached, std::convert::identity] {
         let mut driver = configure(driver(|plan| {
             plan.on_error(|failure| {
-                if failure.stage == Stage::Panic {
-                    OnError::Skip
-                } else {
-                    OnError::Fail
-                }
+                if failure.stage == Stage::Panic { OnError::Skip } else { OnError::Fail }
             });
             let stream = plan.stream(&text("a"));
-            stream
-                .group_by_key()
-                .aggregate("all", String::new, |all, value| {
-                    all.push_str(value);
-                    assert_ne!(value, "!");
-                });
+            stream.group_by_key().aggregate("all", String::new, |all, value| {
+                all.push_str(value);
+                assert_ne!(value, "!");
+            });
             stream.to(&text("out"));
         }));
-        ["a", "!", "b"]
-            .iter()
-            .for_each(|value| send(&mut driver, "a", "k", value, 0));
-        assert_eq!(
-            driver.get("all", &"k".to_owned()).unwrap(),
-            Some("ab".to_owned())
-        );
+        ["a", "!", "b"].iter().for_each(|value| send(&mut driver, "a", "k", value, 0));
+        assert_eq!(driver.get("all", &"k".to_owned()).unwrap(), Some("ab".to_owned()));
         assert_eq!(read(&mut driver, &text("out")), ["k=a", "k=!", "k=b"]);
         let not_text = RawRecord::new(Some(b"\xff"), Some(b""), 0);
         assert!(
@@ -107,24 +81,13 @@ fn a_skipped_panic_leaves_the_row_unchanged_and_other_branches_running() {
 #[test]
 fn a_failure_after_the_cache_names_the_last_record_of_the_row() {
     let mut driver = cached(driver(|plan| {
-        let counts = plan
-            .stream(&text("a"))
-            .group_by_key()
-            .count("counts")
-            .to_stream();
-        counts
-            .try_map_values(|_| Err::<i64, _>("no"))
-            .to(&numbers("out"));
+        let counts = plan.stream(&text("a")).group_by_key().count("counts").to_stream();
+        counts.try_map_values(|_| Err::<i64, _>("no")).to(&numbers("out"));
     }));
     driver.pause();
-    ["k", "k", "l"]
-        .iter()
-        .for_each(|key| send(&mut driver, "a", key, "", 0));
+    ["k", "k", "l"].iter().for_each(|key| send(&mut driver, "a", key, "", 0));
     let error = driver.resume().unwrap_err().to_string();
-    assert_eq!(
-        error,
-        "map-values-3 failed at topic a, partition 0, offset 1 (process): no"
-    );
+    assert_eq!(error, "map-values-3 failed at topic a, partition 0, offset 1 (process): no");
 }
 
 #[test]
@@ -132,55 +95,33 @@ fn times_out_of_range_fail_and_a_negative_time_of_a_function_drops() {
     let mut driver = driver(|plan| {
         plan.on_error(|_| OnError::Skip);
         plan.stream(&text("a")).to(&text("out"));
-        plan.stream(&numbers("b").timed_by(|time| *time))
-            .to(&numbers("timed"));
+        plan.stream(&numbers("b").timed_by(|time| *time)).to(&numbers("timed"));
     });
-    [-1, i64::MIN, i64::MAX]
+    [-1, i64::MIN, i64::MAX].iter().for_each(|time| send(&mut driver, "a", "k", "", *time));
+    [-5, 5]
         .iter()
-        .for_each(|time| send(&mut driver, "a", "k", "", *time));
-    [-5, 5].iter().for_each(|time| {
-        driver
-            .send_at(&numbers("b"), "k".to_owned(), *time, -1)
-            .unwrap()
-    });
+        .for_each(|time| driver.send_at(&numbers("b"), "k".to_owned(), *time, -1).unwrap());
     driver.delete(&text("a"), "k".to_owned()).unwrap();
     assert_eq!(read(&mut driver, &text("out")), NOTHING);
     assert_eq!(driver.records(&numbers("timed")).unwrap()[0].timestamp, 5);
-    let dropped = [
-        DropReason::Failed,
-        DropReason::NegativeTime,
-        DropReason::NullValue,
-    ];
-    assert_eq!(
-        dropped.map(|reason| driver.counters().dropped(reason)),
-        [3, 1, 1]
-    );
+    let dropped = [DropReason::Failed, DropReason::NegativeTime, DropReason::NullValue];
+    assert_eq!(dropped.map(|reason| driver.counters().dropped(reason)), [3, 1, 1]);
 }
 
 #[test]
 fn an_output_that_is_too_large_fails_and_a_dead_letter_that_is_loses_its_bytes() {
     let mut driver = driver(|plan| {
         plan.dead_letters("dead");
-        plan.stream(&text("a"))
-            .map_values(|value| value.repeat(10))
-            .to(&text("out"));
+        plan.stream(&text("a")).map_values(|value| value.repeat(10)).to(&text("out"));
     })
     .configure(|config| config.max_record_bytes = 5000);
-    [400, 500, 5000]
-        .iter()
-        .for_each(|length| send(&mut driver, "a", "k", &"x".repeat(*length), 0));
+    [400, 500, 5000].iter().for_each(|length| send(&mut driver, "a", "k", &"x".repeat(*length), 0));
     assert_eq!(driver.values(&text("out")).unwrap(), ["x".repeat(4000)]);
     let letters = driver.read_raw("dead").unwrap();
     let letters = letters.iter().map(|letter| {
-        (
-            letter.value.as_ref().map(Bytes::len),
-            letter.header("__streams.errors.offset"),
-        )
+        (letter.value.as_ref().map(Bytes::len), letter.header("__streams.errors.offset"))
     });
-    assert_eq!(
-        letters.collect::<Vec<_>>(),
-        [(Some(500), Some("1")), (None, Some("2"))]
-    );
+    assert_eq!(letters.collect::<Vec<_>>(), [(Some(500), Some("1")), (None, Some("2"))]);
 }
 
 #[test]

@@ -35,17 +35,10 @@ fn equal_json_keys_have_equal_bytes() {
 
 #[test]
 fn deep_nesting_is_rejected() {
-    let (json, packed) = (
-        Bytes::from(vec![b'['; 100_000]),
-        Bytes::from(vec![0x91; 100_000]),
-    );
-    let error = Format::<serde_json::Value>::decode(&Json, &json)
-        .unwrap_err()
-        .to_string();
+    let (json, packed) = (Bytes::from(vec![b'['; 100_000]), Bytes::from(vec![0x91; 100_000]));
+    let error = Format::<serde_json::Value>::decode(&Json, &json).unwrap_err().to_string();
     assert!(error.contains("recursion limit"), "{error}");
-    let error = Format::<serde_json::Value>::decode(&MessagePack, &packed)
-        .unwrap_err()
-        .to_string();
+    let error = Format::<serde_json::Value>::decode(&MessagePack, &packed).unwrap_err().to_string();
     assert!(error.contains("depth limit"), "{error}");
 }
 
@@ -53,11 +46,7 @@ fn deep_nesting_is_rejected() {
 fn records_are_placed_as_by_javas_producer_and_windows_with_their_key() {
     let mut driver = driver(|plan| {
         let stream = plan.stream(&text("a"));
-        stream
-            .group_by_key()
-            .windowed(crate::Tumbling::of(ms(1)))
-            .count("counts")
-            .to(&counts());
+        stream.group_by_key().windowed(crate::Tumbling::of(ms(1))).count("counts").to(&counts());
         stream
             .to(&text("chosen")
                 .partitioned_by(|_, value| value.map_or(0, |value| value.len() as u32)));

@@ -16,22 +16,13 @@ fn each_mistake_is_named() {
         assert!(error.contains(expected), "{error}");
     };
     mistake(|_| (), "reads no stream");
-    mistake(
-        |plan| _ = plan.table("a\"b", &text("a")),
-        r#"the name "a\"b" must have"#,
-    );
-    mistake(
-        |plan| _ = plan.table(&"n".repeat(240), &text("a")),
-        "the internal topic",
-    );
+    mistake(|plan| _ = plan.table("a\"b", &text("a")), r#"the name "a\"b" must have"#);
+    mistake(|plan| _ = plan.table(&"n".repeat(240), &text("a")), "the internal topic");
     mistake(
         |plan| _ = [plan.table("t", &text("a")), plan.table("t", &text("b"))],
         "two stores are named t",
     );
-    mistake(
-        |plan| _ = [plan.stream(&text("a")), plan.stream(&text("a"))],
-        "topic a is read twice",
-    );
+    mistake(|plan| _ = [plan.stream(&text("a")), plan.stream(&text("a"))], "topic a is read twice");
     mistake(
         |plan| _ = plan.stream(&text("a")).repartition("r").repartition("r"),
         "would use the topic app-r-repartition",
@@ -40,27 +31,13 @@ fn each_mistake_is_named() {
         |plan| plan.table("t", &text("a")).to(&text("app-t-changelog")),
         "is an internal topic",
     );
+    mistake(|plan| _ = plan.store::<i32, i32>("s"), "store s is not passed to any processor");
     mistake(
-        |plan| _ = plan.store::<i32, i32>("s"),
-        "store s is not passed to any processor",
-    );
-    mistake(
-        |plan| {
-            _ = plan
-                .table("t", &text("a"))
-                .map_values(String::len)
-                .expire_after(ms(1))
-        },
+        |plan| _ = plan.table("t", &text("a")).map_values(String::len).expire_after(ms(1)),
         "`materialize`",
     );
     mistake(
-        |plan| {
-            _ = plan
-                .stream(&text("a"))
-                .group_by_key()
-                .windowed(Tumbling::of(ms(0)))
-                .count("c")
-        },
+        |plan| _ = plan.stream(&text("a")).group_by_key().windowed(Tumbling::of(ms(0))).count("c"),
         "at least 1 ms",
     );
     mistake(
@@ -74,20 +51,13 @@ fn each_mistake_is_named() {
         "advance",
     );
     mistake(
-        |plan| {
-            _ = plan
-                .stream(&text("a"))
-                .group_by_key()
-                .windowed(Tumbling::of(ms(1)))
-        },
+        |plan| _ = plan.stream(&text("a")).group_by_key().windowed(Tumbling::of(ms(1))),
         "is not aggregated",
     );
 }
 
 fn enriched(plan: &Plan) {
-    let turned = plan
-        .stream(&text("clicks"))
-        .select_key(|_, value| value.clone());
+    let turned = plan.stream(&text("clicks")).select_key(|_, value| value.clone());
     let joined = turned.join_table(plan.table("users", &text("users")), |_, user| user.clone());
     joined
         .group_by("by-user", |_, user| user.clone())
@@ -131,29 +101,18 @@ copartitioned: users, app-users-join-repartition
         "o4 --> t3",
         "t3 --> o5",
     ] {
-        assert!(
-            mermaid.contains(&format!(" {line}\n")),
-            "{line} is missing from {mermaid}"
-        );
+        assert!(mermaid.contains(&format!(" {line}\n")), "{line} is missing from {mermaid}");
     }
 }
 
 fn partitions(topology: &Topology, existing: &[(&str, u32)]) -> Result<Vec<String>, String> {
-    let existing = |name: &str| {
-        existing
-            .iter()
-            .find(|(known, _)| *known == name)
-            .map(|(_, count)| *count)
-    };
-    let counts = topology
-        .partition_counts(&existing)
-        .map_err(|error| error.to_string())?;
+    let existing =
+        |name: &str| existing.iter().find(|(known, _)| *known == name).map(|(_, count)| *count);
+    let counts = topology.partition_counts(&existing).map_err(|error| error.to_string())?;
     let topics = topology.description().topics.iter().enumerate();
     let internal = topics
         .filter_map(|(id, topic)| Some((topic.name.strip_prefix("app-")?, counts.of_topic(id))));
-    Ok(internal
-        .map(|(name, count)| format!("{name}={count}"))
-        .collect())
+    Ok(internal.map(|(name, count)| format!("{name}={count}")).collect())
 }
 
 #[test]
@@ -173,28 +132,18 @@ fn a_repartition_topic_keeps_its_partitions_or_takes_those_of_its_join_or_its_so
         ["by-user-repartition=2", "counts-changelog=2"]
     );
     assert!(
-        partitions(&topology, &external[1..])
-            .unwrap_err()
-            .contains("topic clicks does not exist")
+        partitions(&topology, &external[1..]).unwrap_err().contains("topic clicks does not exist")
     );
 
-    let stated = build(|plan| {
-        _ = plan
-            .stream(&text("a"))
-            .repartition_into("r", 5)
-            .repartition("s")
-    })
-    .unwrap();
-    assert_eq!(
-        partitions(&stated, &[("a", 9)]).unwrap(),
-        ["r-repartition=5", "s-repartition=5"]
-    );
+    let stated =
+        build(|plan| _ = plan.stream(&text("a")).repartition_into("r", 5).repartition("s"))
+            .unwrap();
+    assert_eq!(partitions(&stated, &[("a", 9)]).unwrap(), ["r-repartition=5", "s-repartition=5"]);
 }
 
 fn joined(plan: &Plan) {
     let (a, b) = (plan.stream(&text("a")), plan.stream(&text("b")));
-    a.join("j", b, JoinWindow::of(ms(5)), |a, _| a.clone())
-        .to(&text("out"));
+    a.join("j", b, JoinWindow::of(ms(5)), |a, _| a.clone()).to(&text("out"));
 }
 
 #[test]
@@ -249,21 +198,10 @@ fn internal_topics_have_the_settings_of_their_kind() {
 #[test]
 fn a_query_with_the_wrong_name_or_types_says_so() {
     let topology = build(enriched).unwrap();
-    let error = |name| {
-        topology
-            .key_value_store::<String, i64>(name)
-            .unwrap_err()
-            .to_string()
-    };
-    assert_eq!(
-        error("user"),
-        r#"there is no store "user"; the stores are: users, counts"#
-    );
+    let error = |name| topology.key_value_store::<String, i64>(name).unwrap_err().to_string();
+    assert_eq!(error("user"), r#"there is no store "user"; the stores are: users, counts"#);
     assert!(error("users").starts_with("store users does not have the key and value types"));
-    assert_eq!(
-        error("counts"),
-        "store counts is of another kind: tumbling(size=10)"
-    );
+    assert_eq!(error("counts"), "store counts is of another kind: tumbling(size=10)");
 }
 
 #[test]
@@ -274,9 +212,8 @@ fn a_query_finds_its_partition_although_a_merge_adds_tasks() {
         few.merge(plan.stream(&text("many"))).to(&text("out"));
     })
     .unwrap();
-    let partitions = topology
-        .partition_counts(&|name| Some(if name == "few" { 2 } else { 7 }))
-        .unwrap();
+    let partitions =
+        topology.partition_counts(&|name| Some(if name == "few" { 2 } else { 7 })).unwrap();
     let query = topology.key_value_store::<String, i64>("counts").unwrap();
     for key in ["a", "b", "c", "d"] {
         let expected = odeon_client::partitioner::partition_for_key(key.as_bytes(), 2);

@@ -49,39 +49,20 @@ fn scripted(every: Option<Every>, step: Step) -> Driver {
         let store = plan.store("store");
         for topic in ["a", "b"] {
             let every = every.filter(|_| topic == "a");
-            let create = move || Scripted {
-                store,
-                every,
-                step,
-                fired: 0,
-            };
-            plan.stream(&text(topic))
-                .process_values(&[store.any()], create)
-                .to(&text("out"));
+            let create = move || Scripted { store, every, step, fired: 0 };
+            plan.stream(&text(topic)).process_values(&[store.any()], create).to(&text("out"));
         }
     })
 }
 
 #[test]
 fn a_punctuation_honours_its_start_fires_once_for_missed_intervals_and_can_be_cancelled() {
-    let mut driver = scripted(Some(Every::stream_time(ms(10)).starting_at(25)), |_, _| {
-        Ok(())
-    });
-    [24, 25, 34, 70, 74, 75, 99]
-        .iter()
-        .for_each(|time| send(&mut driver, "a", "k", "", *time));
-    assert_eq!(
-        read(&mut driver, &text("out")),
-        ["fired=25", "fired=70", "fired=75"]
-    );
+    let mut driver = scripted(Some(Every::stream_time(ms(10)).starting_at(25)), |_, _| Ok(()));
+    [24, 25, 34, 70, 74, 75, 99].iter().for_each(|time| send(&mut driver, "a", "k", "", *time));
+    assert_eq!(read(&mut driver, &text("out")), ["fired=25", "fired=70", "fired=75"]);
 
-    let mut driver = scripted(
-        Some(Every::wall_clock(ms(10)).starting_at(5)),
-        |_, _| Ok(()),
-    );
-    [4, 1, 9, 1]
-        .iter()
-        .for_each(|step| driver.advance_wall_clock(ms(*step)).unwrap());
+    let mut driver = scripted(Some(Every::wall_clock(ms(10)).starting_at(5)), |_, _| Ok(()));
+    [4, 1, 9, 1].iter().for_each(|step| driver.advance_wall_clock(ms(*step)).unwrap());
     assert_eq!(read(&mut driver, &text("out")), ["fired=5", "fired=15"]);
 }
 
@@ -103,14 +84,9 @@ fn processors_share_a_store_across_crashes_and_see_their_record() {
         driver.crash().unwrap();
     }
     let outputs = driver.read_raw("out").unwrap();
-    let seen: Vec<_> = outputs
-        .iter()
-        .map(|record| (record.key.clone().unwrap(), record.header("seen")))
-        .collect();
-    assert_eq!(
-        seen,
-        ["a:0", "b:0", "a:1"].map(|key| (key.into(), Some("yes")))
-    );
+    let seen: Vec<_> =
+        outputs.iter().map(|record| (record.key.clone().unwrap(), record.header("seen"))).collect();
+    assert_eq!(seen, ["a:0", "b:0", "a:1"].map(|key| (key.into(), Some("yes"))));
     assert_eq!(driver.rows("store").unwrap(), [("all".to_owned(), 3_i64)]);
 }
 
@@ -124,9 +100,7 @@ fn a_requested_commit_seals_the_bundle_after_the_record() {
         }
     });
     driver.pause();
-    [0, 1]
-        .iter()
-        .for_each(|time| send(&mut driver, "a", "k", "", *time));
+    [0, 1].iter().for_each(|time| send(&mut driver, "a", "k", "", *time));
     assert!(driver.resume().is_err());
     assert_eq!(read(&mut driver, &text("out")), ["k=first"]);
 }
@@ -139,21 +113,10 @@ fn an_undeclared_store_stops_the_task_even_if_the_processor_ignores_the_error() 
             _ = context.get(store, &String::new());
             Ok(())
         };
-        let create = move || Scripted {
-            store,
-            every: None,
-            step,
-            fired: 0,
-        };
+        let create = move || Scripted { store, every: None, step, fired: 0 };
         _ = plan.stream(&text("a")).process(&[], create);
         _ = plan.stream(&text("b")).process(&[store.any()], create);
     });
-    let error = driver
-        .send(&text("a"), String::new(), String::new())
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("uses store store, which was not passed to `process`"),
-        "{error}"
-    );
+    let error = driver.send(&text("a"), String::new(), String::new()).unwrap_err().to_string();
+    assert!(error.contains("uses store store, which was not passed to `process`"), "{error}");
 }

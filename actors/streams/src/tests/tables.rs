@@ -17,13 +17,7 @@ fn rows_expire_by_stream_time_with_and_without_a_cache() {
                 .expire_after(ms(10))
                 .to(&numbers("out"));
         }));
-        for (key, time) in [
-            ("idle", 0),
-            ("busy", 1),
-            ("busy", 9),
-            ("other", 11),
-            ("busy", 19),
-        ] {
+        for (key, time) in [("idle", 0), ("busy", 1), ("busy", 9), ("other", 11), ("busy", 19)] {
             send(&mut driver, "a", key, "", time);
             driver.crash().unwrap();
         }
@@ -49,9 +43,7 @@ fn a_null_deletes_a_row_even_if_the_format_is_nullable() {
 fn bounded(when_full: WhenFull) -> Driver {
     driver(|plan| {
         let settings = Suppress::for_time(ms(100)).max_keys(2, when_full);
-        plan.table("rows", &text("a"))
-            .suppress("held", settings)
-            .to(&text("out"));
+        plan.table("rows", &text("a")).suppress("held", settings).to(&text("out"));
     })
 }
 
@@ -65,19 +57,15 @@ fn a_full_suppression_emits_its_oldest_key_or_fails() {
     early.crash().unwrap();
     send(&mut early, "a", "z", "", 3);
     assert_eq!(read(&mut early, &text("out")), ["y=2"]);
-    let error = failing
-        .send_at(&text("a"), "z".to_owned(), String::new(), 3)
-        .unwrap_err()
-        .to_string();
+    let error =
+        failing.send_at(&text("a"), "z".to_owned(), String::new(), 3).unwrap_err().to_string();
     assert!(error.contains("holds more than 2 keys"), "{error}");
 }
 
 #[test]
 fn a_join_sees_a_suppressed_table_as_it_was_last_passed_on() {
     let mut driver = driver(|plan| {
-        let slow = plan
-            .table("rows", &text("b"))
-            .suppress("held", Suppress::for_time(ms(10)));
+        let slow = plan.table("rows", &text("b")).suppress("held", Suppress::for_time(ms(10)));
         plan.stream(&text("a"))
             .left_join_table(slow, |left, right| pair(Some(left), right))
             .to(&text("out"));
@@ -99,9 +87,7 @@ fn joins_and_regroupings_ignore_old_versions() {
     let mut driver = driver(|plan| {
         let versioned = plan.versioned_table("a", &text("a"), ms(100));
         versioned
-            .left_join(plan.table("b", &text("b")), |left, right| {
-                pair(Some(left), right)
-            })
+            .left_join(plan.table("b", &text("b")), |left, right| pair(Some(left), right))
             .to(&text("out"));
         versioned
             .group_by("values", |_, value| (value.clone(), ()))
@@ -112,24 +98,16 @@ fn joins_and_regroupings_ignore_old_versions() {
         .iter()
         .for_each(|(value, time)| send(&mut driver, "a", "k", value, *time));
     assert_eq!(read(&mut driver, &text("out")), ["k=new|-", "k=newest|-"]);
-    assert_eq!(
-        read(&mut driver, &numbers("counts")),
-        ["new=1", "new=0", "newest=1"]
-    );
+    assert_eq!(read(&mut driver, &numbers("counts")), ["new=1", "new=0", "newest=1"]);
 }
 
 #[test]
 fn sliding_windows_have_final_results() {
     let mut driver = driver(|plan| {
-        let windowed = plan
-            .stream(&text("a"))
-            .group_by_key()
-            .windowed(Sliding::of(ms(10)));
+        let windowed = plan.stream(&text("a")).group_by_key().windowed(Sliding::of(ms(10)));
         windowed.count("counts").when_closed().to(&counts());
     });
-    [20, 25]
-        .iter()
-        .for_each(|time| send(&mut driver, "a", "k", "", *time));
+    [20, 25].iter().for_each(|time| send(&mut driver, "a", "k", "", *time));
     assert_eq!(read(&mut driver, &counts()), ["k@10-20=1"]);
     driver.advance_stream_time(32).unwrap();
     assert_eq!(read(&mut driver, &counts()), ["k@15-25=2", "k@21-31=1"]);
@@ -138,18 +116,13 @@ fn sliding_windows_have_final_results() {
 #[test]
 fn cogrouped_streams_share_windows_and_sessions() {
     let mut driver = driver(|plan| {
-        let (a, b) = (
-            plan.stream(&text("a")).group_by_key(),
-            plan.stream(&numbers("b")).group_by_key(),
-        );
+        let (a, b) =
+            (plan.stream(&text("a")).group_by_key(), plan.stream(&numbers("b")).group_by_key());
         let both = || {
             a.cogroup(|sum: &mut i64, text| *sum += text.len() as i64)
                 .cogroup(b, |sum, number| *sum += number)
         };
-        both()
-            .aggregate_windows("windows", Tumbling::of(ms(10)), || 0)
-            .when_closed()
-            .to(&counts());
+        both().aggregate_windows("windows", Tumbling::of(ms(10)), || 0).when_closed().to(&counts());
         let sessions = both().aggregate_sessions(
             "sessions",
             Sessions::with_gap(ms(5)),
@@ -159,9 +132,7 @@ fn cogrouped_streams_share_windows_and_sessions() {
         sessions.when_closed().to(&counts());
     });
     send(&mut driver, "a", "k", "abc", 8);
-    driver
-        .send_at(&numbers("b"), "k".to_owned(), 100, 12)
-        .unwrap();
+    driver.send_at(&numbers("b"), "k".to_owned(), 100, 12).unwrap();
     driver.advance_stream_time(18).unwrap();
     assert_eq!(read(&mut driver, &counts()), ["k@0-10=3", "k@8-12=103"]);
 }
@@ -170,14 +141,9 @@ fn cogrouped_streams_share_windows_and_sessions() {
 fn windowed_tables_can_be_joined() {
     let mut driver = driver(|plan| {
         let count = |topic| {
-            plan.stream(&text(topic))
-                .group_by_key()
-                .windowed(Tumbling::of(ms(10)))
-                .count(topic)
+            plan.stream(&text(topic)).group_by_key().windowed(Tumbling::of(ms(10))).count(topic)
         };
-        count("a")
-            .join(*count("b"), |a, b| a * 10 + b)
-            .to(&counts());
+        count("a").join(*count("b"), |a, b| a * 10 + b).to(&counts());
     })
     .partitions(3);
     [("a", 1), ("a", 2), ("b", 3), ("b", 13)]

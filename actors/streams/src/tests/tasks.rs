@@ -21,23 +21,14 @@ impl Harness {
         define(&plan);
         let topology = plan.build().unwrap();
         let engine = Self::engine(&topology, "", &config);
-        Self {
-            topology,
-            engine,
-            stores: MemoryStores::default(),
-            config,
-            metadata: String::new(),
-        }
+        Self { topology, engine, stores: MemoryStores::default(), config, metadata: String::new() }
     }
 
     fn engine(topology: &Topology, metadata: &str, config: &EngineConfig) -> Engine {
         let partitions = topology.partition_counts(&|_| Some(1)).unwrap();
         Engine::new(
             topology,
-            TaskId {
-                sub_topology: 0,
-                partition: 0,
-            },
+            TaskId { sub_topology: 0, partition: 0 },
             &partitions,
             [metadata],
             config.clone(),
@@ -50,16 +41,7 @@ impl Harness {
 
     fn push(&mut self, source: usize, offset: i64, key: impl ToString, timestamp: i64) {
         let (key, value) = (Some(key.to_string().into()), Some(Bytes::new()));
-        self.engine.push(
-            source,
-            [Input {
-                offset,
-                timestamp,
-                key,
-                value,
-                headers: Vec::new(),
-            }],
-        );
+        self.engine.push(source, [Input { offset, timestamp, key, value, headers: Vec::new() }]);
     }
 
     fn process(&mut self, now: i64) -> Progress {
@@ -82,33 +64,20 @@ impl Harness {
     /// The times of the outputs up to now.
     fn run(&mut self, now: i64) -> Vec<i64> {
         self.process(now);
-        self.seal()
-            .outputs()
-            .map(|output| output.timestamp)
-            .collect()
+        self.seal().outputs().map(|output| output.timestamp).collect()
     }
 }
 
 fn merged(max_task_idle: Option<Duration>) -> Harness {
-    Harness::new(
-        EngineConfig {
-            max_task_idle,
-            ..EngineConfig::default()
-        },
-        |plan| {
-            plan.stream(&text("a"))
-                .merge(plan.stream(&text("b")))
-                .to(&text("out"));
-        },
-    )
+    Harness::new(EngineConfig { max_task_idle, ..EngineConfig::default() }, |plan| {
+        plan.stream(&text("a")).merge(plan.stream(&text("b"))).to(&text("out"));
+    })
 }
 
 #[test]
 fn a_task_takes_the_oldest_record_and_waits_for_an_input_that_lags() {
     let mut task = merged(Some(Duration::ZERO));
-    [(0, 10), (1, 30), (2, 50)]
-        .iter()
-        .for_each(|(offset, time)| task.push(0, *offset, "k", *time));
+    [(0, 10), (1, 30), (2, 50)].iter().for_each(|(offset, time)| task.push(0, *offset, "k", *time));
     assert_eq!(task.run(0), [0; 0]);
     task.push(1, 0, "k", 20);
     task.engine.set_position(1, 1, false);
@@ -122,10 +91,7 @@ fn max_task_idle_delays_a_task_or_never_waits() {
     let mut task = merged(Some(ms(100)));
     task.push(0, 0, "k", 10);
     task.engine.set_position(1, 0, true);
-    assert_eq!(
-        (task.run(1000), task.engine.next_wakeup()),
-        (vec![], Some(1100))
-    );
+    assert_eq!((task.run(1000), task.engine.next_wakeup()), (vec![], Some(1100)));
     assert_eq!((task.run(1099), task.run(1100)), (vec![], vec![10]));
 
     let mut task = merged(None);
@@ -145,33 +111,20 @@ fn offsets_pass_markers_but_not_queued_records() {
     task.engine.set_position(1, 2, true);
     task.process(0);
     assert_eq!(task.seal().offsets, [(0, 9), (1, 2)]);
-    assert!(matches!(
-        task.engine.seal(&task.stores, 0),
-        Ok(Sealed::Empty)
-    ));
+    assert!(matches!(task.engine.seal(&task.stores, 0), Ok(Sealed::Empty)));
 }
 
 #[test]
 fn the_cache_combines_updates_and_stays_within_its_limit() {
-    let config = EngineConfig {
-        cache_bytes: 20_000,
-        ..EngineConfig::default()
-    };
+    let config = EngineConfig { cache_bytes: 20_000, ..EngineConfig::default() };
     let mut task = Harness::new(config, |plan| {
-        plan.stream(&text("a"))
-            .group_by_key()
-            .count("counts")
-            .to(&numbers("out"))
+        plan.stream(&text("a")).group_by_key().count("counts").to(&numbers("out"))
     });
     (0..100).for_each(|offset| task.push(0, offset, offset % 10, 0));
     task.process(0);
     let bundle = task.seal();
     assert_eq!(
-        (
-            bundle.outputs().len(),
-            bundle.changes[0].rows.len(),
-            bundle.counters.cache_hits
-        ),
+        (bundle.outputs().len(), bundle.changes[0].rows.len(), bundle.counters.cache_hits),
         (10, 10, 90)
     );
 
@@ -187,27 +140,16 @@ fn the_cache_combines_updates_and_stays_within_its_limit() {
         .unwrap()
         .range(&task.stores, .., 5000)
         .unwrap();
-    assert_eq!(
-        (rows.len(), rows.iter().map(|(_, count)| count).sum::<i64>()),
-        (1000, 3000)
-    );
+    assert_eq!((rows.len(), rows.iter().map(|(_, count)| count).sum::<i64>()), (1000, 3000));
 }
 
 #[test]
 fn a_large_window_closes_over_several_bundles_and_restarts_with_each_key_once() {
-    let mut task = Harness::new(
-        EngineConfig {
-            bundle_bytes: 2000,
-            ..EngineConfig::default()
-        },
-        |plan| {
-            let windowed = plan
-                .stream(&text("a"))
-                .group_by_key()
-                .windowed(Tumbling::of(ms(10)));
+    let mut task =
+        Harness::new(EngineConfig { bundle_bytes: 2000, ..EngineConfig::default() }, |plan| {
+            let windowed = plan.stream(&text("a")).group_by_key().windowed(Tumbling::of(ms(10)));
             windowed.count("counts").when_closed().to(&counts());
-        },
-    );
+        });
     for key in 0..200 {
         task.push(0, key, key, 5);
         task.run(0);
@@ -230,10 +172,7 @@ fn a_large_window_closes_over_several_bundles_and_restarts_with_each_key_once() 
 fn a_bundle_stays_within_its_limit_when_rows_are_much_larger_than_their_inputs() {
     // New rows, and a few rows that grow.
     for keys in [2000, 4] {
-        let config = EngineConfig {
-            bundle_bytes: 100_000,
-            ..EngineConfig::default()
-        };
+        let config = EngineConfig { bundle_bytes: 100_000, ..EngineConfig::default() };
         let mut task = Harness::new(config, |plan| {
             let append = |row: &mut String, _: &String| row.push_str(&"x".repeat(500));
             let grouped = plan.stream(&text("a")).group_by_key();
@@ -253,30 +192,16 @@ fn old_versions_are_deleted_and_the_others_can_be_queried() {
     });
     (0..10).for_each(|offset| task.push(0, offset, "k", offset * 10));
     task.run(0);
-    let query = task
-        .topology
-        .versioned_store::<String, String>("rows")
-        .unwrap();
-    let found = |time| {
-        query
-            .get_as_of(&task.stores, &"k".to_owned(), time)
-            .unwrap()
-            .is_some()
-    };
-    assert_eq!(
-        (task.stores.rows(0), found(59), found(60)),
-        (4, false, true)
-    );
+    let query = task.topology.versioned_store::<String, String>("rows").unwrap();
+    let found = |time| query.get_as_of(&task.stores, &"k".to_owned(), time).unwrap().is_some();
+    assert_eq!((task.stores.rows(0), found(59), found(60)), (4, false, true));
 }
 
 #[test]
 fn a_window_changelog_of_old_input_outlives_retention_and_says_what_has_expired() {
     const NOW: i64 = 1_700_000_000_000;
     let mut task = Harness::new(EngineConfig::default(), |plan| {
-        plan.stream(&text("a"))
-            .group_by_key()
-            .windowed(Tumbling::of(ms(10)))
-            .count("counts");
+        plan.stream(&text("a")).group_by_key().windowed(Tumbling::of(ms(10))).count("counts");
     });
     let (mut expired, mut notices) = (Vec::new(), Vec::new());
     for offset in 0..11 {
@@ -292,8 +217,5 @@ fn a_window_changelog_of_old_input_outlives_retention_and_says_what_has_expired(
                 .filter_map(|row| crate::engine::expiry_notice(&row.key, row.value.as_deref())),
         );
     }
-    assert_eq!(
-        (&expired[..3], &notices[..]),
-        (&[91, 101, 111][..], &[91, 101, 111][..])
-    );
+    assert_eq!((&expired[..3], &notices[..]), (&[91, 101, 111][..], &[91, 101, 111][..]));
 }

@@ -43,10 +43,7 @@ fn only_a_value_whose_compact_form_is_unreadable_changes_its_bytes() {
     let bytes = stored(&Event::Login { ip });
     assert_eq!(bytes, b"\x82\xa4type\xa5Login\xa2ip\xa71.2.3.4");
     // This is how version 0.1.0 reads.
-    assert_eq!(
-        rmp_serde::from_slice::<Event>(&bytes).unwrap(),
-        Event::Login { ip }
-    );
+    assert_eq!(rmp_serde::from_slice::<Event>(&bytes).unwrap(), Event::Login { ip });
 }
 
 #[test]
@@ -57,9 +54,7 @@ fn an_address_in_a_flattened_option_is_kept() {
         event: Option<Event>,
     }
     let ip = Ipv4Addr::LOCALHOST.into();
-    let row = Row {
-        event: Some(Event::Login { ip }),
-    };
+    let row = Row { event: Some(Event::Login { ip }) };
     assert_eq!(read_value::<Row>(&stored(&row)).unwrap(), row);
 }
 
@@ -97,9 +92,7 @@ fn a_value_that_cannot_be_read_back_is_not_written() {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         items: Vec<u8>,
     }
-    let error = put_value(&mut Vec::new(), &Lossy { items: Vec::new() })
-        .unwrap_err()
-        .to_string();
+    let error = put_value(&mut Vec::new(), &Lossy { items: Vec::new() }).unwrap_err().to_string();
     assert!(
         error.ends_with("Lossy cannot deserialize what it serializes: missing field `items`"),
         "{error}"
@@ -115,39 +108,17 @@ fn only_the_record_that_makes_a_row_too_large_is_skipped() {
     let operators: [fn(Stream<'_, String, String>); 8] = [
         |stream| _ = stream.group_by_key().reduce("s", append),
         |stream| _ = stream.to_table("s"),
-        |stream| {
-            _ = stream
-                .group_by_key()
-                .windowed(Tumbling::of(ms(9)))
-                .reduce("s", append)
-        },
-        |stream| {
-            _ = stream
-                .group_by_key()
-                .windowed(Sessions::with_gap(ms(9)))
-                .reduce("s", append)
-        },
+        |stream| _ = stream.group_by_key().windowed(Tumbling::of(ms(9))).reduce("s", append),
+        |stream| _ = stream.group_by_key().windowed(Sessions::with_gap(ms(9))).reduce("s", append),
         |stream| _ = stream.reorder("s", ms(9)),
+        |stream| _ = stream.map_values(Some).changes_to_versioned_table("s", ms(9)),
         |stream| {
-            _ = stream
-                .map_values(Some)
-                .changes_to_versioned_table("s", ms(9))
+            _ = stream.join("s", stream.filter(|_, _| false), JoinWindow::of(ms(9)), |_, _| ())
         },
         |stream| {
-            _ = stream.join(
-                "s",
-                stream.filter(|_, _| false),
-                JoinWindow::of(ms(9)),
-                |_, _| (),
-            )
-        },
-        |stream| {
-            let sizes = stream
-                .map_values(|value| Some(value.len()))
-                .changes_to_versioned_table("t", ms(9));
-            _ = sizes
-                .map_values(|size| "x".repeat(*size))
-                .suppress("s", Suppress::for_time(ms(9)));
+            let sizes =
+                stream.map_values(|value| Some(value.len())).changes_to_versioned_table("t", ms(9));
+            _ = sizes.map_values(|size| "x".repeat(*size)).suppress("s", Suppress::for_time(ms(9)));
         },
     ];
     for (index, operator) in operators.into_iter().enumerate() {
@@ -162,17 +133,11 @@ fn only_the_record_that_makes_a_row_too_large_is_skipped() {
         }
         driver.resume().unwrap();
         let letters = driver.read_raw("dead").unwrap();
-        let offsets = Vec::from_iter(
-            letters
-                .iter()
-                .map(|letter| letter.header("__streams.errors.offset")),
-        );
+        let offsets =
+            Vec::from_iter(letters.iter().map(|letter| letter.header("__streams.errors.offset")));
         assert_eq!(offsets, [Some("1")], "operator {index}");
         if index == 0 {
-            assert_eq!(
-                driver.get("s", &"k".to_owned()).unwrap(),
-                Some("ab".to_owned())
-            );
+            assert_eq!(driver.get("s", &"k".to_owned()).unwrap(), Some("ab".to_owned()));
         }
     }
 }
@@ -180,12 +145,7 @@ fn only_the_record_that_makes_a_row_too_large_is_skipped() {
 #[test]
 fn without_a_handler_a_row_that_is_too_large_names_its_store_and_key() {
     let mut driver = cached(driver(|plan| _ = plan.table("s", &text("a"))));
-    let error = driver
-        .send(&text("a"), "hot".to_owned(), "x".repeat(1 << 20))
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("the row \"hot\" of store s takes"),
-        "{error}"
-    );
+    let error =
+        driver.send(&text("a"), "hot".to_owned(), "x".repeat(1 << 20)).unwrap_err().to_string();
+    assert!(error.contains("the row \"hot\" of store s takes"), "{error}");
 }

@@ -39,10 +39,10 @@ pub(crate) struct GlobalRows {
 impl GlobalRows {
     /// Returns `None` for a plan without an error handler, which skips nothing.
     pub(crate) fn new(topology: &Topology) -> Option<Self> {
-        topology.programs[0].handler.is_some().then(|| Self {
-            topology: topology.clone(),
-            log: WarningLimit::default(),
-        })
+        topology.programs[0]
+            .handler
+            .is_some()
+            .then(|| Self { topology: topology.clone(), log: WarningLimit::default() })
     }
 
     /// Whether a record does not decode and the handler skips it. A bad record that is not skipped becomes a row, and
@@ -70,11 +70,7 @@ impl GlobalRows {
         let failure = Failure {
             stage,
             operator: format!("global table {}", store.name),
-            position: Some(RecordPosition {
-                topic,
-                partition,
-                offset,
-            }),
+            position: Some(RecordPosition { topic, partition, offset }),
             cause: cause.into(),
         };
         let skips = self.topology.programs[0].skips(&failure);

@@ -27,10 +27,7 @@ impl PartitionCounts {
     pub fn tasks(&self) -> impl Iterator<Item = TaskId> + '_ {
         let counts = self.tasks.iter().enumerate();
         counts.flat_map(|(sub_topology, count)| {
-            (0..count.cast_signed()).map(move |partition| TaskId {
-                sub_topology,
-                partition,
-            })
+            (0..count.cast_signed()).map(move |partition| TaskId { sub_topology, partition })
         })
     }
 }
@@ -63,9 +60,7 @@ impl Topology {
         for group in &plan.copartition_groups {
             let stated = || group.iter().find_map(|id| plan.topics[*id].partitions);
             let count = group.iter().find_map(|id| counts[*id]).or_else(stated);
-            group
-                .iter()
-                .for_each(|id| counts[*id] = counts[*id].or(count));
+            group.iter().for_each(|id| counts[*id] = counts[*id].or(count));
         }
         for (count, topic) in counts.iter_mut().zip(&plan.topics) {
             *count = count.or(topic.partitions);
@@ -73,9 +68,8 @@ impl Topology {
         while resolve_next(plan, &mut counts) {}
         check_groups(plan, &counts)?;
         let largest = |sources: &[TopicId]| sources.iter().filter_map(|id| counts[*id]).max();
-        let tasks: Arc<[u32]> = (plan.sub_topologies.iter())
-            .map(|sub| largest(&sub.sources).unwrap_or(1))
-            .collect();
+        let tasks: Arc<[u32]> =
+            (plan.sub_topologies.iter()).map(|sub| largest(&sub.sources).unwrap_or(1)).collect();
         for store in &plan.stores {
             if let Some(sub_topology) = store.sub_topology {
                 counts[store.topic] = Some(tasks[sub_topology]);
@@ -92,10 +86,7 @@ fn resolve_next(plan: &Description, counts: &mut [Option<u32>]) -> bool {
     let open =
         |id: &TopicId| plan.topics[*id].kind == TopicKind::Repartition && counts[*id].is_none();
     let candidates = (0..counts.len()).filter(open).filter_map(|id| {
-        let group = plan
-            .copartition_groups
-            .iter()
-            .find(|group| group.contains(&id));
+        let group = plan.copartition_groups.iter().find(|group| group.contains(&id));
         let group = group.cloned().unwrap_or_else(|| vec![id]);
         let feeding: Vec<Option<u32>> = (plan.sub_topologies.iter())
             .filter(|sub| sub.sinks.iter().any(|sink| group.contains(sink)))

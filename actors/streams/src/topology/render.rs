@@ -11,11 +11,7 @@ impl fmt::Display for Topology {
         writeln!(f, "application {}", plan.application)?;
         for id in 0..plan.sub_topologies.len() {
             writeln!(f, "sub-topology {id}")?;
-            for operator in plan
-                .operators
-                .iter()
-                .filter(|operator| operator.sub_topology == id)
-            {
+            for operator in plan.operators.iter().filter(|operator| operator.sub_topology == id) {
                 write!(f, "  {}", operator.name)?;
                 if let Some(topic) = operator.source.or(operator.sink) {
                     write!(f, " (topic {})", plan.topics[topic].name)?;
@@ -42,15 +38,11 @@ impl fmt::Display for Topology {
             )?;
         }
         for group in &plan.copartition_groups {
-            let names: Vec<&str> = group
-                .iter()
-                .map(|topic| &*plan.topics[*topic].name)
-                .collect();
+            let names: Vec<&str> = group.iter().map(|topic| &*plan.topics[*topic].name).collect();
             writeln!(f, "copartitioned: {}", names.join(", "))?;
         }
-        plan.dead_letters.map_or(Ok(()), |topic| {
-            writeln!(f, "dead letters: topic {}", plan.topics[topic].name)
-        })
+        plan.dead_letters
+            .map_or(Ok(()), |topic| writeln!(f, "dead letters: topic {}", plan.topics[topic].name))
     }
 }
 
@@ -65,29 +57,20 @@ impl Topology {
 
 fn mermaid(plan: &Description, text: &mut String) -> fmt::Result {
     writeln!(text, "flowchart TD")?;
-    for (id, topic) in plan
-        .topics
-        .iter()
-        .enumerate()
-        .filter(|(_, topic)| topic.kind != TopicKind::Changelog)
+    for (id, topic) in
+        plan.topics.iter().enumerate().filter(|(_, topic)| topic.kind != TopicKind::Changelog)
     {
         writeln!(text, "  t{id}[/\"{}\"/]", topic.name)?;
     }
-    for (id, store) in plan
-        .stores
-        .iter()
-        .enumerate()
-        .filter(|(_, store)| store.sub_topology.is_none())
+    for (id, store) in
+        plan.stores.iter().enumerate().filter(|(_, store)| store.sub_topology.is_none())
     {
         writeln!(text, "  t{} --> s{id}[(\"{}\")]", store.topic, store.name)?;
     }
     for (index, sub) in plan.sub_topologies.iter().enumerate() {
         writeln!(text, "  subgraph sub{index} [\"sub-topology {index}\"]")?;
-        for (id, operator) in plan
-            .operators
-            .iter()
-            .enumerate()
-            .filter(|(_, operator)| operator.sub_topology == index)
+        for (id, operator) in
+            plan.operators.iter().enumerate().filter(|(_, operator)| operator.sub_topology == index)
         {
             writeln!(text, "    o{id}(\"{}\")", operator.name)?;
         }
@@ -97,22 +80,10 @@ fn mermaid(plan: &Description, text: &mut String) -> fmt::Result {
         writeln!(text, "  end")?;
     }
     for (id, operator) in plan.operators.iter().enumerate() {
-        operator
-            .source
-            .iter()
-            .try_for_each(|topic| writeln!(text, "  t{topic} --> o{id}"))?;
-        operator
-            .next
-            .iter()
-            .try_for_each(|next| writeln!(text, "  o{id} --> o{next}"))?;
-        operator
-            .sink
-            .iter()
-            .try_for_each(|topic| writeln!(text, "  o{id} --> t{topic}"))?;
-        operator
-            .stores
-            .iter()
-            .try_for_each(|store| writeln!(text, "  o{id} -.- s{store}"))?;
+        operator.source.iter().try_for_each(|topic| writeln!(text, "  t{topic} --> o{id}"))?;
+        operator.next.iter().try_for_each(|next| writeln!(text, "  o{id} --> o{next}"))?;
+        operator.sink.iter().try_for_each(|topic| writeln!(text, "  o{id} --> t{topic}"))?;
+        operator.stores.iter().try_for_each(|store| writeln!(text, "  o{id} -.- s{store}"))?;
     }
     Ok(())
 }

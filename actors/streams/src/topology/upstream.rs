@@ -23,12 +23,10 @@ impl Topology {
         for source in sources {
             plan.collect_feeding(*source, &mut visited, &mut topics);
         }
-        let is_parallel = topics
-            .iter()
-            .any(|topic| sources.len() > 1 || counts.of_topic(*topic) > 1);
-        let (inputs, repartitions): (Vec<_>, _) = topics
-            .iter()
-            .partition(|topic| plan.topics[**topic].kind == TopicKind::External);
+        let is_parallel =
+            topics.iter().any(|topic| sources.len() > 1 || counts.of_topic(*topic) > 1);
+        let (inputs, repartitions): (Vec<_>, _) =
+            topics.iter().partition(|topic| plan.topics[**topic].kind == TopicKind::External);
         let clocks = self.programs[sub_topology].operator_clocks.len();
         let fits =
             sources.len() + plan.sub_topologies[sub_topology].stores.len() <= MAX_HELD_STORES;
@@ -55,9 +53,7 @@ impl Description {
                 continue;
             };
             let reached = reachable(index, &|from| self.operators[from].next.clone());
-            if reached
-                .iter()
-                .any(|to| self.operators[*to].sink == Some(topic))
+            if reached.iter().any(|to| self.operators[*to].sink == Some(topic))
                 && visited.insert(source)
             {
                 self.collect_feeding(source, visited, topics);
@@ -74,9 +70,7 @@ impl Description {
                 self.topics[*topic].kind == TopicKind::Repartition
                     && subs[from].sinks.contains(topic)
             };
-            (0..subs.len())
-                .filter(|to| subs[*to].sources.iter().any(is_fed))
-                .collect()
+            (0..subs.len()).filter(|to| subs[*to].sources.iter().any(is_fed)).collect()
         };
         reachable(sub_topology, &next)
             .into_iter()

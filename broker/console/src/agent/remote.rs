@@ -80,11 +80,7 @@ pub(super) fn serve(mesh: &dyn Mesh, agent: Arc<NodeAgent>) {
 impl NodeAgent {
     async fn reply(self: &Arc<Self>, from: NodeId, message: Message) -> Result<Reply, ApiError> {
         let (id, mut rest) = match message {
-            Message::Run {
-                principal,
-                host,
-                task,
-            } => {
+            Message::Run { principal, host, task } => {
                 let bytes = self.run(Caller::new(principal, host), task).await?;
                 let id = self.remote.next_id.fetch_add(1, Ordering::Relaxed);
                 if bytes.len() > PART_BYTES {
@@ -127,11 +123,8 @@ impl NodeAgent {
         task: Task,
         timeout: Duration,
     ) -> Result<Bytes, ApiError> {
-        let mut message = Message::Run {
-            principal: caller.principal.clone(),
-            host: caller.host.clone(),
-            task,
-        };
+        let mut message =
+            Message::Run { principal: caller.principal.clone(), host: caller.host.clone(), task };
         let mut whole = BytesMut::new();
         loop {
             match self.send(node, &message, timeout).await? {

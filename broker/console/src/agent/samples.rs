@@ -119,11 +119,7 @@ mod tests {
         let of = |bucket: usize, count| {
             let mut histogram = HistogramSnapshot::default();
             histogram.buckets[bucket] = count;
-            Sample {
-                bytes_in: 1.5,
-                produce: histogram.buckets.to_vec(),
-                ..Sample::default()
-            }
+            Sample { bytes_in: 1.5, produce: histogram.buckets.to_vec(), ..Sample::default() }
         };
         let mut sum = Sample::default();
         assert_eq!(sum.quantile_ms(0.5), None);

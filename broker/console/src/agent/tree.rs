@@ -106,16 +106,8 @@ impl View<'_> {
         }
         let replica = path.strip_prefix("Roles/Broker/Replicas/")?;
         let (topic, index) = replica.rsplit_once('-')?;
-        let leader = node
-            .image
-            .get()
-            .partition(topic, index.parse().ok()?)?
-            .leader;
-        Some(if leader == node.node_id {
-            "leader"
-        } else {
-            "follower"
-        })
+        let leader = node.image.get().partition(topic, index.parse().ok()?)?.leader;
+        Some(if leader == node.node_id { "leader" } else { "follower" })
     }
 
     fn matches(&self, actor: &ActorSnapshot, path: &str) -> bool {
@@ -172,9 +164,8 @@ impl View<'_> {
             "messages_per_s": self.rate(actor, path).map(rounded),
             "omitted": omitted + actor.omitted,
         });
-        json["children"] = (children.iter())
-            .map(|(_, child, path)| self.json(child, path))
-            .collect();
+        json["children"] =
+            (children.iter()).map(|(_, child, path)| self.json(child, path)).collect();
         json
     }
 }

@@ -82,9 +82,7 @@ fn check_applies(acl: &Acl) -> Result<(), ApiError> {
 fn acls_of_body(call: &Call) -> Result<Vec<Acl>, ApiError> {
     let entries = call.body::<Body>()?.acls;
     if !(1..=MAX_ITEMS).contains(&entries.len()) {
-        return Err(ApiError::invalid(format!(
-            "acls must have 1 to {MAX_ITEMS} entries"
-        )));
+        return Err(ApiError::invalid(format!("acls must have 1 to {MAX_ITEMS} entries")));
     }
     entries.into_iter().map(Entry::acl).collect()
 }
@@ -154,16 +152,10 @@ pub(super) async fn explain(call: &Call) -> Outcome {
     .acl()?;
     check_applies(&exact)?;
     if exact.operation == AclOperation::All {
-        return Err(ApiError::invalid(
-            "name one operation; no request performs all",
-        ));
+        return Err(ApiError::invalid("name one operation; no request performs all"));
     }
-    let host: IpAddr = (call
-        .target
-        .text("host")
-        .unwrap_or(&call.caller.host)
-        .parse())
-    .map_err(|_| ApiError::invalid("host must be an IP address"))?;
+    let host: IpAddr = (call.target.text("host").unwrap_or(&call.caller.host).parse())
+        .map_err(|_| ApiError::invalid("host must be an IP address"))?;
     let host = host.to_canonical().to_string();
     let (acls, admin) = (all(call).await?, call.admin().await?);
     let identity = call.check(Box::pin(admin.identity()).await)?;

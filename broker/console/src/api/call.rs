@@ -46,10 +46,7 @@ pub(super) struct Call {
 impl Call {
     pub(super) fn new(
         api: &Arc<Api>,
-        Identified {
-            caller,
-            has_session,
-        }: Identified,
+        Identified { caller, has_session }: Identified,
         method: Method,
         target: Target,
         body: Bytes,

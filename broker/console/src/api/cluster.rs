@@ -59,12 +59,7 @@ async fn status(call: &Call, node: NodeId) -> Result<NodeStatus, ApiError> {
     let reply = call.link.run(node, Task::Status).await?;
     let status: NodeStatus = serde_json::from_slice(&reply).map_err(ApiError::internal)?;
     let history = &mut locks::lock(&call.api.node_history).0;
-    history.extend(
-        status
-            .samples
-            .iter()
-            .map(|one| ((one.time_ms, node), one.clone())),
-    );
+    history.extend(status.samples.iter().map(|one| ((one.time_ms, node), one.clone())));
     let (now_ms, span_ms) = (call.now_ms(), INTERVAL_MS * MAX_POINTS as i64);
     history.retain(|(time_ms, _), _| (now_ms - span_ms..now_ms + span_ms).contains(time_ms));
     Ok(status)
@@ -121,10 +116,8 @@ impl Survey {
             let (broker, status) = (image.broker(id), result.as_ref().ok());
             let voter = voters.iter().find(|voter| voter.node_id == id);
             let endpoint = broker.and_then(|broker| broker.endpoints.first());
-            let address = endpoint.map(|one| odeon_client::HostPort {
-                host: one.host.clone(),
-                port: one.port,
-            });
+            let address = endpoint
+                .map(|one| odeon_client::HostPort { host: one.host.clone(), port: one.port });
             let roles = [broker.map(|_| "broker"), voter.map(|_| "controller")];
             let (leaders, replicas) = counts.get(&id).copied().unwrap_or_default();
             let sample = status.and_then(|status| status.samples.last());
@@ -163,13 +156,8 @@ impl Survey {
     async fn health_json(&self, call: &Call) -> Value {
         let mut problems: Vec<Value> = self.health.problems.iter().map(problem_json).collect();
         let is_control = |name: &str| name.starts_with(CONTROL_TOPIC_PREFIX);
-        let has_connect = call
-            .gateway()
-            .node
-            .image
-            .get()
-            .topics()
-            .any(|topic| is_control(&topic.name));
+        let has_connect =
+            call.gateway().node.image.get().topics().any(|topic| is_control(&topic.name));
         if has_connect {
             match connectors::problems(call).await {
                 Ok(found) => problems.extend(found),
@@ -208,11 +196,7 @@ pub(super) async fn overview(call: &Call) -> Outcome {
     let survey = Survey::take(call).await?;
     let (nodes, topics) = (survey.nodes(call), survey.health.cluster.topics());
     let partitions = || topics.iter().flat_map(|topic| &topic.partitions);
-    let count = |state| {
-        partitions()
-            .filter(|one| topics::state(one) == state)
-            .count()
-    };
+    let count = |state| partitions().filter(|one| topics::state(one) == state).count();
     let users = || topics.iter().filter(|topic| is_user_topic(&topic.name));
     let statuses = survey.statuses.values().flatten();
     Ok(json!({

@@ -49,13 +49,7 @@ pub(super) fn segment(name: &str) -> Result<String, ApiError> {
 
 /// A connector's counters and its configuration without secrets. The caller must be allowed to change it.
 pub(super) async fn details(call: &Call, name: &str) -> Outcome {
-    rest(
-        call,
-        "GET",
-        &format!("/odeon/connectors/{}", segment(name)?),
-        None,
-    )
-    .await
+    rest(call, "GET", &format!("/odeon/connectors/{}", segment(name)?), None).await
 }
 
 pub(super) fn dead_letter_topic(details: &Value) -> Option<&str> {
@@ -88,20 +82,9 @@ async fn load(call: &Call, name: &str, status: &Value) -> Value {
         sum.filter(|_| !details.is_null())
     };
     let text = |field: &str| tasks.iter().find_map(|task| task[field].as_str());
-    let points = history::record(
-        call,
-        "connectors",
-        name,
-        details["lag"].as_u64(),
-        sum("records"),
-    );
+    let points = history::record(call, "connectors", name, details["lag"].as_u64(), sum("records"));
     let mut topics = details["topics"].as_array().cloned().unwrap_or_default();
-    topics.sort_by(|a, b| {
-        natural(
-            a.as_str().unwrap_or_default(),
-            b.as_str().unwrap_or_default(),
-        )
-    });
+    topics.sort_by(|a, b| natural(a.as_str().unwrap_or_default(), b.as_str().unwrap_or_default()));
     let allowed = ["describe", "alter_configs"];
     json!({
         "name": name,
@@ -155,11 +138,7 @@ pub(super) async fn problems(call: &Call) -> Result<Vec<Value>, ApiError> {
         all.map_err(|_| ApiError::new(503, "the Connect worker did not respond in time"))??;
     let kinds = [
         ("FAILED", "connector_failed", "has failed"),
-        (
-            "UNASSIGNED",
-            "connector_unassigned",
-            "has a task that is not running yet",
-        ),
+        ("UNASSIGNED", "connector_unassigned", "has a task that is not running yet"),
     ];
     let problem = |(name, parts): (&String, &Value)| {
         let tasks = parts["status"]["tasks"].as_array()?;
@@ -176,13 +155,7 @@ pub(super) async fn problems(call: &Call) -> Result<Vec<Value>, ApiError> {
 }
 
 pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
-    let status = rest(
-        call,
-        "GET",
-        &format!("/connectors/{}/status", segment(name)?),
-        None,
-    )
-    .await?;
+    let status = rest(call, "GET", &format!("/connectors/{}/status", segment(name)?), None).await?;
     let mut connector = load(call, name, &status).await;
     history::watch(call, "connectors", name);
     if let Some(warnings) = connector["warnings"].as_array_mut() {
@@ -221,13 +194,7 @@ pub(super) async fn alter(call: &Call, name: &str) -> Outcome {
 }
 
 pub(super) async fn delete(call: &Call, name: &str) -> Outcome {
-    rest(
-        call,
-        "DELETE",
-        &format!("/connectors/{}", segment(name)?),
-        None,
-    )
-    .await?;
+    rest(call, "DELETE", &format!("/connectors/{}", segment(name)?), None).await?;
     history::forget(call, "connectors", name);
     Ok(json!({}))
 }
@@ -238,13 +205,7 @@ pub(super) async fn set_state(call: &Call, name: &str, action: &str) -> Outcome 
     #[serde(deny_unknown_fields)]
     struct Body {}
     let Body {} = call.body()?;
-    rest(
-        call,
-        "PUT",
-        &format!("/connectors/{}/{action}", segment(name)?),
-        None,
-    )
-    .await?;
+    rest(call, "PUT", &format!("/connectors/{}/{action}", segment(name)?), None).await?;
     Ok(json!({}))
 }
 

@@ -48,9 +48,7 @@ fn add_context(
 /// Adds `error`, `stage` and `origin` to a dead letter of any kind. If it failed repeatedly, the last writer counts.
 pub(super) fn describe(headers: &[RecordHeader], json: &mut Value) {
     let kind = |header: &RecordHeader| {
-        KINDS
-            .into_iter()
-            .find(|(prefix, _)| header.key.starts_with(prefix))
+        KINDS.into_iter().find(|(prefix, _)| header.key.starts_with(prefix))
     };
     if let Some(kind) = headers.iter().rev().find_map(kind) {
         add_context(headers, kind, json);
@@ -74,11 +72,8 @@ pub(super) async fn list(call: &Call, name: &str) -> Outcome {
         None => None,
     };
     // The queue is created when a task starts.
-    let page = page.filter(|page| {
-        !page
-            .as_ref()
-            .is_err_and(|one| one.status == 404 && one.code.is_some())
-    });
+    let page = page
+        .filter(|page| !page.as_ref().is_err_and(|one| one.status == 404 && one.code.is_some()));
     let mut page = page.transpose()?.unwrap_or_else(|| {
         json!({
             "records": [], "next": null, "follow": null, "more": false, "scanned": 0, "undecoded": null, "warnings": [],
@@ -105,9 +100,7 @@ struct Position {
 pub(super) async fn resend(call: &Call, name: &str) -> Outcome {
     let body: Resend = call.body()?;
     if !(1..=MAX_RESENT).contains(&body.records.len()) {
-        return Err(ApiError::invalid(format!(
-            "records must have 1 to {MAX_RESENT} entries"
-        )));
+        return Err(ApiError::invalid(format!("records must have 1 to {MAX_RESENT} entries")));
     }
     let details = connectors::details(call, name).await?;
     let queue = connectors::dead_letter_topic(&details);
@@ -141,9 +134,7 @@ pub(super) async fn resend(call: &Call, name: &str) -> Outcome {
                 format!("the dead letters exceed {MAX_RESENT_BYTES} bytes"),
             ));
         }
-        letter
-            .headers
-            .retain(|header| !header.key.starts_with(CONTEXT_PREFIX));
+        letter.headers.retain(|header| !header.key.starts_with(CONTEXT_PREFIX));
         resent.push(Record {
             key: letter.key,
             value: letter.value,
@@ -184,21 +175,15 @@ mod tests {
             ("streams", "message"),
             ("consumer", "message"),
         ] {
-            for (name, value) in [
-                (error, kind),
-                ("topic", kind),
-                ("partition", "1"),
-                ("offset", "7"),
-            ] {
+            for (name, value) in
+                [(error, kind), ("topic", kind), ("partition", "1"), ("offset", "7")]
+            {
                 headers.push(RecordHeader::new(format!("__{kind}.errors.{name}"), value));
             }
             let mut json = json!({});
             describe(&headers, &mut json);
             let origin = json!({"topic": kind, "partition": 1, "offset": 7});
-            assert_eq!(
-                json,
-                json!({"error": kind, "stage": null, "origin": origin})
-            );
+            assert_eq!(json, json!({"error": kind, "stage": null, "origin": origin}));
         }
     }
 
@@ -209,9 +194,6 @@ mod tests {
         assert_eq!(origin(&sink("a, b"), Some("payments")), None);
         assert_eq!(origin(&sink("a, b"), None), None);
         assert_eq!(origin(&sink("a"), None), Some("a"));
-        assert_eq!(
-            origin(&json!({"type": "source", "topics": ["a"]}), Some("a")),
-            None
-        );
+        assert_eq!(origin(&json!({"type": "source", "topics": ["a"]}), Some("a")), None);
     }
 }

@@ -19,11 +19,7 @@ pub(super) async fn types(call: &Call) -> Outcome {
     let mut paging = call.target.paging()?;
     let mut names = call.check(actor_types(call.client().await?).await)?;
     names.retain(|name| paging.matches(name));
-    let items = paging
-        .select(&names)
-        .iter()
-        .map(|name| json!({"name": name}))
-        .collect();
+    let items = paging.select(&names).iter().map(|name| json!({"name": name})).collect();
     Ok(paging.json(items, call.warnings()))
 }
 
@@ -37,28 +33,24 @@ async fn read(call: &Call, name: &str, query: Query<'_>) -> Result<Listing, ApiE
     let listing =
         odeon_kernel::clock::timeout(&*call.gateway().node.clock, MAX_TIME, reading).await;
     let slow = format!("the changelog was not read within {MAX_TIME:?}; use `odeon actor list`");
-    listing
-        .map_err(|_| ApiError::new(503, slow))?
-        .map_err(|error| match error.downcast::<ClientError>() {
+    listing.map_err(|_| ApiError::new(503, slow))?.map_err(|error| {
+        match error.downcast::<ClientError>() {
             Ok(error) => call.link.explain(*error),
             Err(_) => ApiError::new(409, "the changelog has a row that is not of durable actors"),
-        })
+        }
+    })
 }
 
 pub(super) async fn list(call: &Call, name: &str) -> Outcome {
     let target = &call.target;
-    let state = target
-        .text("state")
-        .map(|_| target.choice("state", &STATES));
+    let state = target.text("state").map(|_| target.choice("state", &STATES));
     let query = Query {
         partition: None,
         key: target.text("key").map(str::as_bytes),
         call: target.text("call"),
         id: target.text("id"),
         state: state.transpose()?,
-        limit: target
-            .number("limit", 0..=MAX_ITEMS)?
-            .unwrap_or(DEFAULT_ITEMS),
+        limit: target.number("limit", 0..=MAX_ITEMS)?.unwrap_or(DEFAULT_ITEMS),
         max_bytes: MAX_BYTES,
     };
     let listing = read(call, name, query).await?;
@@ -68,9 +60,7 @@ pub(super) async fn list(call: &Call, name: &str) -> Outcome {
         );
     }
     let (mut json, commands) = (listing.to_json(), format!("{name}-commands"));
-    json["allowed"] = call
-        .allowed(odeon_gateway::Resource::topic(&commands))
-        .into();
+    json["allowed"] = call.allowed(odeon_gateway::Resource::topic(&commands)).into();
     json["warnings"] = call.warnings().into();
     Ok(json)
 }
@@ -93,10 +83,7 @@ pub(super) async fn change(call: &Call, name: &str, action: Action) -> Outcome {
     };
     let items = read(call, name, query).await?.items;
     if items.is_empty() {
-        return Err(ApiError::new(
-            404,
-            "no pending call has this id; it may have ended",
-        ));
+        return Err(ApiError::new(404, "no pending call has this id; it may have ended"));
     }
     let requests = items.iter().map(|item| item.request(name, action));
     Box::pin(produce::send(call, requests.collect())).await

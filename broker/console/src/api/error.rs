@@ -47,21 +47,13 @@ impl ApiError {
     pub(crate) fn old_release(node: NodeId) -> Self {
         let message =
             format!("node {node} runs a release without the console's API, or is still starting");
-        Self {
-            is_old_release: true,
-            ..Self::new(503, message)
-        }
+        Self { is_old_release: true, ..Self::new(503, message) }
     }
 
     /// An error code in a response about `what`.
     pub(crate) fn of_code(what: impl Into<String>, code: ErrorCode) -> Self {
         let (what, message) = (what.into(), None);
-        ClientError::Refused {
-            what,
-            code,
-            message,
-        }
-        .into()
+        ClientError::Refused { what, code, message }.into()
     }
 
     pub(super) fn response(&self) -> HttpResponse {
@@ -83,11 +75,7 @@ impl From<Rejection> for ApiError {
 impl From<ClientError> for ApiError {
     fn from(error: ClientError) -> Self {
         let (status, message) = match &error {
-            ClientError::Refused {
-                what,
-                code,
-                message,
-            } => {
+            ClientError::Refused { what, code, message } => {
                 let reason = message.as_deref().unwrap_or(code.message());
                 (status_of(*code), format!("{what}: {reason}"))
             }
@@ -95,10 +83,7 @@ impl From<ClientError> for ApiError {
             ClientError::RecordTooLarge { .. } => (413, error.to_string()),
             _ => (503, error.to_string()),
         };
-        Self {
-            code: error.code(),
-            ..Self::new(status, brief(message))
-        }
+        Self { code: error.code(), ..Self::new(status, brief(message)) }
     }
 }
 

@@ -44,11 +44,7 @@ impl Group {
         // A member's assignment can name topics that the caller may not see.
         offsets.retain(|one, _| call.may(Operation::Describe, Resource::topic(&one.topic)));
         offsets.extend(status.offsets);
-        Ok(Self {
-            described,
-            offsets,
-            share_lags: status.share_lags,
-        })
+        Ok(Self { described, offsets, share_lags: status.share_lags })
     }
 
     fn partitions(&self) -> Vec<TopicPartition> {
@@ -108,10 +104,7 @@ impl Bounds {
             .map(|set| Leaders::of(&client.cluster(), set.into_iter().cloned().collect()));
         let starts = uncommitted.offsets(call, START, false).await;
         let ends = all.offsets(call, END, false).await;
-        if starts
-            .iter()
-            .any(|(one, start)| ends.get(one) > Some(start))
-        {
+        if starts.iter().any(|(one, start)| ends.get(one) > Some(start)) {
             let message = "a group's lag is unknown until it commits an offset in each assigned partition with records";
             call.warn(message.to_owned());
         }
@@ -125,19 +118,12 @@ async fn find(call: &Call, paging: &Paging) -> Result<Vec<ListedGroup>, ApiError
     let brokers = cluster.brokers.keys();
     let requests = brokers.map(|id| call.link.call(*id, LIST_GROUPS_VERSION, &request));
     let mut listed = BTreeMap::new();
-    for response in join_all(requests)
-        .await
-        .into_iter()
-        .filter_map(|one| call.optional(one))
-    {
+    for response in join_all(requests).await.into_iter().filter_map(|one| call.optional(one)) {
         if response.error_code != 0 {
             let code = ErrorCode::from_code(response.error_code);
             call.warn(ApiError::of_code("some groups are missing", code).message);
         }
-        let matching = response
-            .groups
-            .into_iter()
-            .filter(|one| paging.matches(&one.group_id));
+        let matching = response.groups.into_iter().filter(|one| paging.matches(&one.group_id));
         listed.extend(matching.map(|group| (group.group_id.clone(), group)));
     }
     let mut listed: Vec<_> = listed.into_values().collect();
@@ -156,18 +142,13 @@ async fn summaries(
         .buffered(CONCURRENT_GROUPS)
         .map(|group| {
             let mut group = call.optional(group)?;
-            group
-                .offsets
-                .retain(|one, _| topic.is_none_or(|name| *one.topic == *name));
+            group.offsets.retain(|one, _| topic.is_none_or(|name| *one.topic == *name));
             (topic.is_none() || !group.offsets.is_empty()).then_some(group)
         })
         .collect()
         .await;
     let bounds = Bounds::of(call, &Vec::from_iter(groups.iter().flatten())).await?;
-    let shown = listed
-        .iter()
-        .zip(&groups)
-        .filter(|(_, group)| topic.is_none() || group.is_some());
+    let shown = listed.iter().zip(&groups).filter(|(_, group)| topic.is_none() || group.is_some());
     let items = shown.map(|(listed, group)| {
         let group = group.as_ref();
         let lag = group.and_then(|group| group.total_lag(&mut group.offsets.keys(), &bounds));
@@ -192,10 +173,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
     }
     let (listed, needs_all) = (find(call, &paging).await?, by_lag || topic.is_some());
     let mut items = Vec::new();
-    for chunk in paging
-        .candidates(&listed, needs_all, MAX_COMPARED_GROUPS)?
-        .chunks(MAX_ITEMS)
-    {
+    for chunk in paging.candidates(&listed, needs_all, MAX_COMPARED_GROUPS)?.chunks(MAX_ITEMS) {
         items.extend(summaries(call, chunk, topic).await?);
     }
     if by_lag {
@@ -238,12 +216,10 @@ pub(super) async fn describe(call: &Call, id: &str) -> Outcome {
     let mut members: Vec<_> = group.described.members.iter().collect();
     members.sort_by(|a, b| order::natural(&a.client_id, &b.client_id));
     let partitions = group.partitions();
-    let topics = partitions
-        .chunk_by(|a, b| a.topic == b.topic)
-        .map(|partitions| {
-            let lag = group.total_lag(&mut partitions.iter(), &bounds);
-            json!({"topic": partitions[0].topic, "partitions": partitions.len(), "lag": lag})
-        });
+    let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|partitions| {
+        let lag = group.total_lag(&mut partitions.iter(), &bounds);
+        json!({"topic": partitions[0].topic, "partitions": partitions.len(), "lag": lag})
+    });
     let lag = group.total_lag(&mut group.offsets.keys(), &bounds);
     let points = history::record(call, "groups", id, lag, None);
     history::watch(call, "groups", id);
@@ -376,10 +352,7 @@ pub(super) async fn reset(call: &Call, id: &str) -> Outcome {
     let admin = call.admin().await?;
     let plan = call.check(Box::pin(admin.plan_offset_reset(id, &partitions, target)).await)?;
     if plan.changes.is_empty() {
-        return Err(ApiError::new(
-            404,
-            "the group has no committed offsets; name a topic",
-        ));
+        return Err(ApiError::new(404, "the group has no committed offsets; name a topic"));
     }
     if !reset.dry_run {
         if plan.active_members > 0 {

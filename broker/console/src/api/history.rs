@@ -52,10 +52,7 @@ impl Point {
 impl History {
     fn add(&mut self, key: Key, mut point: Point) -> &mut Series {
         if self.0.len() >= MAX_SERIES && !self.0.contains_key(&key) {
-            let unwatched = self
-                .0
-                .iter()
-                .filter(|(_, one)| one.watched_until_ms.is_none());
+            let unwatched = self.0.iter().filter(|(_, one)| one.watched_until_ms.is_none());
             let stalest = unwatched.min_by_key(|(_, one)| one.points.back().map(|one| one.time_ms));
             if let Some((stalest, _)) = stalest {
                 self.0.remove(&stalest.clone());
@@ -69,9 +66,7 @@ impl History {
             point.records_per_s = last.and_then(|last| {
                 // The counter starts again when a task moves.
                 let added = point.records?.checked_sub(last.records?)?;
-                Some(rounded(
-                    added as f64 * 1e3 / (point.time_ms - last.time_ms) as f64,
-                ))
+                Some(rounded(added as f64 * 1e3 / (point.time_ms - last.time_ms) as f64))
             });
             series.points.push_back(point);
         }
@@ -80,10 +75,7 @@ impl History {
 }
 
 fn key(call: &Call, kind: &str, name: &str) -> Key {
-    (
-        call.caller.principal.clone(),
-        vec![kind.to_owned(), name.to_owned()],
-    )
+    (call.caller.principal.clone(), vec![kind.to_owned(), name.to_owned()])
 }
 
 /// Records the resource `/kind/name`, and returns its series.
@@ -94,19 +86,9 @@ pub(super) fn record(
     lag: Option<u64>,
     records: Option<u64>,
 ) -> Vec<Point> {
-    let point = Point {
-        time_ms: call.now_ms(),
-        lag,
-        records,
-        records_per_s: None,
-    };
+    let point = Point { time_ms: call.now_ms(), lag, records, records_per_s: None };
     let mut history = locks::lock(&call.api.history);
-    history
-        .add(key(call, kind, name), point)
-        .points
-        .iter()
-        .copied()
-        .collect()
+    history.add(key(call, kind, name), point).points.iter().copied().collect()
 }
 
 /// Drops the series of a resource that was deleted.
@@ -124,18 +106,12 @@ pub(super) fn watch(call: &Call, kind: &str, name: &str) {
         return;
     }
     let (key, history) = (key(call, kind, name), &mut locks::lock(&call.api.history).0);
-    let watched = history
-        .values()
-        .filter(|one| one.watched_until_ms.is_some())
-        .count();
+    let watched = history.values().filter(|one| one.watched_until_ms.is_some()).count();
     if let Some(series) = history.get_mut(&key)
         && (series.watched_until_ms.is_some() || watched < MAX_WATCHED)
         && (series.watched_until_ms.replace(call.now_ms() + SPAN_MS)).is_none()
     {
-        let identified = Identified {
-            caller: call.caller.clone(),
-            has_session: false,
-        };
+        let identified = Identified { caller: call.caller.clone(), has_session: false };
         actix_rt::spawn(Box::pin(keep_recording(call.api.clone(), identified, key)));
     }
 }
@@ -165,12 +141,7 @@ mod tests {
     use super::*;
 
     fn point(time_ms: i64, records: u64) -> Point {
-        Point {
-            time_ms,
-            lag: None,
-            records: Some(records),
-            records_per_s: None,
-        }
+        Point { time_ms, lag: None, records: Some(records), records_per_s: None }
     }
 
     #[test]

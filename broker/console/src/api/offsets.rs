@@ -48,9 +48,7 @@ impl Leaders {
             }
         }
         let responses = join_all(requests).await.into_iter();
-        let topics = responses
-            .filter_map(|one| call.optional(one))
-            .flat_map(|one| one.topics);
+        let topics = responses.filter_map(|one| call.optional(one)).flat_map(|one| one.topics);
         let mut offsets = Offsets::new();
         for topic in topics {
             let name: std::sync::Arc<str> = topic.name.into();

@@ -21,9 +21,7 @@ async fn connector_plugins(call: &Call) -> Result<Vec<Value>, ApiError> {
 async fn find(call: &Call, name: &str) -> Outcome {
     let is_named = |plugin: &Value| {
         let names = [&plugin["name"], &plugin["class"]].into_iter();
-        names
-            .chain(entries(&plugin["aliases"]))
-            .any(|one| one == name)
+        names.chain(entries(&plugin["aliases"])).any(|one| one == name)
     };
     let found = connector_plugins(call).await?.into_iter().find(is_named);
     found.ok_or_else(|| ApiError::new(404, "there is no such connector plugin"))
@@ -55,9 +53,7 @@ pub(super) async fn describe(call: &Call, name: &str) -> Outcome {
         let own = entries(&plugin["keys"]).find(|own| own["name"] == key["name"]);
         // A key that an older name can replace is required only by its documentation.
         let is_required = key["required"] == true
-            || key["documentation"]
-                .as_str()
-                .is_some_and(|text| text.ends_with(" Required."));
+            || key["documentation"].as_str().is_some_and(|text| text.ends_with(" Required."));
         json!({
             "name": key["name"],
             "type": key["type"],

@@ -59,27 +59,21 @@ fn bytes_of(data: Option<Box<RawValue>>) -> Result<Option<Bytes>, ApiError> {
     };
     let expected =
         r#"a key or value must be a string, null, {"text": ...}, {"base64": ...} or {"json": ...}"#;
-    Ok(Some(
-        match parsed.map_err(|_| ApiError::invalid(expected))? {
-            Data::Text(text) => text.into(),
-            Data::Json(json) => json.get().to_owned().into(),
-            Data::Base64(text) => {
-                let decoded =
-                    BASE64_STANDARD.decode(text.split_ascii_whitespace().collect::<String>());
-                (decoded.map_err(|error| ApiError::invalid(format!("invalid base64: {error}")))?)
-                    .into()
-            }
-        },
-    ))
+    Ok(Some(match parsed.map_err(|_| ApiError::invalid(expected))? {
+        Data::Text(text) => text.into(),
+        Data::Json(json) => json.get().to_owned().into(),
+        Data::Base64(text) => {
+            let decoded = BASE64_STANDARD.decode(text.split_ascii_whitespace().collect::<String>());
+            (decoded.map_err(|error| ApiError::invalid(format!("invalid base64: {error}")))?).into()
+        }
+    }))
 }
 
 pub(super) async fn produce(call: &Call, topic: &str) -> Outcome {
     // Counting the records first takes no memory.
     let body: Body<IgnoredAny> = call.body()?;
     if !(1..=MAX_ITEMS).contains(&body.records.len()) {
-        return Err(ApiError::invalid(format!(
-            "records must have 1 to {MAX_ITEMS} entries"
-        )));
+        return Err(ApiError::invalid(format!("records must have 1 to {MAX_ITEMS} entries")));
     }
     let mut records = Vec::new();
     for new in call.body::<Body<NewRecord>>()?.records {
@@ -107,10 +101,7 @@ pub(super) async fn send(call: &Call, records: Vec<Record>) -> Outcome {
     for same_topic in records.chunk_by(|a, b| a.topic == b.topic) {
         let topic = call.topic(&same_topic[0].topic).await?;
         for record in same_topic {
-            if let Some(index) = record
-                .partition
-                .filter(|one| topic.partition(*one).is_none())
-            {
+            if let Some(index) = record.partition.filter(|one| topic.partition(*one).is_none()) {
                 let message = format!("there is no partition {}-{index}", topic.name);
                 return Err(ApiError::new(404, message));
             }
@@ -154,9 +145,6 @@ pub(super) async fn send(call: &Call, records: Vec<Record>) -> Outcome {
     }
     match failure {
         None => Ok(json!({"records": results})),
-        Some(error) => Err(ApiError {
-            records: results,
-            ..error
-        }),
+        Some(error) => Err(ApiError { records: results, ..error }),
     }
 }

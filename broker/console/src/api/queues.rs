@@ -33,10 +33,9 @@ pub(super) async fn in_flight(
                 let count = topic.and_then(|topic| topic.get(&one.partition));
                 (one.clone(), count.copied().unwrap_or(0))
             })),
-            Err(error) => call.warn(format!(
-                "the number of records in flight is unknown: {}",
-                error.message
-            )),
+            Err(error) => {
+                call.warn(format!("the number of records in flight is unknown: {}", error.message))
+            }
         }
     }
     Ok(counts)

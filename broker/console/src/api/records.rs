@@ -137,12 +137,7 @@ impl<'a> Reader<'a> {
             let what = format!("read topic '{topic}'");
             return Err(ApiError::of_code(what, ErrorCode::TopicAuthorizationFailed));
         }
-        Ok(Self {
-            call,
-            topic,
-            limit: 1,
-            is_committed: true,
-        })
+        Ok(Self { call, topic, limit: 1, is_committed: true })
     }
 
     /// Returns the record at an offset.
@@ -151,39 +146,30 @@ impl<'a> Reader<'a> {
         partition: PartitionId,
         offset: i64,
     ) -> Result<RecordView, ApiError> {
-        let cursor = Cursor {
-            is_backward: false,
-            offsets: [(partition, offset.max(0))].into(),
-        };
+        let cursor = Cursor { is_backward: false, offsets: [(partition, offset.max(0))].into() };
         let mut page = Box::pin(self.page(&cursor, None)).await?;
         let found = page.scan.taken.pop().map(|(_, found)| found.record);
         found.filter(|one| one.offset == offset).ok_or_else(|| {
             let topic = self.topic;
             match self.call.warnings().pop() {
                 Some(warning) => ApiError::new(503, warning),
-                None => ApiError::new(
-                    404,
-                    format!("{topic}-{partition} has no record at {offset}"),
-                ),
+                None => {
+                    ApiError::new(404, format!("{topic}-{partition} has no record at {offset}"))
+                }
             }
         })
     }
 
     async fn first_cursor(&self) -> Result<Cursor, ApiError> {
         let (call, target) = (self.call, &self.call.target);
-        match (
-            target.text("cursor"),
-            target.text("from").or(target.text("partition")),
-        ) {
+        match (target.text("cursor"), target.text("from").or(target.text("partition"))) {
             (Some(cursor), None) => return Cursor::parse(cursor),
             (Some(_), Some(_)) => {
                 return Err(ApiError::invalid("cursor replaces from and partition"));
             }
             (None, _) => {}
         }
-        let from = target
-            .text("from")
-            .filter(|from| !from.eq_ignore_ascii_case("newest"));
+        let from = target.text("from").filter(|from| !from.eq_ignore_ascii_case("newest"));
         let place = from.map(Place::parse).transpose()?;
         let topic = call.topic(self.topic).await?;
         let partitions = match target.text("partition") {
@@ -194,12 +180,7 @@ impl<'a> Reader<'a> {
                         "only the first {MAX_PARTITIONS} partitions were read; select others with partition"
                     ));
                 }
-                topic
-                    .partitions
-                    .iter()
-                    .take(MAX_PARTITIONS)
-                    .map(|one| one.index)
-                    .collect()
+                topic.partitions.iter().take(MAX_PARTITIONS).map(|one| one.index).collect()
             }
         };
         let everywhere = |offset| partitions.iter().map(|one| (*one, offset)).collect();
@@ -228,10 +209,7 @@ impl<'a> Reader<'a> {
             let partition = TopicPartition::new(topic.name.clone(), index);
             match (found.get(&partition), ends.get(&partition)) {
                 (Some(&offset @ 0..), _) | (Some(_), Some(&offset)) => Ok((index, offset)),
-                _ => Err(ApiError::new(
-                    503,
-                    format!("partition {partition} is not available"),
-                )),
+                _ => Err(ApiError::new(503, format!("partition {partition} is not available"))),
             }
         };
         partitions.iter().map(resolve).collect()
@@ -271,10 +249,7 @@ impl<'a> Reader<'a> {
             }
             if follower.is_none() {
                 follower = Some(self.call.api.followers.try_acquire().map_err(|_| {
-                    ApiError::new(
-                        429,
-                        format!("{MAX_FOLLOWERS} requests already wait for records"),
-                    )
+                    ApiError::new(429, format!("{MAX_FOLLOWERS} requests already wait for records"))
                 })?);
             }
             (cursor, filter) = (page.scan.cursor(), page.scan.filter);
@@ -284,9 +259,7 @@ impl<'a> Reader<'a> {
 
     async fn page(&self, cursor: &Cursor, filter: Option<Filter>) -> Result<Page, ApiError> {
         let (call, topic) = (self.call, self.call.topic(self.topic).await?);
-        let leaders = self
-            .leaders(&topic, &cursor.offsets.keys().copied().collect())
-            .await?;
+        let leaders = self.leaders(&topic, &cursor.offsets.keys().copied().collect()).await?;
         let ends = leaders.offsets(call, END, self.is_committed);
         let ((starts, stable), ends) = join(leaders.bounds(call, true), Box::pin(ends)).await;
         let stable = if self.is_committed { &ends } else { &stable };
@@ -296,10 +269,8 @@ impl<'a> Reader<'a> {
             })
             .collect();
         let end = |index: &PartitionId| (*index, bounds.get(index).map_or(END, |bounds| bounds[2]));
-        let follow = Cursor {
-            is_backward: false,
-            offsets: cursor.offsets.keys().map(end).collect(),
-        };
+        let follow =
+            Cursor { is_backward: false, offsets: cursor.offsets.keys().map(end).collect() };
         let mut scan = Scan::new(cursor, &bounds, self.limit, filter);
         scan.shows_aborted = !self.is_committed;
         let mut needs = scan.advance();
@@ -332,10 +303,7 @@ impl<'a> Reader<'a> {
         let mut by_leader: BTreeMap<(NodeId, bool), Vec<Need>> = BTreeMap::new();
         for need in needs {
             let leader = topic.partition(need.partition).and_then(|one| one.leader);
-            by_leader
-                .entry((leader.unwrap_or(-1), need.is_stable))
-                .or_default()
-                .push(need);
+            by_leader.entry((leader.unwrap_or(-1), need.is_stable)).or_default().push(need);
         }
         let fetches =
             (by_leader.iter()).map(|((leader, _), needs)| self.fetch_from(*leader, needs));
@@ -375,13 +343,10 @@ impl<'a> Reader<'a> {
                     false => Box::pin(gateway.decompress(Job::Small, absorb)).await,
                 };
                 if let Some(error) = error {
-                    self.call
-                        .warn(format!("{}: skipped a batch: {error}", what()));
+                    self.call.warn(format!("{}: skipped a batch: {error}", what()));
                 }
             }
-            missing
-                .into_iter()
-                .for_each(|partition| scan.fail(partition));
+            missing.into_iter().for_each(|partition| scan.fail(partition));
         }
         Ok(())
     }

@@ -41,18 +41,10 @@ pub(super) fn check(call: &Call, segments: &[&str]) -> Result<(), ApiError> {
         ))
     };
     let topic = |operation, name: &str| {
-        require(
-            operation,
-            Resource::topic(name),
-            ErrorCode::TopicAuthorizationFailed,
-        )
+        require(operation, Resource::topic(name), ErrorCode::TopicAuthorizationFailed)
     };
     let group = |operation, name: &str| {
-        require(
-            operation,
-            Resource::group(name),
-            ErrorCode::GroupAuthorizationFailed,
-        )
+        require(operation, Resource::group(name), ErrorCode::GroupAuthorizationFailed)
     };
     let connector =
         |name: &str| group(Operation::AlterConfigs, &format!("connect-{}", name.trim()));
@@ -71,10 +63,6 @@ pub(super) fn check(call: &Call, segments: &[&str]) -> Result<(), ApiError> {
             let Validation { name, config } = call.body()?;
             connector(if name.is_empty() { &config.name } else { &name })
         }
-        _ => require(
-            Operation::Alter,
-            Resource::CLUSTER,
-            ErrorCode::ClusterAuthorizationFailed,
-        ),
+        _ => require(Operation::Alter, Resource::CLUSTER, ErrorCode::ClusterAuthorizationFailed),
     }
 }

@@ -18,12 +18,10 @@ pub(super) async fn route(call: &Call) -> Outcome {
     let method = call.method.as_str();
     let Some((parameters, handler)) = find(call, method, &segments) else {
         let mut methods = ["GET", "POST", "PUT", "PATCH", "DELETE"].into_iter();
-        return Err(
-            match methods.any(|other| find(call, other, &segments).is_some()) {
-                true => ApiError::new(405, "this resource does not support the method"),
-                false => ApiError::not_found(),
-            },
-        );
+        return Err(match methods.any(|other| find(call, other, &segments).is_some()) {
+            true => ApiError::new(405, "this resource does not support the method"),
+            false => ApiError::not_found(),
+        });
     };
     // A reset checks the mode itself, because its preview changes nothing.
     if method != "GET" && !matches!(segments[..], ["groups", _, "reset"]) {

@@ -14,19 +14,11 @@ use super::{ApiError, Call, Outcome};
 use crate::order::natural;
 
 pub(super) fn has_topic(call: &Call) -> bool {
-    call.gateway()
-        .node
-        .image
-        .get()
-        .topic(schemas_topic::NAME)
-        .is_some()
+    call.gateway().node.image.get().topic(schemas_topic::NAME).is_some()
 }
 
 pub(super) fn rights(call: &Call) -> Arc<dyn Rights> {
-    call.api
-        .access
-        .gateway()
-        .registry_rights(vec![call.caller.clone()])
+    call.api.access.gateway().registry_rights(vec![call.caller.clone()])
 }
 
 async fn get<T: DeserializeOwned>(call: &Call, path: &str) -> Result<T, ApiError> {
@@ -43,11 +35,8 @@ async fn get<T: DeserializeOwned>(call: &Call, path: &str) -> Result<T, ApiError
 /// Returns a version of a subject, by default the latest one.
 async fn version(call: &Call, subject: &str, number: Option<usize>) -> Outcome {
     let number = number.map_or_else(|| "latest".to_owned(), |number| number.to_string());
-    let found: Value = get(
-        call,
-        &format!("/subjects/{}/versions/{number}", escape(subject)),
-    )
-    .await?;
+    let found: Value =
+        get(call, &format!("/subjects/{}/versions/{number}", escape(subject))).await?;
     Ok(json!({
         "version": found["version"],
         "id": found["id"],

@@ -33,11 +33,7 @@ struct LoginForm {
 fn cookie_name(api: &Api) -> String {
     let node = &api.access.gateway().node;
     let cluster = node.cluster_id.chars().filter(char::is_ascii_alphanumeric);
-    format!(
-        "odeon-{}-{}",
-        cluster.take(8).collect::<String>(),
-        node.node_id
-    )
+    format!("odeon-{}-{}", cluster.take(8).collect::<String>(), node.node_id)
 }
 
 fn token<'a>(api: &Api, request: &'a HttpRequest) -> Option<&'a str> {
@@ -93,10 +89,7 @@ pub(super) async fn change(
         Method::POST => log_in(api, request, payload).await?,
         Method::DELETE => "; Max-Age=0".to_owned(),
         _ => {
-            return Err(ApiError::new(
-                405,
-                "a session supports GET, POST and DELETE",
-            ));
+            return Err(ApiError::new(405, "a session supports GET, POST and DELETE"));
         }
     };
     if let Some(previous) = token(api, request) {
@@ -109,9 +102,7 @@ pub(super) async fn change(
     };
     let name = cookie_name(api);
     let cookie = format!("{name}={value}; Path=/; HttpOnly; SameSite=Lax{secure}");
-    Ok(HttpResponse::Ok()
-        .insert_header((SET_COOKIE, cookie))
-        .json(json!({})))
+    Ok(HttpResponse::Ok().insert_header((SET_COOKIE, cookie)).json(json!({})))
 }
 
 async fn log_in(

@@ -25,9 +25,7 @@ pub(super) struct Target {
 impl Target {
     pub(super) fn parse(target: &str) -> Result<Self, ApiError> {
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let path = path
-            .strip_prefix("/api/v1/")
-            .ok_or_else(ApiError::not_found)?;
+        let path = path.strip_prefix("/api/v1/").ok_or_else(ApiError::not_found)?;
         let path = path.strip_suffix('/').unwrap_or(path);
         let mut segments = path.split('/').map(decode).collect::<Result<Vec<_>, _>>()?;
         let mut parameters = BTreeMap::new();
@@ -43,18 +41,12 @@ impl Target {
             *segment = name;
         }
         parameters.retain(|_, value| !value.is_empty());
-        Ok(Self {
-            segments,
-            parameters,
-        })
+        Ok(Self { segments, parameters })
     }
 
     /// The same resource without parameters.
     pub(super) fn of_segments(segments: Vec<String>) -> Self {
-        Self {
-            segments,
-            ..Self::default()
-        }
+        Self { segments, ..Self::default() }
     }
 
     /// Rejects parameters other than `known`, which are separated by spaces.
@@ -64,10 +56,7 @@ impl Target {
             None => Ok(()),
             Some(name) => Err(ApiError::invalid(match known {
                 "" => format!("unknown parameter {name}; this route takes none"),
-                _ => format!(
-                    "unknown parameter {name}; expected: {}",
-                    known.replace(' ', ", ")
-                ),
+                _ => format!("unknown parameter {name}; expected: {}", known.replace(' ', ", ")),
             })),
         }
     }
@@ -80,9 +69,7 @@ impl Target {
     pub(super) fn needle(&self, name: &str) -> Result<&str, ApiError> {
         let text = self.text(name).unwrap_or_default();
         let too_long = || ApiError::invalid(format!("{name} exceeds {MAX_SEARCH_BYTES} bytes"));
-        (text.len() <= MAX_SEARCH_BYTES)
-            .then_some(text)
-            .ok_or_else(too_long)
+        (text.len() <= MAX_SEARCH_BYTES).then_some(text).ok_or_else(too_long)
     }
 
     pub(super) fn number(
@@ -138,9 +125,7 @@ pub(super) fn lag_order(lag: Option<u64>) -> (bool, Reverse<Option<u64>>) {
 
 fn decode(text: &str) -> Result<String, ApiError> {
     let decoded = percent_decode_str(text).decode_utf8();
-    Ok(decoded
-        .map_err(|_| ApiError::invalid("the address is not UTF-8"))?
-        .into_owned())
+    Ok(decoded.map_err(|_| ApiError::invalid("the address is not UTF-8"))?.into_owned())
 }
 
 /// One page of a list.
@@ -218,10 +203,7 @@ pub(super) mod tests {
     fn names_and_parameters_are_decoded() {
         let target = Target::parse("/api/v1/groups/a%2Fb+c/?search=x+%26y&page=").unwrap();
         assert_eq!(target.segments, ["groups", "a/b+c"]);
-        assert_eq!(
-            (target.text("search"), target.text("page")),
-            (Some("x &y"), None)
-        );
+        assert_eq!((target.text("search"), target.text("page")), (Some("x &y"), None));
         assert!(target.accept("search").is_ok() && target.accept("page").is_err());
         let dots = Target::parse("/api/v1/groups/-/offsets?name=..").unwrap();
         assert_eq!(dots.segments, ["groups", "..", "offsets"]);

@@ -49,10 +49,8 @@ impl StoreProblems {
         topic: &Topic,
         partitions: impl IntoIterator<Item = &'a Partition>,
     ) -> Option<&'static str> {
-        let index_of = |one: &Partition| {
-            self.worst
-                .get(&TopicPartition::new(topic.name.clone(), one.index))
-        };
+        let index_of =
+            |one: &Partition| self.worst.get(&TopicPartition::new(topic.name.clone(), one.index));
         let index = partitions.into_iter().filter_map(index_of).min()?;
         Some(self.problems[*index].kind.name())
     }
@@ -66,12 +64,7 @@ impl StoreProblems {
 pub(super) fn count_partitions(problems: &[HealthProblem]) -> usize {
     use ProblemKind::{AwaitingStore, HistoryUnreadable, NeedsTakeOver, UploadStalled};
 
-    let kinds = [
-        AwaitingStore,
-        HistoryUnreadable,
-        NeedsTakeOver,
-        UploadStalled,
-    ];
+    let kinds = [AwaitingStore, HistoryUnreadable, NeedsTakeOver, UploadStalled];
     let problems = problems.iter().filter(|one| kinds.contains(&one.kind));
     BTreeSet::from_iter(problems.flat_map(|one| &one.partitions)).len()
 }

@@ -37,11 +37,7 @@ impl Stats {
         let leaders = Leaders::of(&call.client().await?.cluster(), partitions.clone());
         let sizes = Box::pin(sizes(call, Some(&partitions)));
         let ((starts, ends), sizes) = join(leaders.bounds(call, false), sizes).await;
-        Ok(Self {
-            starts,
-            ends,
-            sizes: sizes?,
-        })
+        Ok(Self { starts, ends, sizes: sizes? })
     }
 
     /// The distance between the start and end offsets.
@@ -50,13 +46,7 @@ impl Stats {
     }
 
     fn topic_json(&self, call: &Call, topic: &Topic, problems: &StoreProblems) -> Value {
-        let count = |wanted| {
-            topic
-                .partitions
-                .iter()
-                .filter(|one| state(one) == wanted)
-                .count()
-        };
+        let count = |wanted| topic.partitions.iter().filter(|one| state(one) == wanted).count();
         let size = |one| self.sizes.local.get(&one).copied();
         let offsets: Option<i64> = partitions_of(topic).map(|one| self.offsets(&one)).sum();
         let is_compacted = is_compacted(call, topic);
@@ -90,11 +80,7 @@ impl Stats {
 }
 
 fn is_compacted(call: &Call, topic: &Topic) -> bool {
-    call.gateway()
-        .node
-        .topic_config(&topic.name)
-        .cleanup_policy
-        .compact
+    call.gateway().node.topic_config(&topic.name).cleanup_policy.compact
 }
 
 /// Describes a copy that has not been promoted. Its source and error are settings, which need their own permission.
@@ -183,9 +169,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
     topics.sort_by(|a, b| order::topics(&a.name, &b.name));
     topics.sort_by_cached_key(|topic| {
         let weight = match sort {
-            "size" => partitions_of(topic)
-                .filter_map(|one| sizes.local.get(&one))
-                .sum(),
+            "size" => partitions_of(topic).filter_map(|one| sizes.local.get(&one)).sum(),
             "partitions" => topic.partitions.len() as u64,
             _ => 0,
         };
@@ -194,9 +178,7 @@ pub(super) async fn list(call: &Call) -> Outcome {
     let shown = paging.select(&topics);
     let partitions = shown.iter().flat_map(|topic| partitions_of(topic));
     let stats = Stats::of(call, partitions.collect()).await?;
-    let items = shown
-        .iter()
-        .map(|topic| stats.topic_json(call, topic, &problems));
+    let items = shown.iter().map(|topic| stats.topic_json(call, topic, &problems));
     Ok(paging.json(items.collect(), call.warnings()))
 }
 
@@ -251,9 +233,7 @@ fn config_text(key: &str, value: Value) -> Result<Option<String>, ApiError> {
         Value::Null => Ok(None),
         Value::String(text) => Ok(Some(text)),
         Value::Number(_) | Value::Bool(_) => Ok(Some(value.to_string())),
-        _ => Err(ApiError::invalid(format!(
-            "the value of {key} must be a string"
-        ))),
+        _ => Err(ApiError::invalid(format!("the value of {key} must be a string"))),
     }
 }
 
@@ -274,9 +254,7 @@ pub(super) async fn create(call: &Call) -> Outcome {
         ..NewTopic::named(body.name)
     };
     for (key, value) in body.configs {
-        topic
-            .configs
-            .extend(config_text(&key, value)?.map(|value| (key, value)));
+        topic.configs.extend(config_text(&key, value)?.map(|value| (key, value)));
     }
     let admin = call.admin().await?;
     for (_, result) in call.check(Box::pin(admin.create_topics(&[topic], false)).await)? {
@@ -320,11 +298,7 @@ pub(super) async fn configs_of(call: &Call, resource: &ConfigResource) -> Outcom
             ConfigResource::Group(_) => source == "group",
             _ => source != "default",
         };
-        let default = if is_set {
-            &config.inherited_value
-        } else {
-            &config.value
-        };
+        let default = if is_set { &config.inherited_value } else { &config.value };
         json!({
             "name": config.name,
             "value": config.value.as_ref().filter(|_| !config.is_sensitive),

@@ -8,10 +8,7 @@ use super::exposition::Exposition;
 pub(super) fn write(out: &mut Exposition, node: &NodeHandle) {
     let status = node.balancer.get();
     let count = |reason: Reason| {
-        let moves = status
-            .moves
-            .iter()
-            .filter(|one| one.reason == reason.name());
+        let moves = status.moves.iter().filter(|one| one.reason == reason.name());
         ([reason.name()], moves.count() as f64)
     };
     out.gauges(

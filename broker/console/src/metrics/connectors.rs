@@ -38,9 +38,8 @@ pub(super) fn write(out: &mut Exposition, tasks: &[TaskMetrics], limit: usize) -
         states,
     );
     let local = connectors.iter().copied().flatten();
-    let local: Vec<_> = (local.filter(|task| task.is_local))
-        .map(|task| (task, task.task.to_string()))
-        .collect();
+    let local: Vec<_> =
+        (local.filter(|task| task.is_local)).map(|task| (task, task.task.to_string())).collect();
     let series = |value: fn(&TaskMetrics) -> Option<u64>| {
         let local = local.iter();
         local

@@ -50,9 +50,7 @@ pub(super) fn write(out: &mut Exposition, lags: Lags, limit: usize) -> usize {
     );
     let mut rows = Vec::new();
     for (label, group) in &groups {
-        let (named, others) = group
-            .topics
-            .split_at(group.topics.len().min(TOPICS_PER_GROUP));
+        let (named, others) = group.topics.split_at(group.topics.len().min(TOPICS_PER_GROUP));
         let named = named.chunks(1).map(|one| (&*one[0].topic, one));
         for (topic, topics) in named.chain((!others.is_empty()).then_some((OTHER_TOPICS, others))) {
             let lag: Option<f64> = topics.iter().map(|one| Some(one.lag? as f64)).sum();

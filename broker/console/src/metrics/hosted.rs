@@ -12,9 +12,7 @@ fn below<'a>(actors: &'a [ActorSnapshot], name: &str) -> &'a [ActorSnapshot] {
 pub(super) fn write(out: &mut Exposition, edge: &[ActorSnapshot]) {
     let actors = below(edge, "Application");
     let series = |value: fn(&ActorSnapshot) -> u64| {
-        actors
-            .iter()
-            .map(move |actor| ([&*actor.name], value(actor) as f64))
+        actors.iter().map(move |actor| ([&*actor.name], value(actor) as f64))
     };
     out.gauges(
         "odeon_user_actor_active",
@@ -35,9 +33,7 @@ pub(super) fn write(out: &mut Exposition, edge: &[ActorSnapshot]) {
         series(|actor| actor.messages),
     );
     let tasks = below(below(edge, "Connect"), "Tasks").iter();
-    let parents = actors
-        .iter()
-        .chain(tasks.filter(|task| task.child_failures > 0));
+    let parents = actors.iter().chain(tasks.filter(|task| task.child_failures > 0));
     out.counters(
         "odeon_child_actor_failures_total",
         "Panics and errors of the children of a user's ractor actor or of a connector's.",

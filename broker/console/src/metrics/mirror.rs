@@ -38,12 +38,7 @@ pub async fn serve_mirror_metrics(
         config.route("/metrics", web::get().to(scrape));
     };
     let create = move || {
-        listen::serve(
-            socket,
-            PortSecurity::Worker(None),
-            MAX_CONNECTIONS,
-            Arc::new(routes),
-        )
+        listen::serve(socket, PortSecurity::Worker(None), MAX_CONNECTIONS, Arc::new(routes))
     };
     server::start_thread("odeon-metrics", drop, create).await
 }
@@ -51,9 +46,8 @@ pub async fn serve_mirror_metrics(
 impl MirrorMetrics {
     fn render(&self) -> String {
         let (out, report) = (&mut Exposition::default(), &self.report);
-        let round_age_ms = report
-            .time_ms
-            .saturating_sub(report.last_round_ms.unwrap_or(report.started_ms));
+        let round_age_ms =
+            report.time_ms.saturating_sub(report.last_round_ms.unwrap_or(report.started_ms));
         out.gauge(
             "odeon_mirror_lag_records",
             "Offsets that the source has and the copies lack.",
@@ -102,16 +96,8 @@ mod tests {
         let mut metrics = MirrorMetrics::default();
         metrics.report.started_ms = 1_000;
         metrics.report.time_ms = 91_000;
-        assert!(
-            metrics
-                .render()
-                .contains("\nodeon_mirror_round_age_seconds 90\n")
-        );
+        assert!(metrics.render().contains("\nodeon_mirror_round_age_seconds 90\n"));
         metrics.report.last_round_ms = Some(88_500);
-        assert!(
-            metrics
-                .render()
-                .contains("\nodeon_mirror_round_age_seconds 2.5\n")
-        );
+        assert!(metrics.render().contains("\nodeon_mirror_round_age_seconds 2.5\n"));
     }
 }

@@ -68,11 +68,7 @@ fn quorum(out: &mut Exposition, node: &NodeHandle, readiness: Readiness) {
         "The Raft term of the metadata quorum. Every controller election raises it.",
         status.leader_epoch as f64,
     );
-    out.gauge(
-        "odeon_quorum_voters",
-        "Voters in the metadata quorum.",
-        status.voters.len() as f64,
-    );
+    out.gauge("odeon_quorum_voters", "Voters in the metadata quorum.", status.voters.len() as f64);
     out.gauge(
         "odeon_quorum_high_watermark",
         "Entries of the metadata log that this node knows to be committed.",

@@ -46,11 +46,7 @@ pub(super) fn write(out: &mut Exposition, gateway: &GatewayState, limit: usize) 
             "Bytes of batches that this node has written as a leader, without the coordinators' internal topics.",
             totals.bytes_in,
         ),
-        (
-            "odeon_produced_records_total",
-            "Records in those batches.",
-            totals.records_in,
-        ),
+        ("odeon_produced_records_total", "Records in those batches.", totals.records_in),
         (
             "odeon_fetched_bytes_total",
             "Bytes of batches that this node has returned to consumers, without the coordinators' internal topics.",
@@ -115,11 +111,7 @@ fn partitions(out: &mut Exposition, node: &NodeHandle, image: &MetadataImage, co
             "Topics in the cluster, internal ones included.",
             image.topic_count() as u64,
         ),
-        (
-            "odeon_cluster_partitions",
-            "Partitions in the cluster.",
-            image.partition_count() as u64,
-        ),
+        ("odeon_cluster_partitions", "Partitions in the cluster.", image.partition_count() as u64),
         (
             "odeon_cluster_offline_partitions",
             "Partitions in the cluster that have no leader.",
@@ -130,16 +122,8 @@ fn partitions(out: &mut Exposition, node: &NodeHandle, image: &MetadataImage, co
             "Partitions in the cluster that are being reassigned.",
             counts.reassigning,
         ),
-        (
-            "odeon_replicas",
-            "Replicas that are assigned to this node.",
-            counts.replicas,
-        ),
-        (
-            "odeon_leader_partitions",
-            "Partitions that this node leads.",
-            counts.led,
-        ),
+        ("odeon_replicas", "Replicas that are assigned to this node.", counts.replicas),
+        ("odeon_leader_partitions", "Partitions that this node leads.", counts.led),
         (
             "odeon_non_preferred_leader_partitions",
             "Partitions that this node leads although it is not their preferred leader.",
@@ -224,28 +208,14 @@ fn logs(out: &mut Exposition, node: &NodeHandle) -> HashMap<TopicId, u64> {
         let space = node.logs.space_bytes(dir);
         let size_bytes = by_dir.get(&dir.id()).copied().unwrap_or(0);
         let (free, capacity) = space.unzip();
-        let values = [
-            Some(size_bytes),
-            free,
-            capacity,
-            Some(dir.is_offline().into()),
-        ];
+        let values = [Some(size_bytes), free, capacity, Some(dir.is_offline().into())];
         (dir.path().display().to_string(), values)
     });
     let dirs: Vec<_> = dirs.collect();
     let families = [
-        (
-            "odeon_log_dir_size_bytes",
-            "The size of the logs in a log directory.",
-        ),
-        (
-            "odeon_log_dir_free_bytes",
-            "Free space on a log directory's file system.",
-        ),
-        (
-            "odeon_log_dir_capacity_bytes",
-            "The size of a log directory's file system.",
-        ),
+        ("odeon_log_dir_size_bytes", "The size of the logs in a log directory."),
+        ("odeon_log_dir_free_bytes", "Free space on a log directory's file system."),
+        ("odeon_log_dir_capacity_bytes", "The size of a log directory's file system."),
         (
             "odeon_log_dir_offline",
             "1 if a log directory has failed and its replicas are not served.",

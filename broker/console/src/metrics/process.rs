@@ -23,21 +23,9 @@ pub(super) fn write(out: &mut Exposition) {
         "Resident memory, without the page cache.",
         bytes("VmRSS:"),
     );
-    out.gauge(
-        "process_virtual_memory_bytes",
-        "Virtual memory.",
-        bytes("VmSize:"),
-    );
-    out.gauge(
-        "process_threads",
-        "Operating system threads.",
-        value(&status, "Threads:"),
-    );
-    out.gauge(
-        "process_open_fds",
-        "Open files and sockets.",
-        open_descriptors(),
-    );
+    out.gauge("process_virtual_memory_bytes", "Virtual memory.", bytes("VmSize:"));
+    out.gauge("process_threads", "Operating system threads.", value(&status, "Threads:"));
+    out.gauge("process_open_fds", "Open files and sockets.", open_descriptors());
     out.gauge(
         "process_max_fds",
         "The limit on open files and sockets.",

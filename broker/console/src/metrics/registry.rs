@@ -24,9 +24,7 @@ pub(super) fn write(out: &mut Exposition, registry: Statistics) {
         "odeon_registry_responses_total",
         "Responses of the schema registry, with the status `2xx`, `4xx` or `5xx`.",
         ["status"],
-        [["2xx"], ["4xx"], ["5xx"]]
-            .into_iter()
-            .zip(registry.responses.map(|count| count as f64)),
+        [["2xx"], ["4xx"], ["5xx"]].into_iter().zip(registry.responses.map(|count| count as f64)),
     );
     out.counter(
         "odeon_registry_rejected_batches_total",

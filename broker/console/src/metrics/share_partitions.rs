@@ -26,9 +26,7 @@ pub(super) fn write(out: &mut Exposition, gateway: &GatewayState) {
         "Records that wait for the retry backoff of their share group.",
         totals.waiting as f64,
     );
-    let types = ["accept", "release", "reject", "renew"]
-        .into_iter()
-        .zip(totals.acknowledged);
+    let types = ["accept", "release", "reject", "renew"].into_iter().zip(totals.acknowledged);
     out.counters(
         "odeon_share_acknowledged_records_total",
         "Records that members of share groups have acknowledged.",

@@ -29,10 +29,8 @@ pub(super) fn write(out: &mut Exposition, node: &NodeHandle, limit: usize) {
     if let Some(tiering) = &node.tiering {
         for topic in image.topics() {
             let mut totals = None;
-            let routes = topic
-                .partitions
-                .keys()
-                .filter_map(|index| node.routing.get(topic.id, *index));
+            let routes =
+                topic.partitions.keys().filter_map(|index| node.routing.get(topic.id, *index));
             for stats in routes.filter_map(|route| tiering.stats(&route.view)) {
                 totals.get_or_insert_with(Totals::default).add(&stats);
                 all.add(&stats);
@@ -46,17 +44,13 @@ pub(super) fn write(out: &mut Exposition, node: &NodeHandle, limit: usize) {
         "odeon_topic_remote_size_bytes",
         "The size in tiered storage of a topic's partitions that this node leads.",
         ["topic"],
-        topics
-            .iter()
-            .map(|(name, totals)| ([*name], totals.remote_bytes as f64)),
+        topics.iter().map(|(name, totals)| ([*name], totals.remote_bytes as f64)),
     );
     out.gauges(
         "odeon_topic_upload_lag_bytes",
         "The size of those partitions' closed segments that are not uploaded yet.",
         ["topic"],
-        topics
-            .iter()
-            .map(|(name, totals)| ([*name], totals.lag_bytes as f64)),
+        topics.iter().map(|(name, totals)| ([*name], totals.lag_bytes as f64)),
     );
     gauges(out, node, &all);
     counters(out, node);
@@ -115,10 +109,6 @@ fn counters(out: &mut Exposition, node: &NodeHandle) {
             counters.map(|all| &all.read_errors),
         ),
     ] {
-        out.counter(
-            name,
-            help,
-            counter.map(|one| one.load(Ordering::Relaxed) as f64),
-        );
+        out.counter(name, help, counter.map(|one| one.load(Ordering::Relaxed) as f64));
     }
 }

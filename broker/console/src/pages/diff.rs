@@ -15,11 +15,7 @@ pub(super) fn diff_html(old: &str, new: &str) -> String {
     // No element of this HTML spans two lines.
     let (old, new) = (text_html(old), text_html(new));
     let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
-    let start = old
-        .iter()
-        .zip(&new)
-        .take_while(|(a, b)| is_same(a, b))
-        .count();
+    let start = old.iter().zip(&new).take_while(|(a, b)| is_same(a, b)).count();
     let from_end = old[start..].iter().rev().zip(new[start..].iter().rev());
     let end = from_end.take_while(|(a, b)| is_same(a, b)).count();
     let (removed, added) = (&old[start..old.len() - end], &new[start..new.len() - end]);

@@ -35,11 +35,7 @@ pub(super) fn render(template: &str, context: Value) -> Result<String, Error> {
 
 fn environment() -> Environment<'static> {
     let mut environment = Environment::new();
-    if let Ok(syntax) = SyntaxConfig::builder()
-        .trim_blocks(true)
-        .lstrip_blocks(true)
-        .build()
-    {
+    if let Ok(syntax) = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).build() {
         environment.set_syntax(syntax);
     }
     environment.set_loader(|name| Ok(embedded::template(name).map(str::to_owned)));
@@ -47,18 +43,11 @@ fn environment() -> Environment<'static> {
     environment.set_undefined_behavior(UndefinedBehavior::Chainable);
     environment.set_formatter(write_value);
 
-    environment.add_filter("number", |value: Value| {
-        or_unknown(integer(&value).map(units::count))
-    });
-    environment.add_filter("short", |value: Value| {
-        or_unknown(float(&value).map(units::short))
-    });
-    environment.add_filter("bytes", |value: Value| {
-        or_unknown(float(&value).map(units::bytes))
-    });
-    environment.add_filter("duration", |value: Value| {
-        or_unknown(float(&value).map(units::duration))
-    });
+    environment.add_filter("number", |value: Value| or_unknown(integer(&value).map(units::count)));
+    environment.add_filter("short", |value: Value| or_unknown(float(&value).map(units::short)));
+    environment.add_filter("bytes", |value: Value| or_unknown(float(&value).map(units::bytes)));
+    environment
+        .add_filter("duration", |value: Value| or_unknown(float(&value).map(units::duration)));
     environment.add_filter("utc", |value: Value, pattern: String| {
         or_unknown(integer(&value).map(|millis| units::utc(millis, &pattern)))
     });
@@ -66,13 +55,10 @@ fn environment() -> Environment<'static> {
     environment.add_filter("json", |value: Value| {
         exact(&serde_json::to_string(&value).unwrap_or_default())
     });
-    environment.add_filter("formatted", |text: String| {
-        Value::from_safe_string(payload::text_html(&text))
-    });
+    environment
+        .add_filter("formatted", |text: String| Value::from_safe_string(payload::text_html(&text)));
     environment.add_filter("hex", |base64: String| payload::hex(&decode(&base64)));
-    environment.add_filter("hex_dump", |base64: String| {
-        payload::hex_dump(&decode(&base64))
-    });
+    environment.add_filter("hex_dump", |base64: String| payload::hex_dump(&decode(&base64)));
     environment.add_function("diff", |old: String, new: String| {
         Value::from_safe_string(diff::diff_html(&old, &new))
     });
@@ -194,10 +180,7 @@ mod tests {
     fn no_template_has_a_link_that_would_leave_a_proxys_path() {
         for (name, source) in embedded::TEMPLATES {
             for absolute in ["href=\"/", "src=\"/", "href=\"{{ url("] {
-                assert!(
-                    !source.contains(absolute),
-                    "{name}: {absolute} needs `root`"
-                );
+                assert!(!source.contains(absolute), "{name}: {absolute} needs `root`");
             }
         }
     }
@@ -206,10 +189,7 @@ mod tests {
     fn every_way_to_write_a_name_escapes_it() {
         let name = "\"<\u{202e}";
         assert_eq!(rendered("{{ name }}", name), "&quot;&lt;⟨U+202E⟩");
-        assert_eq!(
-            rendered("{{ [name, 1]|join }}", name),
-            "&quot;&lt;⟨U+202E⟩1"
-        );
+        assert_eq!(rendered("{{ [name, 1]|join }}", name), "&quot;&lt;⟨U+202E⟩1");
         assert_eq!(rendered("{{ name|exact }}", name), "&quot;&lt;\u{202e}");
         assert_eq!(rendered("{{ [name]|json }}", "<"), "[&quot;&lt;&quot;]");
     }
@@ -217,27 +197,15 @@ mod tests {
     #[test]
     fn a_name_stays_one_segment_of_a_url() {
         let source = "{{ url('/groups/{}/offsets', name, page=2, search=none, sort=missing) }}";
-        assert_eq!(
-            rendered(source, "b?c %"),
-            "/groups/b%3Fc%20%25/offsets?page=2"
-        );
-        assert_eq!(
-            rendered(source, "a/&"),
-            "/groups/-/offsets?name=a%2F%26&amp;page=2"
-        );
-        assert_eq!(
-            rendered(source, ".."),
-            "/groups/-/offsets?name=..&amp;page=2"
-        );
+        assert_eq!(rendered(source, "b?c %"), "/groups/b%3Fc%20%25/offsets?page=2");
+        assert_eq!(rendered(source, "a/&"), "/groups/-/offsets?name=a%2F%26&amp;page=2");
+        assert_eq!(rendered(source, ".."), "/groups/-/offsets?name=..&amp;page=2");
     }
 
     #[test]
     fn an_unknown_number_is_a_dash() {
         assert_eq!(
-            rendered(
-                "{{ none|number }} {{ missing|bytes }} {{ name|duration }}",
-                "60000"
-            ),
+            rendered("{{ none|number }} {{ missing|bytes }} {{ name|duration }}", "60000"),
             "– – 1 min"
         );
     }

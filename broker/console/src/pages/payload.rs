@@ -48,12 +48,8 @@ fn push_text(html: &mut String, mut text: &str) {
     while let Some(start) = text.find(is_hidden) {
         let (plain, rest) = text.split_at(start);
         let (hidden, rest) = rest.split_at(rest.find(|one| !is_hidden(one)).unwrap_or(rest.len()));
-        let _ = write!(
-            html,
-            "{}<span class=\"control\">{}</span>",
-            HtmlEscape(plain),
-            reveal(hidden)
-        );
+        let _ =
+            write!(html, "{}<span class=\"control\">{}</span>", HtmlEscape(plain), reveal(hidden));
         text = rest;
     }
     let _ = write!(html, "{}", HtmlEscape(text));
@@ -125,9 +121,7 @@ fn token_length(json: &str) -> usize {
         return 1;
     }
     if !json.starts_with('"') {
-        let end = bytes
-            .iter()
-            .position(|byte| is_punctuation(byte) || byte.is_ascii_whitespace());
+        let end = bytes.iter().position(|byte| is_punctuation(byte) || byte.is_ascii_whitespace());
         return end.unwrap_or(bytes.len());
     }
     let mut index = 1;
@@ -147,21 +141,12 @@ pub(super) fn hex(bytes: &[u8]) -> String {
 pub(super) fn hex_dump(bytes: &[u8]) -> String {
     let line = |(index, line): (usize, &[u8])| {
         let printable = |byte: &u8| {
-            if (b' '..=b'~').contains(byte) {
-                char::from(*byte)
-            } else {
-                '.'
-            }
+            if (b' '..=b'~').contains(byte) { char::from(*byte) } else { '.' }
         };
         let text: String = line.iter().map(printable).collect();
         format!("{:06x}  {:47}  {text}", index * 16, hex(line))
     };
-    bytes
-        .chunks(16)
-        .enumerate()
-        .map(line)
-        .collect::<Vec<_>>()
-        .join("\n")
+    bytes.chunks(16).enumerate().map(line).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -175,16 +160,9 @@ mod tests {
             text = text.replace(&format!("<span class=\"{class}\">"), "");
         }
         assert!(!text.contains(['<', '>', '"']), "{html}");
-        let entities = [
-            ("&lt;", "<"),
-            ("&gt;", ">"),
-            ("&quot;", "\""),
-            ("&#x27;", "'"),
-            ("&#x2f;", "/"),
-        ];
-        let text = entities
-            .iter()
-            .fold(text, |text, (from, to)| text.replace(from, to));
+        let entities =
+            [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#x27;", "'"), ("&#x2f;", "/")];
+        let text = entities.iter().fold(text, |text, (from, to)| text.replace(from, to));
         text.replace("&amp;", "&")
     }
 
@@ -215,17 +193,13 @@ mod tests {
 
     #[test]
     fn a_hex_dump_shows_only_printable_ascii() {
-        assert_eq!(
-            hex_dump(b"a\0\xff"),
-            format!("000000  {:47}  a..", "61 00 ff")
-        );
+        assert_eq!(hex_dump(b"a\0\xff"), format!("000000  {:47}  a..", "61 00 ff"));
     }
 
     #[test]
     fn mutated_json_changes_only_in_white_space() {
-        let original: Vec<char> = r#"{"a":[1,-2.5e3,true,null,{},[]],"é\\":{"<i>":"\"x"}}"#
-            .chars()
-            .collect();
+        let original: Vec<char> =
+            r#"{"a":[1,-2.5e3,true,null,{},[]],"é\\":{"<i>":"\"x"}}"#.chars().collect();
         let alphabet: Vec<char> = "{}[],:\"\\ \n1e<&é\u{202e}".chars().collect();
         let mut seed = 1_u64;
         let mut below = |limit: usize| {
@@ -243,10 +217,7 @@ mod tests {
                 }
             }
             let text: String = mutated.into_iter().collect();
-            assert_eq!(
-                squeezed(&shown(&text_html(&text))),
-                squeezed(&reveal(&text))
-            );
+            assert_eq!(squeezed(&shown(&text_html(&text))), squeezed(&reveal(&text)));
         }
     }
 }

@@ -31,10 +31,7 @@ impl Failure {
 
     fn of_template(template: &str, error: &dyn std::fmt::Display) -> Self {
         tracing::error!(template, %error, "the console failed to render a page");
-        Self {
-            status: 500,
-            message: format!("The console failed to render this page: {error}"),
-        }
+        Self { status: 500, message: format!("The console failed to render this page: {error}") }
     }
 }
 
@@ -42,10 +39,7 @@ impl Failure {
 pub(super) async fn fetch(request: &HttpRequest, path: &str) -> Result<Value, Failure> {
     match crate::api::get(request, &format!("/api/v1{path}")).await {
         Ok(resource) => Ok(Value::from(Serde(resource))),
-        Err(error) => Err(Failure {
-            status: error.status,
-            message: error.message,
-        }),
+        Err(error) => Err(Failure { status: error.status, message: error.message }),
     }
 }
 
@@ -100,13 +94,8 @@ impl Resources {
                 return rendered.map_err(|error| Failure::of_template(template, &error));
             }
             let fetched = join_all(missing.iter().map(|path| fetch(request, path))).await;
-            self.state()
-                .fetched
-                .extend(missing.into_iter().zip(fetched));
+            self.state().fetched.extend(missing.into_iter().zip(fetched));
         }
-        Err(Failure::of_template(
-            template,
-            &"it loads further resources in every pass",
-        ))
+        Err(Failure::of_template(template, &"it loads further resources in every pass"))
     }
 }

@@ -42,20 +42,13 @@ pub(super) fn short(value: f64) -> String {
 
 /// A size in binary units.
 pub(super) fn bytes(value: f64) -> String {
-    scaled(
-        value,
-        1024.0,
-        &[" B", " KiB", " MiB", " GiB", " TiB", " PiB", " EiB"],
-    )
+    scaled(value, 1024.0, &[" B", " KiB", " MiB", " GiB", " TiB", " PiB", " EiB"])
 }
 
 /// A duration in milliseconds, in the largest unit that fits.
 pub(super) fn duration(millis: f64) -> String {
     const UNITS: [(f64, &str); 4] = [(864e5, "d"), (36e5, "h"), (6e4, "min"), (1e3, "s")];
-    let (size, unit) = UNITS
-        .into_iter()
-        .find(|(size, _)| millis >= *size)
-        .unwrap_or((1.0, "ms"));
+    let (size, unit) = UNITS.into_iter().find(|(size, _)| millis >= *size).unwrap_or((1.0, "ms"));
     format!("{} {unit}", rounded(millis / size))
 }
 
@@ -73,10 +66,7 @@ mod tests {
 
     #[test]
     fn counts_keep_every_digit() {
-        assert_eq!(
-            [0, 999, 1000, -1234].map(count),
-            ["0", "999", "1,000", "-1,234"]
-        );
+        assert_eq!([0, 999, 1000, -1234].map(count), ["0", "999", "1,000", "-1,234"]);
         assert_eq!(count(i64::MAX), "9,223,372,036,854,775,807");
     }
 
@@ -86,14 +76,8 @@ mod tests {
             [0.0, 0.5, 100.0, 999.9, 12_340.0].map(short),
             ["0", "0.5", "100", "1k", "12.3k"]
         );
-        assert_eq!(
-            [10.0, 1536.0, 1_048_575.0].map(bytes),
-            ["10 B", "1.5 KiB", "1 MiB"]
-        );
-        assert_eq!(
-            [0.25, 1500.0, 6048e5].map(duration),
-            ["0.25 ms", "1.5 s", "7 d"]
-        );
+        assert_eq!([10.0, 1536.0, 1_048_575.0].map(bytes), ["10 B", "1.5 KiB", "1 MiB"]);
+        assert_eq!([0.25, 1500.0, 6048e5].map(duration), ["0.25 ms", "1.5 s", "7 d"]);
     }
 
     #[test]

@@ -23,10 +23,7 @@ pub struct Origin<'a> {
 impl<'a> Origin<'a> {
     /// The client as the authorizer sees it.
     pub fn requester(self) -> Requester<'a> {
-        Requester {
-            principal: self.principal,
-            host: self.host,
-        }
+        Requester { principal: self.principal, host: self.host }
     }
 }
 

@@ -28,11 +28,7 @@ impl AuditFile {
     /// The file cannot be opened for writing.
     pub fn create(path: PathBuf, max_bytes: u64) -> io::Result<Self> {
         open(&path)?;
-        Ok(Self {
-            path,
-            max_bytes,
-            last_write_failed: false,
-        })
+        Ok(Self { path, max_bytes, last_write_failed: false })
     }
 
     /// Appends whole lines. Blocks.

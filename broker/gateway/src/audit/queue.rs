@@ -121,12 +121,7 @@ mod tests {
     use crate::audit::Origin;
 
     fn event(kind: &'static str, host: &str, client_id: &str) -> AuditEvent {
-        let origin = Origin {
-            principal: "User:a",
-            host,
-            listener: "L",
-            client_id,
-        };
+        let origin = Origin { principal: "User:a", host, listener: "L", client_id };
         AuditEvent::new(kind, origin)
     }
 

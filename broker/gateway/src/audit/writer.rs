@@ -133,12 +133,8 @@ mod tests {
         let (children, _) = root.handle().which_children(1).await.unwrap();
         assert_eq!(children[0].last_exit.as_deref(), Some("injected"));
 
-        let origin = Origin {
-            principal: "User:a",
-            host: "127.0.0.1",
-            listener: "SSL",
-            client_id: "",
-        };
+        let origin =
+            Origin { principal: "User:a", host: "127.0.0.1", listener: "SSL", client_id: "" };
         log.record(AuditEvent::new("create_topic", origin));
         root.shutdown().await;
         let written = std::fs::read_to_string(file.path()).unwrap();

@@ -85,30 +85,19 @@ struct Rejection {
 
 impl Rejection {
     fn new(code: ErrorCode, message: &str) -> Self {
-        Self {
-            message: Some(message.to_owned()),
-            ..code.into()
-        }
+        Self { message: Some(message.to_owned()), ..code.into() }
     }
 }
 
 impl From<ErrorCode> for Rejection {
     fn from(code: ErrorCode) -> Self {
-        Self {
-            code,
-            message: None,
-            records: Vec::new(),
-            log_start_offset: -1,
-        }
+        Self { code, message: None, records: Vec::new(), log_start_offset: -1 }
     }
 }
 
 impl From<AppendError> for Rejection {
     fn from(AppendError { code, message }: AppendError) -> Self {
-        Self {
-            message,
-            ..code.into()
-        }
+        Self { message, ..code.into() }
     }
 }
 
@@ -159,10 +148,7 @@ pub async fn begin(
     let mut cost = ProduceCost::default();
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data {
-        let requested = TopicRef {
-            name: topic.name.into(),
-            id: topic.topic_id,
-        };
+        let requested = TopicRef { name: topic.name.into(), id: topic.topic_id };
         let by_id = context.api_version >= 13;
         let found = lookup::permitted(context, &image, Operation::Write, by_id, &requested);
         let mut partitions = Vec::with_capacity(topic.partition_data.len());
@@ -189,11 +175,7 @@ pub async fn begin(
             }
             partitions.push((index, pending.unwrap_or_else(Pending::Rejected)));
         }
-        topics.push(PendingTopic {
-            name: requested.name,
-            id: requested.id,
-            partitions,
-        });
+        topics.push(PendingTopic { name: requested.name, id: requested.id, partitions });
     }
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     PendingProduce {
@@ -278,10 +260,7 @@ impl PendingProduce {
 
     /// Verifies and appends the batches that may begin a transaction.
     async fn append_unverified(&mut self, context: &RequestContext) {
-        let all = self
-            .topics
-            .iter_mut()
-            .flat_map(|topic| &mut topic.partitions);
+        let all = self.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
         let (mut places, mut batches) = (Vec::new(), Vec::new());
         for (_, pending) in all {
             // This result remains if the timeout cancels the verification.
@@ -352,10 +331,7 @@ impl PendingProduce {
                 ..Default::default()
             });
         }
-        let mut response = ProduceResponse {
-            responses,
-            ..Default::default()
-        };
+        let mut response = ProduceResponse { responses, ..Default::default() };
         if context.api_version >= 10 {
             name_leaders(context, &context.node().image.get(), &mut response);
         }
@@ -421,13 +397,7 @@ fn name_leaders(context: &RequestContext, image: &MetadataImage, response: &mut 
         .into_iter()
         .filter_map(|node_id| {
             let (host, port, rack) = lookup::endpoint(image, node_id, &context.peer.listener)?;
-            Some(NodeEndpoint {
-                node_id,
-                host,
-                port,
-                rack,
-                ..Default::default()
-            })
+            Some(NodeEndpoint { node_id, host, port, rack, ..Default::default() })
         })
         .collect();
 }

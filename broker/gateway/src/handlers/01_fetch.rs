@@ -56,21 +56,13 @@ pub async fn handle(context: &RequestContext, mut request: FetchRequest) -> Fetc
     ) {
         Ok(plan) => plan,
         Err(code) => {
-            return FetchResponse {
-                error_code: code.code(),
-                ..Default::default()
-            };
+            return FetchResponse { error_code: code.code(), ..Default::default() };
         }
     };
     let session_id = plan.session_id;
     let mut reading = Reading::resolve(context, plan, limits, rack);
     reading.until_enough(context, max_wait).await;
-    respond(
-        context,
-        session_id,
-        reading.into_parts_to_send(),
-        limits.committed,
-    )
+    respond(context, session_id, reading.into_parts_to_send(), limits.committed)
 }
 
 fn session_request(context: &RequestContext, request: FetchRequest) -> SessionRequest {
@@ -79,10 +71,7 @@ fn session_request(context: &RequestContext, request: FetchRequest) -> SessionRe
         .topics
         .into_iter()
         .flat_map(|topic| {
-            let topic_ref = TopicRef {
-                name: topic.topic.into(),
-                id: topic.topic_id,
-            };
+            let topic_ref = TopicRef { name: topic.topic.into(), id: topic.topic_id };
             topic.partitions.into_iter().map(move |partition| Wanted {
                 topic: topic_ref.clone(),
                 partition: partition.partition,
@@ -97,24 +86,12 @@ fn session_request(context: &RequestContext, request: FetchRequest) -> SessionRe
         .forgotten_topics_data
         .into_iter()
         .flat_map(|topic| {
-            let topic_ref = TopicRef {
-                name: topic.topic.into(),
-                id: topic.topic_id,
-            };
-            topic
-                .partitions
-                .into_iter()
-                .map(move |partition| (topic_ref.clone(), partition))
+            let topic_ref = TopicRef { name: topic.topic.into(), id: topic.topic_id };
+            topic.partitions.into_iter().map(move |partition| (topic_ref.clone(), partition))
         })
         .collect();
     let (session_id, session_epoch) = (request.session_id, request.session_epoch);
-    SessionRequest {
-        session_id,
-        session_epoch,
-        uses_ids,
-        wanted,
-        forgotten,
-    }
+    SessionRequest { session_id, session_epoch, uses_ids, wanted, forgotten }
 }
 
 fn respond(
@@ -123,10 +100,7 @@ fn respond(
     parts: Vec<Part>,
     committed: bool,
 ) -> FetchResponse {
-    let mut response = FetchResponse {
-        session_id,
-        ..Default::default()
-    };
+    let mut response = FetchResponse { session_id, ..Default::default() };
     let mut endpoints = Vec::new();
     let mut capacity = parts.len();
     for part in parts {
@@ -134,12 +108,7 @@ fn respond(
             source.view.traffic.fetched(part.read.records.len());
         }
         let told = part.told();
-        let Part {
-            wanted,
-            read,
-            nearer,
-            ..
-        } = part;
+        let Part { wanted, read, nearer, .. } = part;
         let mut data = partition_data(context, &wanted, read, told, committed, &mut endpoints);
         data.preferred_read_replica = nearer;
         match response.responses.last_mut() {
@@ -176,21 +145,9 @@ fn partition_data(
     let mut data = PartitionData {
         partition_index: wanted.partition,
         error_code: told.error_code,
-        high_watermark: if read.error.is_some() {
-            -1
-        } else {
-            told.high_watermark
-        },
-        last_stable_offset: if read.error.is_some() {
-            -1
-        } else {
-            told.last_stable_offset
-        },
-        log_start_offset: if read.error.is_some() {
-            -1
-        } else {
-            told.log_start_offset
-        },
+        high_watermark: if read.error.is_some() { -1 } else { told.high_watermark },
+        last_stable_offset: if read.error.is_some() { -1 } else { told.last_stable_offset },
+        log_start_offset: if read.error.is_some() { -1 } else { told.log_start_offset },
         // Who reads everything is told nothing of them.
         aborted_transactions: (read.error.is_some() || committed).then_some(read.aborted),
         preferred_read_replica: -1,
@@ -198,18 +155,11 @@ fn partition_data(
         ..Default::default()
     };
     if let Some((epoch, end_offset)) = read.diverging {
-        data.diverging_epoch = EpochEndOffset {
-            epoch,
-            end_offset,
-            ..Default::default()
-        };
+        data.diverging_epoch = EpochEndOffset { epoch, end_offset, ..Default::default() };
     }
     let can_name_leader = context.api_version >= 12;
     if can_name_leader
-        && matches!(
-            read.error,
-            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
-        )
+        && matches!(read.error, Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch))
     {
         let image = context.node().image.get();
         if let Ok(topic) = lookup::topic(&image, &wanted.topic.name, wanted.topic.id) {
@@ -233,13 +183,7 @@ fn node_endpoints(context: &RequestContext, nodes: &[i32]) -> Vec<NodeEndpoint> 
         .iter()
         .filter_map(|node_id| {
             let (host, port, rack) = lookup::endpoint(&image, *node_id, &context.peer.listener)?;
-            Some(NodeEndpoint {
-                node_id: *node_id,
-                host,
-                port,
-                rack,
-                ..Default::default()
-            })
+            Some(NodeEndpoint { node_id: *node_id, host, port, rack, ..Default::default() })
         })
         .collect()
 }

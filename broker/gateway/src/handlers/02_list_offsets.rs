@@ -97,10 +97,7 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
     }
     // Lookups that may need remote storage run concurrently. Their results replace the timeouts noted above.
     if !tiered.is_empty() {
-        let (clock, limit) = (
-            &*context.node().clock,
-            remote_timeout(context, request.timeout_ms),
-        );
+        let (clock, limit) = (&*context.node().clock, remote_timeout(context, request.timeout_ms));
         let mut lookups = Vec::with_capacity(tiered.len());
         for (_, view, timestamp) in &tiered {
             lookups.push(timeout(
@@ -116,18 +113,11 @@ pub async fn handle(context: &RequestContext, request: ListOffsetsRequest) -> Li
             }
         }
     }
-    ListOffsetsResponse {
-        topics,
-        ..Default::default()
-    }
+    ListOffsetsResponse { topics, ..Default::default() }
 }
 
 fn remote_timeout(context: &RequestContext, requested_ms: i32) -> Duration {
-    let configured = || {
-        context
-            .node()
-            .broker_number("remote.list.offsets.request.timeout.ms")
-    };
+    let configured = || context.node().broker_number("remote.list.offsets.request.timeout.ms");
     let requested = (requested_ms > 0).then_some(i64::from(requested_ms));
     Duration::from_millis(requested.or_else(configured).unwrap_or(0).unsigned_abs())
 }
@@ -158,11 +148,7 @@ fn response(
         error_code: error.code(),
         timestamp,
         offset,
-        leader_epoch: if context.api_version < 4 {
-            -1
-        } else {
-            leader_epoch
-        },
+        leader_epoch: if context.api_version < 4 { -1 } else { leader_epoch },
         ..Default::default()
     }
 }
@@ -224,18 +210,12 @@ async fn find(
         LATEST_TIERED if unsupported(9) => Err(ErrorCode::UnsupportedVersion),
         EARLIEST_PENDING_UPLOAD if unsupported(11) => Err(ErrorCode::UnsupportedVersion),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
-            let Some(remote) = context
-                .node()
-                .tiering
-                .as_ref()
-                .filter(|_| reader.tiering().is_some())
+            let Some(remote) =
+                context.node().tiering.as_ref().filter(|_| reader.tiering().is_some())
             else {
                 return Ok(nothing);
             };
-            let end = remote
-                .uploaded_end(view)
-                .await
-                .map_err(|error| error.code())?;
+            let end = remote.uploaded_end(view).await.map_err(|error| error.code())?;
             let offset = match timestamp {
                 LATEST_TIERED => end.map(|end| end - 1),
                 // As in Kafka, nothing is pending unless the client can read a record there.
@@ -266,11 +246,8 @@ async fn search(
         MAX_TIMESTAMP => reader.max_timestamp(bound),
         time => reader.offset_for_timestamp(time, bound),
     };
-    let local = context
-        .gateway
-        .look_up(look_up)
-        .await
-        .map_err(|error| lookup::log_error(&error))?;
+    let local =
+        context.gateway.look_up(look_up).await.map_err(|error| lookup::log_error(&error))?;
     let Some(remote) = &context.node().tiering else {
         return Ok(local);
     };

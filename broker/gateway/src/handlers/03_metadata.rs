@@ -97,17 +97,10 @@ fn redirect(
     response: &mut MetadataResponse,
 ) {
     response.controller_id = -1;
-    let names_topics = request
-        .topics
-        .as_ref()
-        .is_some_and(|topics| !topics.is_empty());
+    let names_topics = request.topics.as_ref().is_some_and(|topics| !topics.is_empty());
     let (own, routing) = (context.node().node_id, &context.node().routing);
     let has_leader = |id| {
-        response
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .any(|one| one.leader_id == id)
+        response.topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_id == id)
     };
     // The client may use other topics here, unless it has to look for a leader elsewhere.
     let is_needed = has_leader(own) || !(routing.is_empty() || has_leader(-1));
@@ -130,14 +123,8 @@ pub fn cluster_operations(context: &RequestContext, wanted: bool) -> i32 {
 
 /// Rejects a request by topic id in versions 10 and 11, whose responses require a topic name.
 fn ids_too_early(context: &RequestContext, request: &MetadataRequest) -> Option<MetadataResponse> {
-    let topics = request
-        .topics
-        .as_ref()
-        .filter(|_| context.api_version < 12)?;
-    if topics
-        .iter()
-        .all(|topic| topic.name.is_some() && topic.topic_id.is_zero())
-    {
+    let topics = request.topics.as_ref().filter(|_| context.api_version < 12)?;
+    if topics.iter().all(|topic| topic.name.is_some() && topic.topic_id.is_zero()) {
         return None;
     }
     let refuse = |topic: &MetadataRequestTopic| {
@@ -145,10 +132,7 @@ fn ids_too_early(context: &RequestContext, request: &MetadataRequest) -> Option<
         refused(Some(name), topic.topic_id, ErrorCode::InvalidRequest)
     };
     let topics = topics.iter().map(refuse).collect();
-    Some(MetadataResponse {
-        topics,
-        ..Default::default()
-    })
+    Some(MetadataResponse { topics, ..Default::default() })
 }
 
 enum Asked {
@@ -160,12 +144,9 @@ fn asked(context: &RequestContext, request: &MetadataRequest) -> Asked {
     match &request.topics {
         None => Asked::All,
         Some(topics) if topics.is_empty() && context.api_version == 0 => Asked::All,
-        Some(topics) => Asked::Some(
-            topics
-                .iter()
-                .map(|topic| (topic.name.clone(), topic.topic_id))
-                .collect(),
-        ),
+        Some(topics) => {
+            Asked::Some(topics.iter().map(|topic| (topic.name.clone(), topic.topic_id)).collect())
+        }
     }
 }
 
@@ -181,13 +162,7 @@ fn brokers(
         .filter_map(|broker| {
             let node_id = broker.id;
             let (host, port, rack) = lookup::endpoint(image, node_id, &context.peer.listener)?;
-            Some(MetadataResponseBroker {
-                node_id,
-                host,
-                port,
-                rack,
-                ..Default::default()
-            })
+            Some(MetadataResponseBroker { node_id, host, port, rack, ..Default::default() })
         })
         .collect()
 }
@@ -195,9 +170,7 @@ fn brokers(
 /// The broker that admin requests go to. Every live broker forwards them, so each names itself.
 pub fn controller(context: &RequestContext, image: &MetadataImage) -> i32 {
     let local = context.node().node_id;
-    let live = image
-        .brokers()
-        .any(|broker| broker.id == local && !broker.fenced);
+    let live = image.brokers().any(|broker| broker.id == local && !broker.fenced);
     if live { local } else { -1 }
 }
 
@@ -226,11 +199,7 @@ async fn some(
                 None => refused(None, id, ErrorCode::UnknownTopicId),
             }),
             (Some(name), _) if !context.allows_topic(Operation::Describe, &name) => {
-                answers.push(refused(
-                    Some(name),
-                    Uuid::ZERO,
-                    ErrorCode::TopicAuthorizationFailed,
-                ));
+                answers.push(refused(Some(name), Uuid::ZERO, ErrorCode::TopicAuthorizationFailed));
             }
             (Some(name), _) => match image.topic(&name) {
                 Some(topic) => answers.push(describe(context, image, topic, with_operations)),
@@ -259,19 +228,11 @@ async fn absent(
         } else if !(create && node.config.topics.auto_create_topics_enable)
             || node.image.get().is_reserved_for_copy(&name)
         {
-            answers.push(refused(
-                Some(name),
-                Uuid::ZERO,
-                ErrorCode::UnknownTopicOrPartition,
-            ));
+            answers.push(refused(Some(name), Uuid::ZERO, ErrorCode::UnknownTopicOrPartition));
         } else if !context.holds(Operation::Create, Resource::CLUSTER)
             && !context.allows_topic(Operation::Create, &name)
         {
-            answers.push(refused(
-                Some(name),
-                Uuid::ZERO,
-                ErrorCode::TopicAuthorizationFailed,
-            ));
+            answers.push(refused(Some(name), Uuid::ZERO, ErrorCode::TopicAuthorizationFailed));
         } else {
             wanted.push(NewTopic::automatic(&name, node.internal_topic(&name)));
         }
@@ -288,9 +249,7 @@ async fn absent(
     let image = node.image.get();
     for (index, name) in names.into_iter().enumerate() {
         let code = match &created {
-            Ok(results) => results
-                .get(index)
-                .map_or(ErrorCode::UnknownServerError, |r| r.error),
+            Ok(results) => results.get(index).map_or(ErrorCode::UnknownServerError, |r| r.error),
             Err(refusal) => refusal.code,
         };
         let code = match code {
@@ -336,11 +295,7 @@ fn describe(
         let leader = Some(context.node().leader_for_clients(partition)).filter(reachable);
         let offline = |id: &&i32| lookup::is_offline(image, partition, **id);
         MetadataResponsePartition {
-            error_code: if leader.is_some() {
-                0
-            } else {
-                ErrorCode::LeaderNotAvailable.code()
-            },
+            error_code: if leader.is_some() { 0 } else { ErrorCode::LeaderNotAvailable.code() },
             partition_index: *index,
             leader_id: leader.unwrap_or(-1),
             leader_epoch: partition.leader_epoch,

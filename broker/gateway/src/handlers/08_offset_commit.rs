@@ -61,10 +61,7 @@ pub async fn handle(
         });
         groups::answer_offsets(&mut answers, committed);
     }
-    OffsetCommitResponse {
-        topics: answers.into_iter().map(answer).collect(),
-        ..Default::default()
-    }
+    OffsetCommitResponse { topics: answers.into_iter().map(answer).collect(), ..Default::default() }
 }
 
 fn commit_topic(topic: OffsetCommitRequestTopic) -> CommitTopic {

@@ -46,9 +46,7 @@ pub async fn handle(
         for group in request.groups {
             let asked = group.topics.map(|topics| {
                 let topics = topics.into_iter();
-                topics
-                    .map(|topic| (topic.name, topic.topic_id, topic.partition_indexes))
-                    .collect()
+                topics.map(|topic| (topic.name, topic.topic_id, topic.partition_indexes)).collect()
             });
             // Administrators say nothing of a member.
             let member = (group.member_id.is_some() || group.member_epoch >= 0)
@@ -61,10 +59,7 @@ pub async fn handle(
             };
             answers.push(many(group.group_id, fetch(context, from, asked).await));
         }
-        return OffsetFetchResponse {
-            groups: answers,
-            ..Default::default()
-        };
+        return OffsetFetchResponse { groups: answers, ..Default::default() };
     }
     let named: Vec<(String, Vec<i32>)> = request
         .topics
@@ -74,9 +69,7 @@ pub async fn handle(
         .collect();
     let asked = request.topics.map(|topics| {
         let topics = topics.into_iter();
-        topics
-            .map(|topic| (topic.name, Uuid::ZERO, topic.partition_indexes))
-            .collect()
+        topics.map(|topic| (topic.name, Uuid::ZERO, topic.partition_indexes)).collect()
     });
     let from = FetchRequest {
         group_id: request.group_id,
@@ -88,10 +81,9 @@ pub async fn handle(
             topics: topics.into_iter().map(one_topic).collect(),
             ..Default::default()
         },
-        Err(code) if context.api_version >= 2 => OffsetFetchResponse {
-            error_code: code.code(),
-            ..Default::default()
-        },
+        Err(code) if context.api_version >= 2 => {
+            OffsetFetchResponse { error_code: code.code(), ..Default::default() }
+        }
         // Version 1 has no place for an error but the partitions.
         Err(code) => OffsetFetchResponse {
             topics: named
@@ -138,26 +130,12 @@ async fn find(
         match groups::name_topic(&image, name.clone(), id) {
             Err(code) => answers.push(refused(name, id, partitions, code)),
             Ok((name, _)) if !context.allows_topic(Operation::Describe, &name) => {
-                answers.push(refused(
-                    name,
-                    id,
-                    partitions,
-                    ErrorCode::TopicAuthorizationFailed,
-                ));
+                answers.push(refused(name, id, partitions, ErrorCode::TopicAuthorizationFailed));
             }
-            Ok((topic, _)) => wanted.push(TopicPartitions {
-                topic,
-                topic_id: id,
-                partitions,
-            }),
+            Ok((topic, _)) => wanted.push(TopicPartitions { topic, topic_id: id, partitions }),
         }
     }
-    let found = coordinator
-        .fetch(FetchRequest {
-            topics: Some(wanted),
-            ..from
-        })
-        .await?;
+    let found = coordinator.fetch(FetchRequest { topics: Some(wanted), ..from }).await?;
     answers.extend(found);
     Ok(answers)
 }
@@ -170,25 +148,18 @@ fn refused(topic: String, topic_id: Uuid, partitions: Vec<i32>, error: ErrorCode
         metadata: String::new(),
         error,
     });
-    FetchedTopic {
-        topic,
-        topic_id,
-        partitions: partitions.collect(),
-    }
+    FetchedTopic { topic, topic_id, partitions: partitions.collect() }
 }
 
 fn one_topic(topic: FetchedTopic) -> OffsetFetchResponseTopic {
-    let partitions = topic
-        .partitions
-        .into_iter()
-        .map(|partition| OffsetFetchResponsePartition {
-            partition_index: partition.partition,
-            committed_offset: partition.offset,
-            committed_leader_epoch: partition.leader_epoch,
-            metadata: Some(partition.metadata),
-            error_code: partition.error.code(),
-            ..Default::default()
-        });
+    let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
+        partition_index: partition.partition,
+        committed_offset: partition.offset,
+        committed_leader_epoch: partition.leader_epoch,
+        metadata: Some(partition.metadata),
+        error_code: partition.error.code(),
+        ..Default::default()
+    });
     OffsetFetchResponseTopic {
         name: topic.topic,
         partitions: partitions.collect(),
@@ -201,11 +172,7 @@ fn many(group_id: String, found: Result<Vec<FetchedTopic>, ErrorCode>) -> Offset
         Ok(topics) => topics,
         Err(code) => {
             let error_code = code.code();
-            return OffsetFetchResponseGroup {
-                group_id,
-                error_code,
-                ..Default::default()
-            };
+            return OffsetFetchResponseGroup { group_id, error_code, ..Default::default() };
         }
     };
     let topics = topics.into_iter().map(|topic| OffsetFetchResponseTopics {
@@ -225,11 +192,7 @@ fn many(group_id: String, found: Result<Vec<FetchedTopic>, ErrorCode>) -> Offset
             .collect(),
         ..Default::default()
     });
-    OffsetFetchResponseGroup {
-        group_id,
-        topics: topics.collect(),
-        ..Default::default()
-    }
+    OffsetFetchResponseGroup { group_id, topics: topics.collect(), ..Default::default() }
 }
 
 /// Keeps the first mention of each group's partition, and the first request for all offsets of a group.
@@ -247,11 +210,9 @@ fn drop_repeats(request: &mut OffsetFetchRequest) {
         let is_new = !partial.contains_key(&group.group_id);
         let seen = partial.entry(group.group_id.clone()).or_default();
         topics.retain_mut(|topic| {
-            seen.retain_new(
-                (&topic.name, topic.topic_id),
-                &mut topic.partition_indexes,
-                |index| *index,
-            )
+            seen.retain_new((&topic.name, topic.topic_id), &mut topic.partition_indexes, |index| {
+                *index
+            })
         });
         is_new || !topics.is_empty()
     });

@@ -42,48 +42,31 @@ pub async fn handle(
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
     let many = context.api_version >= 4;
-    let keys = if many {
-        request.coordinator_keys
-    } else {
-        vec![request.key]
-    };
+    let keys = if many { request.coordinator_keys } else { vec![request.key] };
     let mut coordinators = Vec::with_capacity(keys.len());
     let mut topic = None;
     for key in keys {
-        coordinators.push(
-            match find(context, request.key_type, &key, &mut topic).await {
-                Ok((node_id, host, port)) => Coordinator {
-                    key,
-                    node_id,
-                    host,
-                    port,
-                    ..Default::default()
-                },
-                Err(Refusal { code, message }) => Coordinator {
-                    key,
-                    node_id: -1,
-                    port: -1,
-                    error_code: code.code(),
-                    error_message: Some(message.unwrap_or_else(|| code.message().to_owned())),
-                    ..Default::default()
-                },
+        coordinators.push(match find(context, request.key_type, &key, &mut topic).await {
+            Ok((node_id, host, port)) => {
+                Coordinator { key, node_id, host, port, ..Default::default() }
+            }
+            Err(Refusal { code, message }) => Coordinator {
+                key,
+                node_id: -1,
+                port: -1,
+                error_code: code.code(),
+                error_message: Some(message.unwrap_or_else(|| code.message().to_owned())),
+                ..Default::default()
             },
-        );
+        });
     }
     if many {
-        return FindCoordinatorResponse {
-            coordinators,
-            ..Default::default()
-        };
+        return FindCoordinatorResponse { coordinators, ..Default::default() };
     }
     let one = coordinators.pop().unwrap_or_default();
     FindCoordinatorResponse {
         error_code: one.error_code,
-        error_message: if context.api_version >= 1 {
-            one.error_message
-        } else {
-            None
-        },
+        error_message: if context.api_version >= 1 { one.error_message } else { None },
         node_id: one.node_id,
         host: one.host,
         port: one.port,
@@ -116,9 +99,7 @@ async fn find(
     };
     let topic = match topic {
         Some(known) => known.clone()?,
-        None => topic
-            .insert(lookup::internal_topic(context, wanted).await)
-            .clone()?,
+        None => topic.insert(lookup::internal_topic(context, wanted).await).clone()?,
     };
     let partition = coordinator_for(key, topic.partition_count());
     let leader = lookup::leader(context, &topic, partition).id;
@@ -127,10 +108,7 @@ async fn find(
         return Ok((leader, host, port));
     }
     let message = match leader {
-        ..0 => format!(
-            "Partition {partition} of the internal topic {} has no leader.",
-            topic.name
-        ),
+        ..0 => format!("Partition {partition} of the internal topic {} has no leader.", topic.name),
         _ => format!("The coordinator, broker {leader}, has no listener named {listener}."),
     };
     Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, message))

@@ -35,10 +35,7 @@ pub async fn handle(
         Ok(group) => one(context, group, wanted),
         Err(code) => refused(group_id, code),
     });
-    DescribeGroupsResponse {
-        groups: described.collect(),
-        ..Default::default()
-    }
+    DescribeGroupsResponse { groups: described.collect(), ..Default::default() }
 }
 
 fn one(
@@ -47,11 +44,7 @@ fn one(
     with_operations: bool,
 ) -> DescribedGroup {
     let missing = group.error == ErrorCode::GroupIdNotFound;
-    let shown = if missing && context.api_version < 6 {
-        ErrorCode::None
-    } else {
-        group.error
-    };
+    let shown = if missing && context.api_version < 6 { ErrorCode::None } else { group.error };
     let with_operations = with_operations && shown == ErrorCode::None;
     DescribedGroup {
         error_code: shown.code(),
@@ -80,9 +73,5 @@ fn member(member: message::DescribedMember) -> DescribedGroupMember {
 }
 
 fn refused(group_id: String, code: ErrorCode) -> DescribedGroup {
-    DescribedGroup {
-        error_code: code.code(),
-        group_id,
-        ..Default::default()
-    }
+    DescribedGroup { error_code: code.code(), group_id, ..Default::default() }
 }

@@ -41,10 +41,7 @@ pub async fn handle(
             };
         }
     }
-    let filter = ListFilter {
-        states: request.states_filter,
-        types: request.types_filter,
-    };
+    let filter = ListFilter { states: request.states_filter, types: request.types_filter };
     let all = context.holds(Operation::Describe, Resource::CLUSTER);
     let mut response = ListGroupsResponse::default();
     let all_here = context.node().groups.all().into_iter();

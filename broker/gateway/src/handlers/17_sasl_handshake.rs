@@ -22,8 +22,5 @@ pub const VERSIONS: RangeInclusive<i16> = 0..=1;
 
 /// Rejects a handshake on a connection that cannot log in again.
 pub async fn handle(_: &RequestContext, _: SaslHandshakeRequest) -> SaslHandshakeResponse {
-    SaslHandshakeResponse {
-        error_code: ErrorCode::IllegalSaslState.code(),
-        mechanisms: Vec::new(),
-    }
+    SaslHandshakeResponse { error_code: ErrorCode::IllegalSaslState.code(), mechanisms: Vec::new() }
 }

@@ -37,10 +37,7 @@ pub async fn handle(context: &RequestContext, request: ApiVersionsRequest) -> Ap
             remember_software(context, request);
             all(context)
         }
-        Some(error) => ApiVersionsResponse {
-            error_code: error.code(),
-            ..Default::default()
-        },
+        Some(error) => ApiVersionsResponse { error_code: error.code(), ..Default::default() },
     }
 }
 
@@ -67,10 +64,7 @@ fn refusal(
 /// Notes what a client says of its software, for who asks for its metrics. Longer names than any are cut.
 fn remember_software(context: &RequestContext, request: ApiVersionsRequest) {
     const LENGTH_MAX: usize = 100;
-    let (mut name, mut version) = (
-        request.client_software_name,
-        request.client_software_version,
-    );
+    let (mut name, mut version) = (request.client_software_name, request.client_software_version);
     if context.api_version >= 3 {
         // They are ASCII.
         name.truncate(LENGTH_MAX);

@@ -88,27 +88,17 @@ pub async fn handle(
             }
         }
     }
-    CreateTopicsResponse {
-        topics: results,
-        ..Default::default()
-    }
+    CreateTopicsResponse { topics: results, ..Default::default() }
 }
 
 fn new_topic(topic: CreatableTopic) -> NewTopic {
-    let assignments = topic
-        .assignments
-        .into_iter()
-        .map(|a| (a.partition_index, a.broker_ids));
+    let assignments = topic.assignments.into_iter().map(|a| (a.partition_index, a.broker_ids));
     NewTopic {
         name: topic.name,
         num_partitions: topic.num_partitions,
         replication_factor: topic.replication_factor,
         assignments: assignments.collect(),
-        configs: topic
-            .configs
-            .into_iter()
-            .map(|config| (config.name, config.value))
-            .collect(),
+        configs: topic.configs.into_iter().map(|config| (config.name, config.value)).collect(),
         origin: None,
         topic_id: None,
     }

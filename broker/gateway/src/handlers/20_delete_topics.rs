@@ -30,17 +30,9 @@ pub async fn handle(
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let asked: Vec<(Option<String>, Uuid)> = if context.api_version >= 6 {
-        request
-            .topics
-            .into_iter()
-            .map(|topic| (topic.name, topic.topic_id))
-            .collect()
+        request.topics.into_iter().map(|topic| (topic.name, topic.topic_id)).collect()
     } else {
-        request
-            .topic_names
-            .into_iter()
-            .map(|name| (Some(name), Uuid::ZERO))
-            .collect()
+        request.topic_names.into_iter().map(|name| (Some(name), Uuid::ZERO)).collect()
     };
     let mut responses = Vec::with_capacity(asked.len());
     if !context.node().config.topics.delete_topic_enable {
@@ -50,10 +42,7 @@ pub async fn handle(
             ErrorCode::TopicDeletionDisabled
         };
         responses.extend(asked.into_iter().map(|(name, id)| refused(name, id, code)));
-        return DeleteTopicsResponse {
-            responses,
-            ..Default::default()
-        };
+        return DeleteTopicsResponse { responses, ..Default::default() };
     }
     let (asked, repeated) = once(asked);
     for (name, id) in repeated {
@@ -75,10 +64,7 @@ pub async fn handle(
     }
     let topics: Vec<TopicRef> = wanted.iter().map(|(topic, _, _)| topic.clone()).collect();
     if topics.is_empty() {
-        return DeleteTopicsResponse {
-            responses,
-            ..Default::default()
-        };
+        return DeleteTopicsResponse { responses, ..Default::default() };
     }
     let image = context.node().image.get();
     match super::mutations::delete_topics(context, topics).await {
@@ -88,37 +74,22 @@ pub async fn handle(
                 let topic_id = known.map_or(id, |topic| topic.id);
                 responses.push(DeletableTopicResult {
                     name: result.name.or(name),
-                    topic_id: if result.topic_id.is_zero() {
-                        topic_id
-                    } else {
-                        result.topic_id
-                    },
+                    topic_id: if result.topic_id.is_zero() { topic_id } else { result.topic_id },
                     error_code: result.error.code(),
                     error_message: result
                         .message
-                        .or_else(|| {
-                            result
-                                .error
-                                .is_error()
-                                .then(|| result.error.message().into())
-                        })
+                        .or_else(|| result.error.is_error().then(|| result.error.message().into()))
                         .map(brief),
                     ..Default::default()
                 });
             }
         }
         Err(refusal) => {
-            responses.extend(
-                wanted
-                    .into_iter()
-                    .map(|(_, name, id)| refused(name, id, refusal.code)),
-            );
+            responses
+                .extend(wanted.into_iter().map(|(_, name, id)| refused(name, id, refusal.code)));
         }
     }
-    DeleteTopicsResponse {
-        responses,
-        ..Default::default()
-    }
+    DeleteTopicsResponse { responses, ..Default::default() }
 }
 
 type Named = (Option<String>, Uuid);

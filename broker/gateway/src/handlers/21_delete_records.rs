@@ -44,9 +44,7 @@ pub async fn handle(
     let deadline = clock.monotonic() + wait;
     let mut seen = SeenPartitions::default();
     request.topics.retain_mut(|topic| {
-        seen.retain_new((&topic.name, Uuid::ZERO), &mut topic.partitions, |one| {
-            one.partition_index
-        })
+        seen.retain_new((&topic.name, Uuid::ZERO), &mut topic.partitions, |one| one.partition_index)
     });
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
@@ -80,10 +78,7 @@ pub async fn handle(
             ..Default::default()
         });
     }
-    DeleteRecordsResponse {
-        topics,
-        ..Default::default()
-    }
+    DeleteRecordsResponse { topics, ..Default::default() }
 }
 
 async fn delete(
@@ -116,10 +111,7 @@ async fn delete(
     let deleted = async {
         let followers_timeout = clock.sleep(wait);
         route.view.until_readable().await;
-        route
-            .leader
-            .delete_records_until(offset, followers_timeout)
-            .await
+        route.leader.delete_records_until(offset, followers_timeout).await
     };
     let deleted = timeout(clock, wait.max(LOCAL_WRITE_TIMEOUT), deleted).await;
     deleted.unwrap_or(Err(ErrorCode::RequestTimedOut))

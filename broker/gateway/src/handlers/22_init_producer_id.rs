@@ -63,11 +63,8 @@ async fn take_over(
         (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
         (id, epoch) => Some(Producer::new(id, epoch)),
     };
-    let init = InitRequest {
-        transactional_id,
-        timeout_ms: request.transaction_timeout_ms,
-        producer,
-    };
+    let init =
+        InitRequest { transactional_id, timeout_ms: request.transaction_timeout_ms, producer };
     coordinator.init(init).await
 }
 

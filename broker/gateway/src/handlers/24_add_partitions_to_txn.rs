@@ -71,10 +71,7 @@ pub async fn handle(
             ..Default::default()
         });
     }
-    AddPartitionsToTxnResponse {
-        results_by_transaction: results,
-        ..Default::default()
-    }
+    AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() }
 }
 
 async fn add(context: &RequestContext, transaction: AddPartitionsToTxnTransaction) -> Vec<Result> {
@@ -109,10 +106,8 @@ async fn add(context: &RequestContext, transaction: AddPartitionsToTxnTransactio
     };
     match context.node().transactions.add_here(request).await {
         Ok(missing) => {
-            let missing: HashSet<_> = missing
-                .into_iter()
-                .map(|one| (one.topic, one.partition))
-                .collect();
+            let missing: HashSet<_> =
+                missing.into_iter().map(|one| (one.topic, one.partition)).collect();
             let code = |one: &(Arc<str>, PartitionId)| match missing.contains(one) {
                 true => ErrorCode::TransactionAbortable,
                 false => ErrorCode::None,

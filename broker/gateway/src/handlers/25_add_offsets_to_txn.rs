@@ -54,10 +54,5 @@ async fn add(context: &RequestContext, request: AddOffsetsToTxnRequest) -> Resul
         verify_only: false,
         version: TransactionVersion::Classic,
     };
-    context
-        .node()
-        .transactions
-        .add_here(request)
-        .await
-        .map(drop)
+    context.node().transactions.add_here(request).await.map(drop)
 }

@@ -48,10 +48,7 @@ pub async fn handle(
         .buffered(CONCURRENT_MARKERS)
         .collect()
         .await;
-    WriteTxnMarkersResponse {
-        markers,
-        ..Default::default()
-    }
+    WriteTxnMarkersResponse { markers, ..Default::default() }
 }
 
 /// Writes one marker to each of its partitions, however often it names them.
@@ -85,29 +82,19 @@ async fn end_transaction(
             ..Default::default()
         }
     });
-    WritableTxnMarkerResult {
-        producer_id,
-        topics: topics.collect(),
-        ..Default::default()
-    }
+    WritableTxnMarkerResult { producer_id, topics: topics.collect(), ..Default::default() }
 }
 
 /// Writes a marker durably. No coordinator would write it again after a power loss.
 async fn write(context: &RequestContext, marker: &Marker) -> Vec<ErrorCode> {
-    let codes = context
-        .node()
-        .transactions
-        .markers()
-        .write_here(marker)
-        .await;
+    let codes = context.node().transactions.markers().write_here(marker).await;
     let mut syncs = Vec::with_capacity(codes.len());
     for ((topic, partition), code) in marker.partitions.iter().zip(codes) {
         syncs.push(async move {
             match code {
-                ErrorCode::None => durable::partition(context, topic, *partition)
-                    .await
-                    .err()
-                    .unwrap_or(code),
+                ErrorCode::None => {
+                    durable::partition(context, topic, *partition).await.err().unwrap_or(code)
+                }
                 code => code,
             }
         });

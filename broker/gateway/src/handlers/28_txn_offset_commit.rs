@@ -88,9 +88,7 @@ async fn commit(
         mirror: None,
         topics,
     };
-    coordinator
-        .commit_in_transaction(commit, producer, guard)
-        .await
+    coordinator.commit_in_transaction(commit, producer, guard).await
 }
 
 /// What a refusal is called. What passes by itself makes clients ask again and look for no other
@@ -129,13 +127,11 @@ fn answer(topic: TopicErrors) -> TxnOffsetCommitResponseTopic {
         name: topic.topic,
         topic_id: topic.topic_id,
         partitions: partitions
-            .map(
-                |(partition_index, error)| TxnOffsetCommitResponsePartition {
-                    partition_index,
-                    error_code: error.code(),
-                    ..Default::default()
-                },
-            )
+            .map(|(partition_index, error)| TxnOffsetCommitResponsePartition {
+                partition_index,
+                error_code: error.code(),
+                ..Default::default()
+            })
             .collect(),
         ..Default::default()
     }

@@ -33,12 +33,7 @@ pub async fn handle(
         Ok(resources) => (resources, 0, None),
         Err(refusal) => (Vec::new(), refusal.code.code(), refusal.message),
     };
-    DescribeAclsResponse {
-        error_code,
-        error_message,
-        resources,
-        ..Default::default()
-    }
+    DescribeAclsResponse { error_code, error_message, resources, ..Default::default() }
 }
 
 fn describe(
@@ -66,14 +61,12 @@ fn describe(
             ..Default::default()
         });
     }
-    let resources = by_pattern
-        .into_iter()
-        .map(|(pattern, acls)| DescribeAclsResource {
-            resource_type: pattern.0,
-            resource_name: pattern.1.clone(),
-            pattern_type: pattern.2,
-            acls,
-            ..Default::default()
-        });
+    let resources = by_pattern.into_iter().map(|(pattern, acls)| DescribeAclsResource {
+        resource_type: pattern.0,
+        resource_name: pattern.1.clone(),
+        pattern_type: pattern.2,
+        acls,
+        ..Default::default()
+    });
     Ok(resources.collect())
 }

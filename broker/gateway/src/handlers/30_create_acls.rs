@@ -30,10 +30,7 @@ pub async fn handle(context: &RequestContext, request: CreateAclsRequest) -> Cre
         Ok(()) => create(context, request.creations).await,
         Err(refusal) => (0..count).map(|at| result(Err(&refusal), at)).collect(),
     };
-    CreateAclsResponse {
-        results,
-        ..Default::default()
-    }
+    CreateAclsResponse { results, ..Default::default() }
 }
 
 async fn create(context: &RequestContext, creations: Vec<AclCreation>) -> Vec<AclCreationResult> {
@@ -46,13 +43,8 @@ async fn create(context: &RequestContext, creations: Vec<AclCreation>) -> Vec<Ac
     for acl in parsed.iter().flatten() {
         acls::audit(context, "acl_created", acl, &outcome);
     }
-    let outcomes = parsed
-        .iter()
-        .map(|acl| acl.as_ref().and(outcome.as_ref().copied()));
-    outcomes
-        .zip(0..)
-        .map(|(outcome, at)| result(outcome, at))
-        .collect()
+    let outcomes = parsed.iter().map(|acl| acl.as_ref().and(outcome.as_ref().copied()));
+    outcomes.zip(0..).map(|(outcome, at)| result(outcome, at)).collect()
 }
 
 fn parse(creation: AclCreation) -> Result<Acl, Refusal> {
@@ -62,12 +54,7 @@ fn parse(creation: AclCreation) -> Result<Acl, Refusal> {
         creation.operation,
         creation.permission_type,
     ];
-    let acl = Acl::from_codes(
-        codes,
-        creation.resource_name,
-        creation.principal,
-        creation.host,
-    )?;
+    let acl = Acl::from_codes(codes, creation.resource_name, creation.principal, creation.host)?;
     acl.validate()?;
     Ok(acl)
 }
@@ -77,9 +64,5 @@ fn result(outcome: Result<(), &Refusal>, position: usize) -> AclCreationResult {
         Ok(()) => (0, None),
         Err(refusal) => acls::rejected(refusal, position),
     };
-    AclCreationResult {
-        error_code,
-        error_message,
-        ..Default::default()
-    }
+    AclCreationResult { error_code, error_message, ..Default::default() }
 }

@@ -32,10 +32,7 @@ pub async fn handle(context: &RequestContext, request: DeleteAclsRequest) -> Del
         Ok(()) => delete(context, request.filters).await,
         Err(refusal) => (0..count).map(|at| rejected(&refusal, at)).collect(),
     };
-    DeleteAclsResponse {
-        filter_results,
-        ..Default::default()
-    }
+    DeleteAclsResponse { filter_results, ..Default::default() }
 }
 
 async fn delete(
@@ -46,30 +43,27 @@ async fn delete(
     let valid = parsed.iter().flatten().cloned().collect();
     let outcome = context.node().controller.delete_acls(valid).await;
     let mut outcome = outcome.map(Vec::into_iter);
-    let results = parsed
-        .iter()
-        .enumerate()
-        .map(|(at, filter)| match (filter, &mut outcome) {
-            (Err(refusal), _) => rejected(refusal, at),
-            (Ok(filter), Err(refusal)) => {
-                context.audit("acl_deleted", |event| {
-                    let event = event.with("filter", format_args!("{filter:?}"));
-                    event.failed(refusal.code.name())
-                });
-                rejected(refusal, at)
+    let results = parsed.iter().enumerate().map(|(at, filter)| match (filter, &mut outcome) {
+        (Err(refusal), _) => rejected(refusal, at),
+        (Ok(filter), Err(refusal)) => {
+            context.audit("acl_deleted", |event| {
+                let event = event.with("filter", format_args!("{filter:?}"));
+                event.failed(refusal.code.name())
+            });
+            rejected(refusal, at)
+        }
+        (Ok(_), Ok(deleted)) => {
+            let deleted = deleted.next().unwrap_or_default();
+            for acl in &deleted {
+                acls::audit(context, "acl_deleted", acl, &Ok(()));
             }
-            (Ok(_), Ok(deleted)) => {
-                let deleted = deleted.next().unwrap_or_default();
-                for acl in &deleted {
-                    acls::audit(context, "acl_deleted", acl, &Ok(()));
-                }
-                DeleteAclsFilterResult {
-                    error_message: None,
-                    matching_acls: deleted.into_iter().map(matching).collect(),
-                    ..Default::default()
-                }
+            DeleteAclsFilterResult {
+                error_message: None,
+                matching_acls: deleted.into_iter().map(matching).collect(),
+                ..Default::default()
             }
-        });
+        }
+    });
     results.collect()
 }
 
@@ -81,21 +75,12 @@ fn parse(filter: DeleteAclsFilter) -> Result<AclFilter, Refusal> {
         filter.permission_type,
     ];
     let (name, principal) = (filter.resource_name_filter, filter.principal_filter);
-    Ok(AclFilter::from_codes(
-        codes,
-        name,
-        principal,
-        filter.host_filter,
-    )?)
+    Ok(AclFilter::from_codes(codes, name, principal, filter.host_filter)?)
 }
 
 fn rejected(refusal: &Refusal, position: usize) -> DeleteAclsFilterResult {
     let (error_code, error_message) = acls::rejected(refusal, position);
-    DeleteAclsFilterResult {
-        error_code,
-        error_message,
-        ..Default::default()
-    }
+    DeleteAclsFilterResult { error_code, error_message, ..Default::default() }
 }
 
 fn matching(acl: Acl) -> DeleteAclsMatchingAcl {

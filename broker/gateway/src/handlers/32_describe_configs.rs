@@ -51,11 +51,7 @@ pub async fn handle(
     mut request: DescribeConfigsRequest,
 ) -> DescribeConfigsResponse {
     retain_first(&mut request.resources, |one| {
-        (
-            one.resource_type,
-            one.resource_name.clone(),
-            one.configuration_keys.clone(),
-        )
+        (one.resource_type, one.resource_name.clone(), one.configuration_keys.clone())
     });
     let _permit = match request.resources.len() > FEW_RESOURCES {
         true => context.gateway.large_requests.describe_configs().await,
@@ -82,9 +78,8 @@ pub async fn handle(
         };
         used_bytes += configs.len() * RESOLVED_BYTES;
         let keys: HashSet<_> = resource.configuration_keys.into_iter().flatten().collect();
-        let wanted = configs
-            .into_iter()
-            .filter(|config| keys.is_empty() || keys.contains(&*config.name));
+        let wanted =
+            configs.into_iter().filter(|config| keys.is_empty() || keys.contains(&*config.name));
         let mut configs: Vec<_> = wanted.map(|config| entry(config, synonyms, docs)).collect();
         configs.shrink_to_fit();
         used_bytes += configs.iter().map(memory_bytes).sum::<usize>();
@@ -100,19 +95,13 @@ pub async fn handle(
             tokio::task::yield_now().await;
         }
     }
-    DescribeConfigsResponse {
-        results,
-        ..Default::default()
-    }
+    DescribeConfigsResponse { results, ..Default::default() }
 }
 
 /// The memory that a config takes in a response that is not encoded yet.
 fn memory_bytes(config: &DescribeConfigsResourceResult) -> usize {
     let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
-    let synonyms = config
-        .synonyms
-        .iter()
-        .map(|one| one.name.len() + text(&one.value));
+    let synonyms = config.synonyms.iter().map(|one| one.name.len() + text(&one.value));
     size_of_val(config)
         + config.name.len()
         + text(&config.value)
@@ -141,10 +130,7 @@ fn entry(config: DescribedConfig, synonyms: bool, docs: bool) -> DescribeConfigs
             })
             .collect(),
         config_type,
-        documentation: config
-            .documentation
-            .filter(|_| docs)
-            .map(|text| text.to_string()),
+        documentation: config.documentation.filter(|_| docs).map(|text| text.to_string()),
         ..Default::default()
     }
 }
@@ -198,9 +184,7 @@ fn describe(
             }
             let mut values = values_in_force(layers.statics);
             for (kind, _) in node.limits.all() {
-                let max = node
-                    .limits
-                    .in_force(kind, image, node.node_id, layers.statics);
+                let max = node.limits.in_force(kind, image, node.node_id, layers.statics);
                 values.push((kind.setting, max.to_string()));
             }
             let described = balancer_mode::with_default(describe_broker(layers), image);
@@ -222,10 +206,7 @@ fn describe(
                 return refuse(ErrorCode::GroupAuthorizationFailed);
             }
             if name.is_empty() {
-                return Err((
-                    ErrorCode::InvalidRequest,
-                    "Group name must not be empty".to_owned(),
-                ));
+                return Err((ErrorCode::InvalidRequest, "Group name must not be empty".to_owned()));
             }
             let own = config_map(image.config(&ConfigResource::group(name)));
             Ok(describe_group(&own, layers))

@@ -40,17 +40,12 @@ pub async fn handle(
             .collect()),
     });
     let answers = alter(context, asked.collect(), true, request.validate_only).await;
-    let responses = answers
-        .into_iter()
-        .map(|answer| AlterConfigsResourceResponse {
-            error_code: answer.code.code(),
-            error_message: answer.message.map(brief),
-            resource_type: answer.resource_type,
-            resource_name: answer.resource_name,
-            ..Default::default()
-        });
-    AlterConfigsResponse {
-        responses: responses.collect(),
+    let responses = answers.into_iter().map(|answer| AlterConfigsResourceResponse {
+        error_code: answer.code.code(),
+        error_message: answer.message.map(brief),
+        resource_type: answer.resource_type,
+        resource_name: answer.resource_name,
         ..Default::default()
-    }
+    });
+    AlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }

@@ -68,17 +68,14 @@ pub async fn handle(
         }
         results
     });
-    AlterReplicaLogDirsResponse {
-        results: moved.await,
-        ..Default::default()
-    }
+    AlterReplicaLogDirsResponse { results: moved.await, ..Default::default() }
 }
 
 fn begin(logs: &LogManager, partition: &TopicPartition, dir: &Path) -> ErrorCode {
     let begun = match logs.begin_move(partition, dir) {
-        Err(LogError::NoSuchLog { .. }) => logs
-            .prefer(partition, dir)
-            .and(Ok(ErrorCode::ReplicaNotAvailable)),
+        Err(LogError::NoSuchLog { .. }) => {
+            logs.prefer(partition, dir).and(Ok(ErrorCode::ReplicaNotAvailable))
+        }
         other => other.map(|_| ErrorCode::None),
     };
     begun.unwrap_or_else(|error| match error {

@@ -46,17 +46,10 @@ pub async fn handle(
 ) -> DescribeLogDirsResponse {
     if !context.allows_cluster(Operation::Describe) {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
-        return DescribeLogDirsResponse {
-            error_code,
-            ..Default::default()
-        };
+        return DescribeLogDirsResponse { error_code, ..Default::default() };
     }
     let tag = BalancerStatus::TAG;
-    if request
-        .unknown_tagged_fields
-        .iter()
-        .any(|one| one.tag == tag)
-    {
+    if request.unknown_tagged_fields.iter().any(|one| one.tag == tag) {
         let report = Box::pin(balancer::report(context.node())).await;
         let value = serde_json::json!(report).to_string().into();
         return DescribeLogDirsResponse {
@@ -90,10 +83,8 @@ async fn directories(
     let results = context.node().blocking.run(move || {
         let (logs, moves) = (node.logs.logs(), node.logs.moves());
         // A move can complete meanwhile. Read each log's directory once, so that each replica is listed exactly once.
-        let directories: BTreeMap<_, _> = logs
-            .iter()
-            .map(|log| (log.partition(), log.directory()))
-            .collect();
+        let directories: BTreeMap<_, _> =
+            logs.iter().map(|log| (log.partition(), log.directory())).collect();
         node.logs
             .directories()
             .map(|dir| {
@@ -106,10 +97,8 @@ async fn directories(
                     .clone()
                     .flat_map(|log| peer_reports::list(&node.image.get(), &node.routing, log));
                 let lost: String = lost.take(MAX_LOSSES).map(|loss| loss.to_line()).collect();
-                let lost = (has_tags && !lost.is_empty()).then(|| RawTaggedField {
-                    tag: RecordLoss::TAG,
-                    value: lost.into(),
-                });
+                let lost = (has_tags && !lost.is_empty())
+                    .then(|| RawTaggedField { tag: RecordLoss::TAG, value: lost.into() });
                 let mine = mine.map(|log| (log, None));
                 let coming = moves.iter().filter(|one| {
                     Arc::ptr_eq(&one.future.directory(), dir) && !is_here(&one.current)
@@ -118,20 +107,12 @@ async fn directories(
                 let offline = dir.is_offline();
                 let (free, total) = node.logs.space_bytes(dir).unwrap_or((u64::MAX, u64::MAX));
                 DescribeLogDirsResult {
-                    error_code: if offline {
-                        ErrorCode::KafkaStorageError.code()
-                    } else {
-                        0
-                    },
+                    error_code: if offline { ErrorCode::KafkaStorageError.code() } else { 0 },
                     log_dir: absolute(dir.path()),
                     topics: if offline {
                         Vec::new()
                     } else {
-                        topics(
-                            mine.chain(coming),
-                            wanted.as_ref(),
-                            has_tags.then_some(&node),
-                        )
+                        topics(mine.chain(coming), wanted.as_ref(), has_tags.then_some(&node))
                     },
                     total_bytes: i64::try_from(total).unwrap_or(-1),
                     usable_bytes: i64::try_from(free).unwrap_or(-1),
@@ -141,17 +122,11 @@ async fn directories(
             })
             .collect()
     });
-    DescribeLogDirsResponse {
-        results: results.await,
-        ..Default::default()
-    }
+    DescribeLogDirsResponse { results: results.await, ..Default::default() }
 }
 
 fn absolute(path: &std::path::Path) -> String {
-    std::path::absolute(path)
-        .unwrap_or_else(|_| path.to_owned())
-        .display()
-        .to_string()
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 
 /// Describes a tiered partition that this broker leads.
@@ -175,34 +150,25 @@ fn topics<'a>(
     for (log, current) in logs {
         let name = log.partition();
         let asked = wanted.is_none_or(|wanted| {
-            wanted
-                .get(&*name.topic)
-                .is_some_and(|partitions| partitions.contains(&name.partition))
+            wanted.get(&*name.topic).is_some_and(|partitions| partitions.contains(&name.partition))
         });
         if asked {
             let tiered = tags_from.and_then(|node| tiered_field(node, log));
-            topics
-                .entry(name.topic.clone())
-                .or_default()
-                .push(DescribeLogDirsPartition {
-                    partition_index: name.partition,
-                    partition_size: i64::try_from(log.reader().size_bytes()).unwrap_or(i64::MAX),
-                    offset_lag: current.map_or(0, |current| {
-                        let lag = current.view().log_end() - log.view().log_end();
-                        lag.max(0)
-                    }),
-                    is_future_key: current.is_some(),
-                    unknown_tagged_fields: tiered.into_iter().collect(),
-                });
+            topics.entry(name.topic.clone()).or_default().push(DescribeLogDirsPartition {
+                partition_index: name.partition,
+                partition_size: i64::try_from(log.reader().size_bytes()).unwrap_or(i64::MAX),
+                offset_lag: current.map_or(0, |current| {
+                    let lag = current.view().log_end() - log.view().log_end();
+                    lag.max(0)
+                }),
+                is_future_key: current.is_some(),
+                unknown_tagged_fields: tiered.into_iter().collect(),
+            });
         }
     }
     let topics = topics.into_iter().map(|(name, mut partitions)| {
         partitions.sort_by_key(|partition| partition.partition_index);
-        DescribeLogDirsTopic {
-            name: name.to_string(),
-            partitions,
-            ..Default::default()
-        }
+        DescribeLogDirsTopic { name: name.to_string(), partitions, ..Default::default() }
     });
     topics.collect()
 }

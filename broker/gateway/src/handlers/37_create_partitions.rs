@@ -43,30 +43,15 @@ pub async fn handle(
             continue;
         }
         if !context.allows_topic(Operation::Alter, &topic.name) {
-            results.push(result(
-                topic.name,
-                ErrorCode::TopicAuthorizationFailed,
-                None,
-            ));
+            results.push(result(topic.name, ErrorCode::TopicAuthorizationFailed, None));
         } else if !mirror_writes::may_change_topic(context, &topic.name) {
             let message = Some(mirror_writes::NEEDS_ALTER.to_owned());
-            results.push(result(
-                topic.name,
-                ErrorCode::ClusterAuthorizationFailed,
-                message,
-            ));
+            results.push(result(topic.name, ErrorCode::ClusterAuthorizationFailed, message));
         } else {
             let assignments = topic.assignments.map(|assignments| {
-                assignments
-                    .into_iter()
-                    .map(|assignment| assignment.broker_ids)
-                    .collect()
+                assignments.into_iter().map(|assignment| assignment.broker_ids).collect()
             });
-            wanted.push(NewPartitions {
-                name: topic.name,
-                count: topic.count,
-                assignments,
-            });
+            wanted.push(NewPartitions { name: topic.name, count: topic.count, assignments });
         }
     }
     if !wanted.is_empty() {
@@ -81,16 +66,11 @@ pub async fn handle(
                 results.extend(done.map(|(name, one)| result(name, one.error, one.message)));
             }
             Err(refusal) => results.extend(
-                asked
-                    .into_iter()
-                    .map(|name| result(name, refusal.code, refusal.message.clone())),
+                asked.into_iter().map(|name| result(name, refusal.code, refusal.message.clone())),
             ),
         }
     }
-    CreatePartitionsResponse {
-        results,
-        ..Default::default()
-    }
+    CreatePartitionsResponse { results, ..Default::default() }
 }
 
 fn result(name: String, code: ErrorCode, message: Option<String>) -> CreatePartitionsTopicResult {

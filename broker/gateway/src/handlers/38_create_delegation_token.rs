@@ -36,26 +36,21 @@ pub async fn handle(
     let requester = split_principal(&context.peer.principal);
     let owner = match request.owner_principal_name.as_deref() {
         None | Some("") => requester.clone(),
-        Some(name) => (
-            request.owner_principal_type.clone().unwrap_or_default(),
-            name.to_owned(),
-        ),
+        Some(name) => (request.owner_principal_type.clone().unwrap_or_default(), name.to_owned()),
     };
-    let mut response = create(context, &request, &owner)
-        .await
-        .unwrap_or_else(|code| CreateDelegationTokenResponse {
+    let mut response = create(context, &request, &owner).await.unwrap_or_else(|code| {
+        CreateDelegationTokenResponse {
             error_code: code.code(),
             issue_timestamp_ms: -1,
             expiry_timestamp_ms: -1,
             max_timestamp_ms: -1,
             ..Default::default()
-        });
+        }
+    });
     (response.principal_type, response.principal_name) = owner;
     if context.api_version >= 3 {
-        (
-            response.token_requester_principal_type,
-            response.token_requester_principal_name,
-        ) = requester;
+        (response.token_requester_principal_type, response.token_requester_principal_name) =
+            requester;
     }
     response
 }
@@ -66,25 +61,15 @@ async fn create(
     (owner_type, owner_name): &(String, String),
 ) -> Result<CreateDelegationTokenResponse, ErrorCode> {
     let settings = delegation::settings(context)?;
-    let (owner, requester) = (
-        format!("{owner_type}:{owner_name}"),
-        &context.peer.principal,
-    );
+    let (owner, requester) = (format!("{owner_type}:{owner_name}"), &context.peer.principal);
     if owner != *requester && !context.permits(Permission::CreateTokensFor { principal: &owner }) {
         return Err(ErrorCode::DelegationTokenAuthorizationFailed);
     }
     let renewers = request.renewers.iter();
-    if owner_type != "User"
-        || renewers
-            .clone()
-            .any(|renewer| renewer.principal_type != "User")
-    {
+    if owner_type != "User" || renewers.clone().any(|renewer| renewer.principal_type != "User") {
         return Err(ErrorCode::InvalidPrincipalType);
     }
-    let renewer_bytes: usize = renewers
-        .clone()
-        .map(|renewer| renewer.principal_name.len())
-        .sum();
+    let renewer_bytes: usize = renewers.clone().map(|renewer| renewer.principal_name.len()).sum();
     if renewers.len() > MAX_RENEWERS
         || renewer_bytes > MAX_RENEWER_BYTES
         || owner_name.len() > MAX_NAME_BYTES
@@ -98,18 +83,12 @@ async fn create(
         id: token_id.clone(),
         owner: owner.clone(),
         requester: requester.clone(),
-        renewers: renewers
-            .map(|renewer| format!("User:{}", renewer.principal_name))
-            .collect(),
+        renewers: renewers.map(|renewer| format!("User:{}", renewer.principal_name)).collect(),
         issued_ms: now_ms,
         expiry_ms: settings.expiry_timestamp(now_ms, 0).min(max_ms),
         max_ms,
     };
-    let created = context
-        .node()
-        .controller
-        .change_token(TokenCommand::Create(token))
-        .await;
+    let created = context.node().controller.change_token(TokenCommand::Create(token)).await;
     audited::outcome(context, "token_created", &created, |event| {
         event.with("token_id", &token_id).with("owner", owner)
     });

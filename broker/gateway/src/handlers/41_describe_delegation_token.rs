@@ -41,23 +41,18 @@ pub async fn handle(
     };
     let filter: Option<HashSet<String>> = request.owners.map(|owners| {
         let owners = owners.iter();
-        owners
-            .map(|one| format!("{}:{}", one.principal_type, one.principal_name))
-            .collect()
+        owners.map(|one| format!("{}:{}", one.principal_type, one.principal_name)).collect()
     });
     let image = context.node().image.get();
     let tokens = image.delegation_tokens().filter(|token| {
-        let is_requested = filter
-            .as_ref()
-            .is_none_or(|filter| parties(token).any(|party| filter.contains(party)));
+        let is_requested =
+            filter.as_ref().is_none_or(|filter| parties(token).any(|party| filter.contains(party)));
         is_requested
             && (parties(token).any(|party| *party == context.peer.principal)
-                || context.shows_permission(Permission::DescribeToken {
-                    token_id: &token.token_id,
-                })
-                || context.shows_permission(Permission::DescribeTokensOf {
-                    principal: &token.owner,
-                }))
+                || context
+                    .shows_permission(Permission::DescribeToken { token_id: &token.token_id })
+                || context
+                    .shows_permission(Permission::DescribeTokensOf { principal: &token.owner }))
     });
     let tokens =
         tokens.map(|token| describe(token, settings.hmac(&token.token_id), context.api_version));
@@ -66,9 +61,7 @@ pub async fn handle(
 }
 
 fn parties(token: &DelegationTokenRecord) -> impl Iterator<Item = &String> {
-    [&token.owner, &token.requester]
-        .into_iter()
-        .chain(&token.renewers)
+    [&token.owner, &token.requester].into_iter().chain(&token.renewers)
 }
 
 fn describe(
@@ -78,11 +71,7 @@ fn describe(
 ) -> DescribedDelegationToken {
     let renewers = token.renewers.iter().map(|renewer| {
         let (principal_type, principal_name) = split_principal(renewer);
-        DescribedDelegationTokenRenewer {
-            principal_type,
-            principal_name,
-            ..Default::default()
-        }
+        DescribedDelegationTokenRenewer { principal_type, principal_name, ..Default::default() }
     });
     let (principal_type, principal_name) = split_principal(&token.owner);
     let (token_requester_principal_type, token_requester_principal_name) = match version >= 3 {

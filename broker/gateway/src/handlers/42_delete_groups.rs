@@ -37,21 +37,16 @@ pub async fn handle(
         }
         let code = match groups::coordinator(context, Operation::Delete, &group_id) {
             Ok(coordinator) => match coordinator.delete(vec![group_id.clone()]).await {
-                Ok(deleted) => deleted
-                    .first()
-                    .map_or(ErrorCode::GroupIdNotFound, |(_, code)| *code),
+                Ok(deleted) => {
+                    deleted.first().map_or(ErrorCode::GroupIdNotFound, |(_, code)| *code)
+                }
                 Err(code) => code,
             },
             Err(code) => code,
         };
-        audited::audit(context, "group_deleted", code, |event| {
-            event.with("group", &group_id)
-        });
+        audited::audit(context, "group_deleted", code, |event| event.with("group", &group_id));
         let code = match code {
-            ErrorCode::None => durable::group(context, &group_id)
-                .await
-                .err()
-                .unwrap_or(code),
+            ErrorCode::None => durable::group(context, &group_id).await.err().unwrap_or(code),
             code => code,
         };
         results.push(DeletableGroupResult {
@@ -61,8 +56,5 @@ pub async fn handle(
             ..Default::default()
         });
     }
-    DeleteGroupsResponse {
-        results,
-        ..Default::default()
-    }
+    DeleteGroupsResponse { results, ..Default::default() }
 }

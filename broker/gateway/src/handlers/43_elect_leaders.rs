@@ -44,19 +44,12 @@ pub async fn handle(
     let failed = |code: ErrorCode| match context.api_version {
         // Version 0 has no top-level error code.
         0 => refuse_each(named, code),
-        _ => ElectLeadersResponse {
-            error_code: code.code(),
-            ..Default::default()
-        },
+        _ => ElectLeadersResponse { error_code: code.code(), ..Default::default() },
     };
     if !context.allows_cluster(Operation::Alter) {
         return failed(ErrorCode::ClusterAuthorizationFailed);
     }
-    if request
-        .unknown_tagged_fields
-        .iter()
-        .any(|field| field.tag == RecordLoss::TAG)
-    {
+    if request.unknown_tagged_fields.iter().any(|field| field.tag == RecordLoss::TAG) {
         return accept_losses(context, partitions.unwrap_or_default()).await;
     }
     let election = match request.election_type {
@@ -65,11 +58,7 @@ pub async fn handle(
         _ => return failed(ErrorCode::InvalidRequest),
     };
     let node = context.node();
-    let kind = if request.election_type == 0 {
-        "preferred"
-    } else {
-        "unclean"
-    };
+    let kind = if request.election_type == 0 { "preferred" } else { "unclean" };
     let results = match election {
         Election::Preferred => {
             Box::pin(transfer::elect_preferred(
@@ -121,19 +110,14 @@ async fn accept_losses(
             continue;
         }
         let routing = node.routing.clone();
-        let accepted = node
-            .blocking
-            .run(move || peer_reports::accept(&image, &routing, &log))
-            .await;
+        let accepted =
+            node.blocking.run(move || peer_reports::accept(&image, &routing, &log)).await;
         let code = accepted.map_or_else(|error| log_error_code(&error), |()| ErrorCode::None);
         audited::audit(context, "loss_accepted", code, |event| {
             audited::partition(event, &topic, partition)
         });
         if code.is_error() {
-            return ElectLeadersResponse {
-                error_code: code.code(),
-                ..Default::default()
-            };
+            return ElectLeadersResponse { error_code: code.code(), ..Default::default() };
         }
     }
     ElectLeadersResponse::default()
@@ -162,14 +146,12 @@ async fn may_clear_schemas_loss(context: &RequestContext, log: &Log) -> bool {
 }
 
 fn refuse_each(partitions: Vec<(String, PartitionId)>, error: ErrorCode) -> ElectLeadersResponse {
-    let results = partitions
-        .into_iter()
-        .map(|(topic, partition)| ElectionResult {
-            topic,
-            partition,
-            error,
-            message: None,
-        });
+    let results = partitions.into_iter().map(|(topic, partition)| ElectionResult {
+        topic,
+        partition,
+        error,
+        message: None,
+    });
     ElectLeadersResponse {
         replica_election_results: by_topic(results.collect()),
         ..Default::default()

@@ -34,19 +34,14 @@ pub async fn handle(
         operations: operations(resource.configs),
     });
     let answers = alter(context, asked.collect(), false, request.validate_only).await;
-    let responses = answers
-        .into_iter()
-        .map(|answer| AlterConfigsResourceResponse {
-            error_code: answer.code.code(),
-            error_message: answer.message.map(brief),
-            resource_type: answer.resource_type,
-            resource_name: answer.resource_name,
-            ..Default::default()
-        });
-    IncrementalAlterConfigsResponse {
-        responses: responses.collect(),
+    let responses = answers.into_iter().map(|answer| AlterConfigsResourceResponse {
+        error_code: answer.code.code(),
+        error_message: answer.message.map(brief),
+        resource_type: answer.resource_type,
+        resource_name: answer.resource_name,
         ..Default::default()
-    }
+    });
+    IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() }
 }
 
 fn operations(configs: Vec<AlterableConfig>) -> Result<Vec<ConfigOperation>, (ErrorCode, String)> {
@@ -54,22 +49,12 @@ fn operations(configs: Vec<AlterableConfig>) -> Result<Vec<ConfigOperation>, (Er
     let mut operations = Vec::with_capacity(configs.len());
     for config in configs {
         let op = AlterOp::from_code(config.config_operation).ok_or_else(|| {
-            invalid(format!(
-                "Unknown operation {} for {}",
-                config.config_operation, config.name
-            ))
+            invalid(format!("Unknown operation {} for {}", config.config_operation, config.name))
         })?;
         if op != AlterOp::Delete && config.value.is_none() {
-            return Err(invalid(format!(
-                "Null value not supported for: {}",
-                config.name
-            )));
+            return Err(invalid(format!("Null value not supported for: {}", config.name)));
         }
-        operations.push(ConfigOperation {
-            op,
-            name: config.name,
-            value: config.value,
-        });
+        operations.push(ConfigOperation { op, name: config.name, value: config.value });
     }
     Ok(operations)
 }

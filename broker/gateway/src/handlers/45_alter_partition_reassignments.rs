@@ -61,17 +61,12 @@ pub async fn handle(
         Err(refusal) => return failed(refusal),
     };
     let mut results = indexes.into_iter().zip(results).map(one);
-    let topics = shape
-        .into_iter()
-        .map(|(name, count)| ReassignableTopicResponse {
-            name,
-            partitions: results.by_ref().take(count).collect(),
-            ..Default::default()
-        });
-    AlterPartitionReassignmentsResponse {
-        responses: topics.collect(),
-        ..response.clone()
-    }
+    let topics = shape.into_iter().map(|(name, count)| ReassignableTopicResponse {
+        name,
+        partitions: results.by_ref().take(count).collect(),
+        ..Default::default()
+    });
+    AlterPartitionReassignmentsResponse { responses: topics.collect(), ..response.clone() }
 }
 
 fn one((partition_index, result): (i32, Result<(), Refusal>)) -> ReassignablePartitionResponse {

@@ -36,10 +36,9 @@ pub async fn handle(
     }
     let image = context.node().image.get();
     let wanted: Vec<(String, Vec<i32>)> = match request.topics {
-        Some(topics) => topics
-            .into_iter()
-            .map(|topic| (topic.name, topic.partition_indexes))
-            .collect(),
+        Some(topics) => {
+            topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect()
+        }
         None => image
             .topics()
             .map(|topic| {
@@ -54,15 +53,13 @@ pub async fn handle(
         seen.retain_new_indexes(&name, &mut indexes);
         let moving = indexes.into_iter().filter_map(|partition_index| {
             let partition = topic.partition(partition_index)?;
-            partition
-                .is_reassigning()
-                .then(|| OngoingPartitionReassignment {
-                    partition_index,
-                    replicas: partition.replicas.clone(),
-                    adding_replicas: partition.adding_replicas.clone(),
-                    removing_replicas: partition.removing_replicas.clone(),
-                    ..Default::default()
-                })
+            partition.is_reassigning().then(|| OngoingPartitionReassignment {
+                partition_index,
+                replicas: partition.replicas.clone(),
+                adding_replicas: partition.adding_replicas.clone(),
+                removing_replicas: partition.removing_replicas.clone(),
+                ..Default::default()
+            })
         });
         let partitions: Vec<_> = moving.collect();
         (!partitions.is_empty()).then(|| OngoingTopicReassignment {
@@ -71,8 +68,5 @@ pub async fn handle(
             ..Default::default()
         })
     });
-    ListPartitionReassignmentsResponse {
-        topics: topics.collect(),
-        ..Default::default()
-    }
+    ListPartitionReassignmentsResponse { topics: topics.collect(), ..Default::default() }
 }

@@ -35,10 +35,7 @@ pub async fn handle(
     let coordinator = match found {
         Ok(coordinator) => coordinator,
         Err(code) => {
-            return OffsetDeleteResponse {
-                error_code: code.code(),
-                ..Default::default()
-            };
+            return OffsetDeleteResponse { error_code: code.code(), ..Default::default() };
         }
     };
     let image = context.node().image.get();
@@ -61,21 +58,12 @@ pub async fn handle(
         } else {
             let refused = missing.into_iter().map(|index| (index, code)).collect();
             absent.push(refused);
-            wanted.push(TopicPartitions {
-                topic: topic.name,
-                topic_id: Uuid::ZERO,
-                partitions,
-            });
+            wanted.push(TopicPartitions { topic: topic.name, topic_id: Uuid::ZERO, partitions });
         }
     }
-    let asked = message::OffsetDeleteRequest {
-        group_id: request.group_id.clone(),
-        topics: wanted,
-    };
+    let asked = message::OffsetDeleteRequest { group_id: request.group_id.clone(), topics: wanted };
     let deleted = match coordinator.offset_delete(asked).await {
-        Ok(done) => durable::group(context, &request.group_id)
-            .await
-            .map(|()| done),
+        Ok(done) => durable::group(context, &request.group_id).await.map(|()| done),
         Err(code) => Err(code),
     };
     match deleted {
@@ -93,38 +81,19 @@ pub async fn handle(
                 topic.partitions.append(&mut refused);
                 answers.push(topic_answer(topic.topic, topic.partitions));
             }
-            OffsetDeleteResponse {
-                topics: answers,
-                ..Default::default()
-            }
+            OffsetDeleteResponse { topics: answers, ..Default::default() }
         }
-        Err(code) => OffsetDeleteResponse {
-            error_code: code.code(),
-            ..Default::default()
-        },
+        Err(code) => OffsetDeleteResponse { error_code: code.code(), ..Default::default() },
     }
 }
 
 fn all(name: String, partitions: Vec<i32>, code: ErrorCode) -> OffsetDeleteResponseTopic {
-    topic_answer(
-        name,
-        partitions
-            .into_iter()
-            .map(|partition| (partition, code))
-            .collect(),
-    )
+    topic_answer(name, partitions.into_iter().map(|partition| (partition, code)).collect())
 }
 
 fn topic_answer(name: String, partitions: Vec<(i32, ErrorCode)>) -> OffsetDeleteResponseTopic {
-    let partitions =
-        partitions
-            .into_iter()
-            .map(|(partition_index, code)| OffsetDeleteResponsePartition {
-                partition_index,
-                error_code: code.code(),
-            });
-    OffsetDeleteResponseTopic {
-        name,
-        partitions: partitions.collect(),
-    }
+    let partitions = partitions.into_iter().map(|(partition_index, code)| {
+        OffsetDeleteResponsePartition { partition_index, error_code: code.code() }
+    });
+    OffsetDeleteResponseTopic { name, partitions: partitions.collect() }
 }

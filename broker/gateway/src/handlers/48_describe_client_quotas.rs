@@ -63,11 +63,7 @@ fn describe(
             .collect(),
         values: quotas
             .iter()
-            .map(|(key, value)| ValueData {
-                key: key.clone(),
-                value: *value,
-                ..Default::default()
-            })
+            .map(|(key, value)| ValueData { key: key.clone(), value: *value, ..Default::default() })
             .collect(),
         ..Default::default()
     });

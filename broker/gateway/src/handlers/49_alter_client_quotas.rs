@@ -28,11 +28,7 @@ pub async fn handle(
     request: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
     let alterations = request.entries.into_iter().map(|entry| QuotaAlteration {
-        entity: entry
-            .entity
-            .into_iter()
-            .map(|part| (part.entity_type, part.entity_name))
-            .collect(),
+        entity: entry.entity.into_iter().map(|part| (part.entity_type, part.entity_name)).collect(),
         quotas: entry
             .ops
             .into_iter()
@@ -43,10 +39,7 @@ pub async fn handle(
     let outcome = alter(context, alterations.clone(), request.validate_only).await;
     let results = outcome.unwrap_or_else(|refusal| vec![Err(refusal); alterations.len()]);
     let entries = alterations.into_iter().zip(results).map(answer);
-    AlterClientQuotasResponse {
-        entries: entries.collect(),
-        ..Default::default()
-    }
+    AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
 }
 
 async fn alter(

@@ -30,10 +30,8 @@ pub async fn handle(
     context: &RequestContext,
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let mut response = DescribeUserScramCredentialsResponse {
-        error_message: None,
-        ..Default::default()
-    };
+    let mut response =
+        DescribeUserScramCredentialsResponse { error_message: None, ..Default::default() };
     if !context.allows_cluster(Operation::Describe) {
         response.error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return response;
@@ -42,21 +40,12 @@ pub async fn handle(
     // For each user, whether the request names it more than once.
     let mut users = BTreeMap::new();
     for user in request.users.into_iter().flatten() {
-        users
-            .entry(user.name)
-            .and_modify(|twice| *twice = true)
-            .or_insert(false);
+        users.entry(user.name).and_modify(|twice| *twice = true).or_insert(false);
     }
     if users.is_empty() {
-        users.extend(
-            image
-                .scram_credentials()
-                .map(|stored| (stored.name.clone(), false)),
-        );
+        users.extend(image.scram_credentials().map(|stored| (stored.name.clone(), false)));
     }
-    let results = users
-        .into_iter()
-        .map(|(user, twice)| describe(&image, user, twice));
+    let results = users.into_iter().map(|(user, twice)| describe(&image, user, twice));
     response.results = results.collect();
     response
 }
@@ -66,26 +55,17 @@ fn describe(
     user: String,
     is_duplicate: bool,
 ) -> DescribeUserScramCredentialsResult {
-    let stored = ScramHash::ALL
-        .iter()
-        .filter_map(|hash| image.scram_credential(hash.code(), &user));
-    let infos = stored
-        .filter(|_| !is_duplicate)
-        .map(|stored| CredentialInfo {
-            mechanism: stored.mechanism,
-            iterations: stored.iterations,
-            ..Default::default()
-        });
+    let stored =
+        ScramHash::ALL.iter().filter_map(|hash| image.scram_credential(hash.code(), &user));
+    let infos = stored.filter(|_| !is_duplicate).map(|stored| CredentialInfo {
+        mechanism: stored.mechanism,
+        iterations: stored.iterations,
+        ..Default::default()
+    });
     let credential_infos: Vec<_> = infos.collect();
     let (code, message) = match (is_duplicate, credential_infos.is_empty()) {
-        (true, _) => (
-            ErrorCode::DuplicateResource,
-            Some("The user is named more than once"),
-        ),
-        (_, true) => (
-            ErrorCode::ResourceNotFound,
-            Some("The user has no SCRAM credential"),
-        ),
+        (true, _) => (ErrorCode::DuplicateResource, Some("The user is named more than once")),
+        (_, true) => (ErrorCode::ResourceNotFound, Some("The user has no SCRAM credential")),
         _ => (ErrorCode::None, None),
     };
     DescribeUserScramCredentialsResult {

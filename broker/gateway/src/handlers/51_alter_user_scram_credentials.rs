@@ -43,23 +43,13 @@ pub async fn handle(
     } else {
         Ok(())
     };
-    let deletions = request
-        .deletions
-        .iter()
-        .map(|one| (&one.name, one.mechanism, None));
-    let upsertions = request
-        .upsertions
-        .iter()
-        .map(|one| (&one.name, one.mechanism, Some(one)));
+    let deletions = request.deletions.iter().map(|one| (&one.name, one.mechanism, None));
+    let upsertions = request.upsertions.iter().map(|one| (&one.name, one.mechanism, Some(one)));
     let mut users = BTreeMap::new();
     for (user, mechanism, upsertion) in deletions.chain(upsertions) {
         match users.entry(user) {
             Entry::Vacant(entry) => {
-                entry.insert(
-                    admitted
-                        .clone()
-                        .and_then(|()| change(user, mechanism, upsertion)),
-                );
+                entry.insert(admitted.clone().and_then(|()| change(user, mechanism, upsertion)));
             }
             Entry::Occupied(mut entry) if entry.get().is_ok() => {
                 let message = "A user credential cannot be altered twice in the same request";
@@ -92,10 +82,7 @@ pub async fn handle(
             ..Default::default()
         }
     });
-    AlterUserScramCredentialsResponse {
-        results: results.collect(),
-        ..Default::default()
-    }
+    AlterUserScramCredentialsResponse { results: results.collect(), ..Default::default() }
 }
 
 fn change(
@@ -109,19 +96,12 @@ fn change(
     if user.len() > MAX_NAME_BYTES {
         return Err(unacceptable("Username must not exceed 4096 bytes"));
     }
-    let unknown = || {
-        Refusal::new(
-            ErrorCode::UnsupportedSaslMechanism,
-            "Unknown SCRAM mechanism",
-        )
-    };
+    let unknown = || Refusal::new(ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     let hash = ScramHash::from_code(mechanism).ok_or_else(unknown)?;
     Ok(ScramChange {
         user: user.to_owned(),
         mechanism,
-        credential: upsertion
-            .map(|upsertion| credential(hash, upsertion))
-            .transpose()?,
+        credential: upsertion.map(|upsertion| credential(hash, upsertion)).transpose()?,
     })
 }
 

@@ -33,10 +33,7 @@ pub async fn handle(
 ) -> DescribeQuorumResponse {
     if !context.allows_cluster(Operation::Describe) {
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
-        return DescribeQuorumResponse {
-            error_code,
-            ..Default::default()
-        };
+        return DescribeQuorumResponse { error_code, ..Default::default() };
     }
     let valid = matches!(
         request.topics.as_slice(),
@@ -71,21 +68,9 @@ pub async fn handle(
         ..Default::default()
     };
     let topic_name = METADATA_TOPIC.to_owned();
-    let topic = TopicData {
-        topic_name,
-        partitions: vec![partition],
-        ..Default::default()
-    };
-    let nodes = if context.api_version >= 2 {
-        nodes(context, &status)
-    } else {
-        Vec::new()
-    };
-    DescribeQuorumResponse {
-        topics: vec![topic],
-        nodes,
-        ..Default::default()
-    }
+    let topic = TopicData { topic_name, partitions: vec![partition], ..Default::default() };
+    let nodes = if context.api_version >= 2 { nodes(context, &status) } else { Vec::new() };
+    DescribeQuorumResponse { topics: vec![topic], nodes, ..Default::default() }
 }
 
 /// Where the voters are reached: at their controllers' listener, or, where they do not say, at their
@@ -145,8 +130,5 @@ fn failed(request: DescribeQuorumRequest, code: ErrorCode) -> DescribeQuorumResp
             .collect(),
         ..Default::default()
     });
-    DescribeQuorumResponse {
-        topics: topics.collect(),
-        ..Default::default()
-    }
+    DescribeQuorumResponse { topics: topics.collect(), ..Default::default() }
 }

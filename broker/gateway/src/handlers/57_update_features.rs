@@ -30,11 +30,8 @@ pub async fn handle(
     context: &RequestContext,
     request: UpdateFeaturesRequest,
 ) -> UpdateFeaturesResponse {
-    let names: Vec<String> = request
-        .feature_updates
-        .iter()
-        .map(|update| update.feature.clone())
-        .collect();
+    let names: Vec<String> =
+        request.feature_updates.iter().map(|update| update.feature.clone()).collect();
     match update(context, request).await {
         Ok(()) => UpdateFeaturesResponse {
             error_message: None,
@@ -55,13 +52,9 @@ async fn update(context: &RequestContext, request: UpdateFeaturesRequest) -> Res
     }
     let updates = request.feature_updates.into_iter().map(wanted);
     let updates: Vec<_> = updates.collect::<Result<_, _>>()?;
-    let levels: Vec<_> = (updates.iter())
-        .map(|one| (one.name.clone(), one.level))
-        .collect();
+    let levels: Vec<_> = (updates.iter()).map(|one| (one.name.clone(), one.level)).collect();
     let controller = &context.node().controller;
-    let outcome = controller
-        .update_features(updates, request.validate_only)
-        .await;
+    let outcome = controller.update_features(updates, request.validate_only).await;
     for (feature, level) in levels.iter().filter(|_| !request.validate_only) {
         audited::outcome(context, "feature_changed", &outcome, |event| {
             event.with("feature", feature).with("level", level)
@@ -81,17 +74,9 @@ fn wanted(update: FeatureUpdateKey) -> Result<FeatureUpdate, Refusal> {
         let message = format!("Unknown upgrade type {}.", update.upgrade_type);
         Refusal::new(ErrorCode::InvalidUpdateVersion, message)
     })?;
-    Ok(FeatureUpdate {
-        name: update.feature,
-        level: update.max_version_level,
-        update: kind,
-    })
+    Ok(FeatureUpdate { name: update.feature, level: update.max_version_level, update: kind })
 }
 
 fn updated(feature: String) -> UpdatableFeatureResult {
-    UpdatableFeatureResult {
-        feature,
-        error_message: None,
-        ..Default::default()
-    }
+    UpdatableFeatureResult { feature, error_message: None, ..Default::default() }
 }

@@ -60,10 +60,7 @@ pub async fn handle(
             },
             "This is a controller listener: use --bootstrap-controller or bootstrap.controllers.",
         ),
-        _ => refuse(
-            ErrorCode::UnsupportedEndpointType,
-            "Unsupported endpoint type.",
-        ),
+        _ => refuse(ErrorCode::UnsupportedEndpointType, "Unsupported endpoint type."),
     }
 }
 
@@ -72,14 +69,12 @@ fn controllers(
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
     let Controllers { nodes, active } = Controllers::known(context);
-    let nodes = nodes
-        .into_iter()
-        .map(|(broker_id, address)| DescribeClusterBroker {
-            broker_id,
-            host: address.host,
-            port: address.port.into(),
-            ..Default::default()
-        });
+    let nodes = nodes.into_iter().map(|(broker_id, address)| DescribeClusterBroker {
+        broker_id,
+        host: address.host,
+        port: address.port.into(),
+        ..Default::default()
+    });
     DescribeClusterResponse {
         endpoint_type: CONTROLLERS,
         cluster_id: context.node().cluster_id.to_string(),
@@ -95,10 +90,7 @@ fn controllers(
 
 fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     let image = context.node().image.get();
-    let asks_restarts = request
-        .unknown_tagged_fields
-        .iter()
-        .any(|field| field.tag == RESTARTS_TAG);
+    let asks_restarts = request.unknown_tagged_fields.iter().any(|field| field.tag == RESTARTS_TAG);
     let brokers = image
         .brokers()
         .filter(|broker| request.include_fenced_brokers || !broker.fenced)
@@ -138,8 +130,5 @@ fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> Descri
 /// How often this node's actors were restarted.
 fn restarts(context: &RequestContext) -> RawTaggedField {
     let restarts = context.node().actors.now().restarts;
-    RawTaggedField {
-        tag: RESTARTS_TAG,
-        value: restarts.to_be_bytes().to_vec().into(),
-    }
+    RawTaggedField { tag: RESTARTS_TAG, value: restarts.to_be_bytes().to_vec().into() }
 }

@@ -45,16 +45,9 @@ pub async fn handle(
                 ..Default::default()
             });
         }
-        topics.push(TopicResponse {
-            name: topic.name,
-            partitions,
-            ..Default::default()
-        });
+        topics.push(TopicResponse { name: topic.name, partitions, ..Default::default() });
     }
-    DescribeProducersResponse {
-        topics,
-        ..Default::default()
-    }
+    DescribeProducersResponse { topics, ..Default::default() }
 }
 
 async fn describe(

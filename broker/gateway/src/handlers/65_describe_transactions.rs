@@ -35,10 +35,7 @@ pub async fn handle(
             ..Default::default()
         }));
     }
-    DescribeTransactionsResponse {
-        transaction_states,
-        ..Default::default()
-    }
+    DescribeTransactionsResponse { transaction_states, ..Default::default() }
 }
 
 async fn describe(context: &RequestContext, id: &str) -> Result<TransactionState, ErrorCode> {

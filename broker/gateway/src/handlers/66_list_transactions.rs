@@ -29,10 +29,8 @@ pub async fn handle(
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
     let state = |name: &String| State::ALL.into_iter().find(|state| state.name() == name);
-    let (known, unknown): (Vec<_>, Vec<_>) = request
-        .state_filters
-        .into_iter()
-        .partition(|name| state(name).is_some());
+    let (known, unknown): (Vec<_>, Vec<_>) =
+        request.state_filters.into_iter().partition(|name| state(name).is_some());
     let filter = ListFilter {
         states: State::ALL
             .into_iter()
@@ -71,9 +69,7 @@ async fn list(
     // The pattern is to match the whole id.
     let pattern = pattern.filter(|pattern| !pattern.is_empty());
     let pattern = pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$")));
-    let pattern = pattern
-        .transpose()
-        .map_err(|_| ErrorCode::InvalidRegularExpression)?;
+    let pattern = pattern.transpose().map_err(|_| ErrorCode::InvalidRegularExpression)?;
     let mut listed = Vec::new();
     for (_, coordinator) in context.node().transactions.all() {
         listed.extend(coordinator.list(filter.clone()).await?);

@@ -50,9 +50,7 @@ async fn heartbeat(
     let asker = context.clone();
     let owned = request.topic_partitions.map(|topics| {
         let topics = topics.into_iter();
-        topics
-            .map(|topic| (topic.topic_id, topic.partitions.into_iter().collect()))
-            .collect()
+        topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect()
     });
     let asked = ConsumerHeartbeatRequest {
         group_id: request.group_id,
@@ -65,9 +63,7 @@ async fn heartbeat(
         client_host: format!("/{}", context.peer.host),
         rebalance_timeout_ms: (request.rebalance_timeout_ms != -1)
             .then_some(request.rebalance_timeout_ms),
-        topics: request
-            .subscribed_topic_names
-            .map(|names| names.into_iter().collect()),
+        topics: request.subscribed_topic_names.map(|names| names.into_iter().collect()),
         pattern: request.subscribed_topic_regex,
         assignor: request.server_assignor,
         owned,
@@ -84,10 +80,7 @@ fn response(reply: ConsumerHeartbeatReply) -> ConsumerGroupHeartbeatResponse {
             partitions,
             ..Default::default()
         });
-        Assignment {
-            topic_partitions: topic_partitions.collect(),
-            ..Default::default()
-        }
+        Assignment { topic_partitions: topic_partitions.collect(), ..Default::default() }
     });
     ConsumerGroupHeartbeatResponse {
         member_id: Some(reply.member_id),

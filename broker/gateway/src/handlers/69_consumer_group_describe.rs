@@ -38,10 +38,7 @@ pub async fn handle(
         Ok(group) => one(context, group, wanted),
         Err(code) => refused(group_id, code),
     });
-    ConsumerGroupDescribeResponse {
-        groups: described.collect(),
-        ..Default::default()
-    }
+    ConsumerGroupDescribeResponse { groups: described.collect(), ..Default::default() }
 }
 
 fn one(
@@ -99,16 +96,9 @@ fn assignment(topics: NamedPartitions) -> Assignment {
         partitions,
         ..Default::default()
     });
-    Assignment {
-        topic_partitions: topic_partitions.collect(),
-        ..Default::default()
-    }
+    Assignment { topic_partitions: topic_partitions.collect(), ..Default::default() }
 }
 
 fn refused(group_id: String, code: ErrorCode) -> DescribedGroup {
-    DescribedGroup {
-        error_code: code.code(),
-        group_id,
-        ..Default::default()
-    }
+    DescribedGroup { error_code: code.code(), group_id, ..Default::default() }
 }

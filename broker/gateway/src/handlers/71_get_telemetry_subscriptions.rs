@@ -21,12 +21,8 @@ use crate::context::RequestContext;
 pub const VERSIONS: RangeInclusive<i16> = 0..=0;
 
 /// How clients may pack their metrics, what they should prefer first.
-const PACKED: [Compression; 4] = [
-    Compression::Zstd,
-    Compression::Lz4,
-    Compression::Gzip,
-    Compression::Snappy,
-];
+const PACKED: [Compression; 4] =
+    [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
 /// Tells a client its subscription. Nobody needs a right to that.
 pub async fn handle(

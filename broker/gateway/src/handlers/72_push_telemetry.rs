@@ -25,10 +25,7 @@ pub async fn handle(
         let node = context.node();
         let client = context.client_instance(request.client_instance_id);
         let (image, now) = (node.image.get(), node.clock.monotonic());
-        context
-            .gateway
-            .telemetry
-            .push(&image, client, &request, now)
+        context.gateway.telemetry.push(&image, client, &request, now)
     };
     let pushed = context.decompress(Job::Small, push).await;
     PushTelemetryResponse {

@@ -60,10 +60,7 @@ pub async fn handle(
             ..Default::default()
         })
     });
-    ListConfigResourcesResponse {
-        config_resources: resources.collect(),
-        ..Default::default()
-    }
+    ListConfigResourcesResponse { config_resources: resources.collect(), ..Default::default() }
 }
 
 fn names(image: &MetadataImage, kind: ConfigResourceType) -> Vec<String> {

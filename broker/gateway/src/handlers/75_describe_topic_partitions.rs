@@ -32,20 +32,12 @@ pub async fn handle(
     let mut names: Vec<String> = if request.topics.is_empty() {
         image.topics().map(|topic| topic.name.to_string()).collect()
     } else {
-        request
-            .topics
-            .iter()
-            .map(|topic| topic.name.clone())
-            .collect()
+        request.topics.iter().map(|topic| topic.name.clone()).collect()
     };
     names.sort();
     names.dedup();
     let all = request.topics.is_empty();
-    let most = context
-        .node()
-        .config
-        .network
-        .max_request_partition_size_limit;
+    let most = context.node().config.network.max_request_partition_size_limit;
     let most = i32::try_from(most).unwrap_or(i32::MAX).max(1);
     let mut left = request.response_partition_limit.clamp(1, most);
     let mut response = DescribeTopicPartitionsResponse::default();
@@ -67,9 +59,7 @@ pub async fn handle(
             continue;
         }
         let Some(topic) = image.topic(&name) else {
-            response
-                .topics
-                .push(refused(name, ErrorCode::UnknownTopicOrPartition));
+            response.topics.push(refused(name, ErrorCode::UnknownTopicOrPartition));
             continue;
         };
         if left == 0 {
@@ -87,11 +77,7 @@ pub async fn handle(
 }
 
 fn cursor(topic_name: String, partition_index: i32) -> Option<Cursor> {
-    Some(Cursor {
-        topic_name,
-        partition_index,
-        ..Default::default()
-    })
+    Some(Cursor { topic_name, partition_index, ..Default::default() })
 }
 
 fn refused(name: String, code: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
@@ -122,11 +108,7 @@ fn describe(
         let live = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
         let led = live(&context.node().leader_for_clients(partition));
         partitions.push(DescribeTopicPartitionsResponsePartition {
-            error_code: if led {
-                0
-            } else {
-                ErrorCode::LeaderNotAvailable.code()
-            },
+            error_code: if led { 0 } else { ErrorCode::LeaderNotAvailable.code() },
             partition_index: *index,
             leader_id: if led { partition.leader } else { -1 },
             leader_epoch: partition.leader_epoch,

@@ -27,11 +27,8 @@ pub async fn handle(
     context: &RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> ShareGroupHeartbeatResponse {
-    let topic = |(topic_id, partitions)| TopicPartitions {
-        topic_id,
-        partitions,
-        ..Default::default()
-    };
+    let topic =
+        |(topic_id, partitions)| TopicPartitions { topic_id, partitions, ..Default::default() };
     match heartbeat(context, request).await {
         Ok(reply) => ShareGroupHeartbeatResponse {
             member_id: Some(reply.member_id),
@@ -67,9 +64,7 @@ async fn heartbeat(
         rack_id: request.rack_id,
         client_id: context.client_id.to_string(),
         client_host: format!("/{}", context.peer.host),
-        topics: request
-            .subscribed_topic_names
-            .map(|names| names.into_iter().collect()),
+        topics: request.subscribed_topic_names.map(|names| names.into_iter().collect()),
     };
     coordinator.share_heartbeat(request).await
 }

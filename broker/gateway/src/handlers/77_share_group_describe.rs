@@ -32,14 +32,12 @@ pub async fn handle(
     let mut response = ShareGroupDescribeResponse::default();
     for group_id in request.group_ids {
         let described = describe(context, &group_id, request.include_authorized_operations).await;
-        response
-            .groups
-            .push(described.unwrap_or_else(|code| DescribedGroup {
-                error_code: code.code(),
-                error_message: share_groups::message(code),
-                group_id,
-                ..Default::default()
-            }));
+        response.groups.push(described.unwrap_or_else(|code| DescribedGroup {
+            error_code: code.code(),
+            error_message: share_groups::message(code),
+            group_id,
+            ..Default::default()
+        }));
     }
     response
 }
@@ -50,9 +48,7 @@ async fn describe(
     with_operations: bool,
 ) -> Result<DescribedGroup, ErrorCode> {
     let coordinator = share_groups::coordinator(context, Operation::Describe, group_id)?;
-    let group = coordinator
-        .describe_share_group(group_id.to_owned())
-        .await?;
+    let group = coordinator.describe_share_group(group_id.to_owned()).await?;
     let mut topics = group.members.iter().flat_map(|member| &member.assignment);
     if !topics.all(|(topic, ..)| context.allows_topic(Operation::Describe, topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);

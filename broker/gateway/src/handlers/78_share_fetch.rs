@@ -44,11 +44,7 @@ pub async fn handle(context: &RequestContext, request: ShareFetchRequest) -> Sha
         Err(refusal) => {
             if refusal.code == ErrorCode::ShareSessionLimitReached {
                 // Clients retry without backoff.
-                context
-                    .node()
-                    .clock
-                    .sleep(max_wait.min(MAX_LIMIT_BACKOFF))
-                    .await;
+                context.node().clock.sleep(max_wait.min(MAX_LIMIT_BACKOFF)).await;
             }
             ShareFetchResponse {
                 error_code: refusal.code.code(),
@@ -67,20 +63,12 @@ async fn fetch(
     let key = session_key(context, request.group_id.take(), request.member_id.take())?;
     let (mut share, epoch) = (parse(&mut request)?, request.share_session_epoch);
     let (superseded, fetches) = {
-        let session = context
-            .gateway
-            .share_sessions
-            .advance(context, key, epoch)?;
+        let session = context.gateway.share_sessions.advance(context, key, epoch)?;
         let mut session = lock(&session);
-        let forgotten = take(&mut request.forgotten_topics_data)
-            .into_iter()
-            .flat_map(|topic| {
-                let id = topic.topic_id;
-                topic
-                    .partitions
-                    .into_iter()
-                    .map(move |partition| (id, partition))
-            });
+        let forgotten = take(&mut request.forgotten_topics_data).into_iter().flat_map(|topic| {
+            let id = topic.topic_id;
+            topic.partitions.into_iter().map(move |partition| (id, partition))
+        });
         let superseded = session.begin_fetch(
             context,
             epoch == OPEN_EPOCH,
@@ -97,17 +85,11 @@ async fn fetch(
         batch_size: request.batch_size.into(),
         is_record_limit: request.share_acquire_mode == 1,
     };
-    let reading = ShareReading::new(
-        context,
-        limits(context, &request, share.read_committed),
-        demand,
-    );
+    let reading =
+        ShareReading::new(context, limits(context, &request, share.read_committed), demand);
     drop(request);
-    let mut parts: Vec<&mut Part> = share
-        .parts
-        .values_mut()
-        .filter(|part| part.is_fetched)
-        .collect();
+    let mut parts: Vec<&mut Part> =
+        share.parts.values_mut().filter(|part| part.is_fetched).collect();
     let first = fetches % parts.len().max(1);
     parts.rotate_left(first);
     reading.run(parts, max_wait, superseded).await;
@@ -131,12 +113,7 @@ fn parse(request: &mut ShareFetchRequest) -> Result<ShareRequest, Refusal> {
             }
         }
     }
-    let amounts = [
-        request.max_wait_ms,
-        request.min_bytes,
-        request.max_bytes,
-        request.max_records,
-    ];
+    let amounts = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
     let problem = if request.is_renew_ack && amounts != [0; 4] {
         "With IsRenewAck, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0."
     } else if !matches!(request.share_acquire_mode, 0 | 1) {
@@ -159,9 +136,7 @@ fn limits(context: &RequestContext, request: &ShareFetchRequest, committed: bool
         &context.peer.principal,
         &context.client_id,
     );
-    let quota = quota
-        .and_then(|bytes| i64::try_from(bytes).ok())
-        .unwrap_or(i64::MAX);
+    let quota = quota.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(i64::MAX);
     let allowed = node.config.network.fetch_max_bytes.min(quota);
     let bytes = |requested: i32| usize::try_from(allowed.min(requested.into())).unwrap_or(0);
     Limits {
@@ -173,10 +148,8 @@ fn limits(context: &RequestContext, request: &ShareFetchRequest, committed: bool
 }
 
 fn respond(context: &RequestContext, share: ShareRequest) -> ShareFetchResponse {
-    let (mut topics, mut redirects) = (
-        Vec::<ShareFetchableTopicResponse>::new(),
-        Redirects::default(),
-    );
+    let (mut topics, mut redirects) =
+        (Vec::<ShareFetchableTopicResponse>::new(), Redirects::default());
     for (key, part) in share.parts {
         if !part.is_named && part.error.is_none() && part.deliveries.is_empty() {
             continue;

@@ -67,19 +67,14 @@ fn resolve(
             }
         }
     }
-    let session = context
-        .gateway
-        .share_sessions
-        .advance(context, key, epoch)?;
+    let session = context.gateway.share_sessions.advance(context, key, epoch)?;
     share.resolve(context, &mut lock(&session), epoch, false);
     Ok(share)
 }
 
 fn respond(context: &RequestContext, share: ShareRequest) -> ShareAcknowledgeResponse {
-    let (mut topics, mut redirects) = (
-        Vec::<ShareAcknowledgeTopicResponse>::new(),
-        Redirects::default(),
-    );
+    let (mut topics, mut redirects) =
+        (Vec::<ShareAcknowledgeTopicResponse>::new(), Redirects::default());
     for (key, part) in share.parts {
         let leader = redirects.add(context, key, &part);
         let (error_code, error_message) = error_fields(part.acknowledge_error.or(part.error));

@@ -30,9 +30,5 @@ pub async fn handle(
         has_address: !request.listeners.is_empty(),
     };
     let (error_code, error_message) = change(context, voter, true).await;
-    AddRaftVoterResponse {
-        error_code,
-        error_message,
-        ..Default::default()
-    }
+    AddRaftVoterResponse { error_code, error_message, ..Default::default() }
 }

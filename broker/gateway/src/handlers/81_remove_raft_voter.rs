@@ -28,9 +28,5 @@ pub async fn handle(
         has_address: true,
     };
     let (error_code, error_message) = change(context, voter, false).await;
-    RemoveRaftVoterResponse {
-        error_code,
-        error_message,
-        ..Default::default()
-    }
+    RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }
 }

@@ -37,10 +37,8 @@ pub async fn handle(
     context: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    let (member_id, known_endpoints) = (
-        request.member_id.clone(),
-        request.endpoint_information_epoch,
-    );
+    let (member_id, known_endpoints) =
+        (request.member_id.clone(), request.endpoint_information_epoch);
     let reply = match heartbeat(context, request).await {
         Ok(reply) => reply,
         Err(refusal) => {
@@ -60,18 +58,12 @@ pub async fn handle(
         Some(tasks) => by_role(tasks, entry).map(Some),
         None => [None, None, None],
     };
-    let statuses = reply
-        .statuses
-        .into_iter()
-        .map(|(status, status_detail)| response::Status {
-            status_code: status as i8,
-            status_detail,
-            ..Default::default()
-        });
-    let changed = reply
-        .endpoints
-        .as_deref()
-        .filter(|new| new.epoch != known_endpoints);
+    let statuses = reply.statuses.into_iter().map(|(status, status_detail)| response::Status {
+        status_code: status as i8,
+        status_detail,
+        ..Default::default()
+    });
+    let changed = reply.endpoints.as_deref().filter(|new| new.epoch != known_endpoints);
     StreamsGroupHeartbeatResponse {
         member_id,
         member_epoch: reply.member_epoch,
@@ -93,10 +85,7 @@ async fn heartbeat(
     let coordinator = groups::coordinator(context, Operation::Read, &request.group_id)?;
     let request = convert(context, request)?;
     if let Some(topology) = &request.topology
-        && !topology
-            .topics()
-            .iter()
-            .all(|topic| context.allows_topic(Operation::Describe, topic))
+        && !topology.topics().iter().all(|topic| context.allows_topic(Operation::Describe, topic))
     {
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
@@ -120,9 +109,8 @@ async fn heartbeat(
 /// Creates internal topics with the member's rights and quota. An error is the reason to report to the member.
 async fn create(context: &RequestContext, topics: Vec<NewTopic>) -> Result<(), String> {
     if !context.holds(Operation::Create, Resource::CLUSTER)
-        && let Some(topic) = topics
-            .iter()
-            .find(|topic| !context.allows_topic(Operation::Create, &topic.name))
+        && let Some(topic) =
+            topics.iter().find(|topic| !context.allows_topic(Operation::Create, &topic.name))
     {
         return Err(format!("not authorized to create topic {}", topic.name));
     }
@@ -131,10 +119,7 @@ async fn create(context: &RequestContext, topics: Vec<NewTopic>) -> Result<(), S
     for result in results.map_err(|refusal| format!("creation failed: {refusal}"))? {
         // Another member may have been first.
         if result.error.is_error() && result.error != ErrorCode::TopicAlreadyExists {
-            let refusal = Refusal {
-                code: result.error,
-                message: result.message.map(brief),
-            };
+            let refusal = Refusal { code: result.error, message: result.message.map(brief) };
             return Err(format!("creating topic {} failed: {refusal}", result.name));
         }
     }
@@ -145,11 +130,7 @@ fn convert(
     context: &RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsHeartbeat, Refusal> {
-    let owned = match (
-        request.active_tasks,
-        request.standby_tasks,
-        request.warmup_tasks,
-    ) {
+    let owned = match (request.active_tasks, request.standby_tasks, request.warmup_tasks) {
         (None, None, None) => None,
         (Some(active), Some(standby), Some(warmup)) => {
             Some(from_roles([active, standby, warmup], |tasks| {
@@ -161,22 +142,13 @@ fn convert(
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
     };
-    let topology = request
-        .topology
-        .map(|topology| stored::StreamsGroupTopologyValue {
-            epoch: topology.epoch,
-            subtopologies: topology
-                .subtopologies
-                .into_iter()
-                .map(subtopology)
-                .collect(),
-            ..Default::default()
-        });
-    let tag = |tag: request::KeyValue| KeyValue {
-        key: tag.key,
-        value: tag.value,
+    let topology = request.topology.map(|topology| stored::StreamsGroupTopologyValue {
+        epoch: topology.epoch,
+        subtopologies: topology.subtopologies.into_iter().map(subtopology).collect(),
         ..Default::default()
-    };
+    });
+    let tag =
+        |tag: request::KeyValue| KeyValue { key: tag.key, value: tag.value, ..Default::default() };
     Ok(StreamsHeartbeat {
         group_id: request.group_id,
         member_id: request.member_id,
@@ -198,9 +170,7 @@ fn convert(
             port: endpoint.port,
             ..Default::default()
         }),
-        tags: request
-            .client_tags
-            .map(|tags| tags.into_iter().map(tag).collect()),
+        tags: request.client_tags.map(|tags| tags.into_iter().map(tag).collect()),
         shutdown: request.shutdown_application,
     })
 }
@@ -230,11 +200,7 @@ fn subtopology(one: request::Subtopology) -> stored::Subtopology {
         source_topic_regex: one.source_topic_regex,
         state_changelog_topics: one.state_changelog_topics.into_iter().map(topic).collect(),
         repartition_sink_topics: one.repartition_sink_topics,
-        repartition_source_topics: one
-            .repartition_source_topics
-            .into_iter()
-            .map(topic)
-            .collect(),
+        repartition_source_topics: one.repartition_source_topics.into_iter().map(topic).collect(),
         copartition_groups: one.copartition_groups.into_iter().map(group).collect(),
         ..Default::default()
     }
@@ -242,12 +208,9 @@ fn subtopology(one: request::Subtopology) -> stored::Subtopology {
 
 fn endpoints(endpoints: &Endpoints) -> Vec<response::EndpointToPartitions> {
     let entries = endpoints.partitions.iter().map(|((host, port), served)| {
-        let [active_partitions, standby_partitions, _] =
-            by_role(served, |topic, partitions| response::TopicPartition {
-                topic,
-                partitions,
-                ..Default::default()
-            });
+        let [active_partitions, standby_partitions, _] = by_role(served, |topic, partitions| {
+            response::TopicPartition { topic, partitions, ..Default::default() }
+        });
         response::EndpointToPartitions {
             user_endpoint: response::Endpoint {
                 host: host.clone(),

@@ -50,10 +50,7 @@ pub async fn handle(
             },
         }
     });
-    StreamsGroupDescribeResponse {
-        groups: described.collect(),
-        ..Default::default()
-    }
+    StreamsGroupDescribeResponse { groups: described.collect(), ..Default::default() }
 }
 
 fn group(
@@ -61,10 +58,7 @@ fn group(
     group: DescribedStreamsGroup,
 ) -> Result<DescribedGroup, ErrorCode> {
     let topics = group.topology.topics();
-    if !topics
-        .iter()
-        .all(|topic| context.allows_topic(Operation::Describe, topic))
-    {
+    if !topics.iter().all(|topic| context.allows_topic(Operation::Describe, topic)) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     let subtopologies = group.topology.subtopologies().iter();
@@ -86,9 +80,7 @@ fn group(
 fn subtopology(one: &stored::Subtopology, partition_counts: &BTreeMap<String, i32>) -> Subtopology {
     let topic = |topic: &stored::TopicInfo| TopicInfo {
         name: topic.name.clone(),
-        partitions: *partition_counts
-            .get(&topic.name)
-            .unwrap_or(&topic.partitions),
+        partitions: *partition_counts.get(&topic.name).unwrap_or(&topic.partitions),
         replication_factor: topic.replication_factor,
         topic_configs: topic
             .topic_configs
@@ -123,11 +115,7 @@ fn member(member: DescribedStreamsMember) -> Member {
             port: endpoint.port,
             ..Default::default()
         }),
-        client_tags: metadata
-            .client_tags
-            .iter()
-            .map(|tag| pair(&tag.key, &tag.value))
-            .collect(),
+        client_tags: metadata.client_tags.iter().map(|tag| pair(&tag.key, &tag.value)).collect(),
         assignment: assignment(&member.assignment),
         target_assignment: assignment(&member.target),
         ..Default::default()
@@ -141,18 +129,9 @@ fn assignment(tasks: &Tasks) -> Assignment {
             partitions,
             ..Default::default()
         });
-    Assignment {
-        active_tasks,
-        standby_tasks,
-        warmup_tasks,
-        ..Default::default()
-    }
+    Assignment { active_tasks, standby_tasks, warmup_tasks, ..Default::default() }
 }
 
 fn pair(key: &str, value: &str) -> KeyValue {
-    KeyValue {
-        key: key.to_owned(),
-        value: value.to_owned(),
-        ..Default::default()
-    }
+    KeyValue { key: key.to_owned(), value: value.to_owned(), ..Default::default() }
 }

@@ -108,9 +108,7 @@ async fn describe(
 /// The partitions that have a start offset.
 fn started_partitions(offsets: &ShareOffsets) -> BTreeSet<(TopicId, PartitionId)> {
     let partitions = offsets.values().flatten();
-    partitions
-        .filter_map(|(index, progress)| Some((progress.as_ref()?.topic_id, *index)))
-        .collect()
+    partitions.filter_map(|(index, progress)| Some((progress.as_ref()?.topic_id, *index))).collect()
 }
 
 /// The group's topics that the requester may describe.

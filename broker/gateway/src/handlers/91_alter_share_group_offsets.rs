@@ -30,10 +30,7 @@ pub async fn handle(
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
     match alter(context, request).await {
-        Ok(responses) => AlterShareGroupOffsetsResponse {
-            responses,
-            ..Default::default()
-        },
+        Ok(responses) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
         Err(code) => AlterShareGroupOffsetsResponse {
             error_code: code.code(),
             error_message: share_groups::message(code),
@@ -63,11 +60,7 @@ async fn alter(
                     ErrorCode::None
                 }
             };
-            Partition {
-                partition_index: index,
-                error_code: code.code(),
-                ..Default::default()
-            }
+            Partition { partition_index: index, error_code: code.code(), ..Default::default() }
         });
         topics.push(Topic {
             partitions: partitions.collect(),
@@ -76,16 +69,12 @@ async fn alter(
             ..Default::default()
         });
     }
-    coordinator
-        .reset_share_offsets(group_id.clone(), offsets, mirror)
-        .await?;
+    coordinator.reset_share_offsets(group_id.clone(), offsets, mirror).await?;
     // A mirror writes every few seconds, and its changes of state are audited.
     for topic in topics.iter().filter(|_| mirror.is_none()) {
         if topic.partitions.iter().any(|one| one.error_code == 0) {
             audited::audit(context, "share_offsets_reset", ErrorCode::None, |event| {
-                event
-                    .with("group", &group_id)
-                    .with("topic", &topic.topic_name)
+                event.with("group", &group_id).with("topic", &topic.topic_name)
             });
         }
     }

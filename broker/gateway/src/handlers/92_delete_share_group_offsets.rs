@@ -27,10 +27,7 @@ pub async fn handle(
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
     match delete(context, request).await {
-        Ok(responses) => DeleteShareGroupOffsetsResponse {
-            responses,
-            ..Default::default()
-        },
+        Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },
         Err(code) => DeleteShareGroupOffsetsResponse {
             error_code: code.code(),
             error_message: share_groups::message(code),
@@ -57,15 +54,11 @@ async fn delete(
             ..Default::default()
         });
     }
-    let deleted = coordinator
-        .delete_share_offsets(group_id.clone(), ids)
-        .await?;
+    let deleted = coordinator.delete_share_offsets(group_id.clone(), ids).await?;
     for topic in &mut topics {
         if deleted.contains(&topic.topic_id) {
             audited::audit(context, "share_offsets_deleted", ErrorCode::None, |event| {
-                event
-                    .with("group", &group_id)
-                    .with("topic", &topic.topic_name)
+                event.with("group", &group_id).with("topic", &topic.topic_name)
             });
         } else if topic.error_code == 0 {
             topic.error_code = ErrorCode::UnknownTopicOrPartition.code();

@@ -31,10 +31,7 @@ pub(super) fn outcome<T>(
     result: &Result<T, Refusal>,
     describe: impl FnOnce(AuditEvent) -> AuditEvent,
 ) {
-    let code = result
-        .as_ref()
-        .err()
-        .map_or(ErrorCode::None, |refusal| refusal.code);
+    let code = result.as_ref().err().map_or(ErrorCode::None, |refusal| refusal.code);
     audit(context, event, code, describe);
 }
 
@@ -64,24 +61,15 @@ pub(super) async fn alter_configs(
     let results = context.node().controller.alter_configs(request).await;
     for (position, change) in audited.iter().flatten().enumerate() {
         let code = match &results {
-            Ok(results) => results
-                .get(position)
-                .map_or(ErrorCode::None, |one| one.error),
+            Ok(results) => results.get(position).map_or(ErrorCode::None, |one| one.error),
             Err(refusal) => refusal.code,
         };
         audit(context, "config_changed", code, |event| {
             let keys: Vec<_> = change.operations.iter().map(|one| &*one.name).collect();
             resource(event, &change.resource).with("keys", keys.join(","))
         });
-        if let Some(state) = change
-            .operations
-            .iter()
-            .find(|one| one.name == mirror::STATE)
-        {
-            let value = state
-                .value
-                .as_deref()
-                .filter(|_| state.op != AlterOp::Delete);
+        if let Some(state) = change.operations.iter().find(|one| one.name == mirror::STATE) {
+            let value = state.value.as_deref().filter(|_| state.op != AlterOp::Delete);
             mirror_state(context, code, &change.resource, value.unwrap_or("none"));
         }
     }
@@ -94,16 +82,12 @@ pub(super) fn mirror_state(
     of: &ConfigResource,
     state: &str,
 ) {
-    audit(context, "mirror_state_changed", code, |event| {
-        resource(event, of).with("state", state)
-    });
+    audit(context, "mirror_state_changed", code, |event| resource(event, of).with("state", state));
 }
 
 fn resource(event: AuditEvent, resource: &ConfigResource) -> AuditEvent {
     let kind = format!("{:?}", resource.kind).to_lowercase();
-    event
-        .with("resource_type", kind)
-        .with("resource", &resource.name)
+    event.with("resource_type", kind).with("resource", &resource.name)
 }
 
 pub(super) async fn alter_quotas(
@@ -113,11 +97,7 @@ pub(super) async fn alter_quotas(
 ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
     let is_audited = !validate_only && context.gateway.audit.records_changes();
     let audited = is_audited.then(|| alterations.clone());
-    let results = context
-        .node()
-        .controller
-        .alter_quotas(alterations, validate_only)
-        .await;
+    let results = context.node().controller.alter_quotas(alterations, validate_only).await;
     for (position, change) in audited.iter().flatten().enumerate() {
         let code = code_at(&results, position);
         audit(context, "quota_changed", code, |event| {
@@ -136,9 +116,7 @@ pub(super) async fn reassign(
 ) -> Result<Vec<Result<(), Refusal>>, Refusal> {
     let audited = (context.gateway.audit.records_changes()).then(|| requested.clone());
     let controller = &context.node().controller;
-    let results = controller
-        .reassign(requested, may_change_replication_factor)
-        .await;
+    let results = controller.reassign(requested, may_change_replication_factor).await;
     for (position, change) in audited.iter().flatten().enumerate() {
         let event = match change.replicas {
             Some(_) => "reassignment_started",

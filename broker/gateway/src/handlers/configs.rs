@@ -77,10 +77,7 @@ pub async fn alter(
         let (code, message) = match (resource, asked.operations) {
             (Ok(resource), Ok(operations)) => {
                 places.push(answers.len());
-                resources.push(ConfigAlteration {
-                    resource,
-                    operations,
-                });
+                resources.push(ConfigAlteration { resource, operations });
                 (ErrorCode::None, None)
             }
             (Err((code, message)), _) | (_, Err((code, message))) => (code, Some(message)),
@@ -95,11 +92,7 @@ pub async fn alter(
     if resources.is_empty() {
         return answers;
     }
-    let wanted = AlterConfigs {
-        resources,
-        replace_all,
-        validate_only,
-    };
+    let wanted = AlterConfigs { resources, replace_all, validate_only };
     let results = super::audited::alter_configs(context, wanted).await;
     if changes_tls {
         // The listener logs a failure.
@@ -110,10 +103,7 @@ pub async fn alter(
             .into_iter()
             .map(|ConfigResult { error, message, .. }| (error, message))
             .collect(),
-        Err(refusal) => places
-            .iter()
-            .map(|_| (refusal.code, refusal.message.clone()))
-            .collect(),
+        Err(refusal) => places.iter().map(|_| (refusal.code, refusal.message.clone())).collect(),
     };
     for (place, (code, message)) in places.into_iter().zip(results) {
         if let Some(answer) = answers.get_mut(place) {

@@ -22,10 +22,7 @@ impl Controllers {
         let nodes = status.voters.iter().filter_map(|voter| {
             let advertised =
                 advertised(context).filter(|_| voter.node_id == context.node().node_id);
-            Some((
-                voter.node_id,
-                advertised.or_else(|| address(&voter.endpoint))?,
-            ))
+            Some((voter.node_id, advertised.or_else(|| address(&voter.endpoint))?))
         });
         let mut nodes: Vec<_> = nodes.collect();
         // While a voter's disk is replaced, its id appears with two directory ids.
@@ -40,32 +37,25 @@ impl Controllers {
 fn advertised(context: &RequestContext) -> Option<HostPort> {
     let mut listeners = context.node().config.network.advertised_listeners.iter();
     let listener = listeners.find(|listener| listener.name == *context.peer.listener)?;
-    (!listener.host.is_empty() && listener.port != 0).then(|| HostPort {
-        host: listener.host.clone(),
-        port: listener.port,
-    })
+    (!listener.host.is_empty() && listener.port != 0)
+        .then(|| HostPort { host: listener.host.clone(), port: listener.port })
 }
 
 /// Parses a voter's endpoint, which is `host:port` or empty.
 pub(super) fn address(endpoint: &str) -> Option<HostPort> {
     let (host, port) = endpoint.rsplit_once(':')?;
-    Some(HostPort {
-        host: host.trim_matches(['[', ']']).to_owned(),
-        port: port.parse().ok()?,
-    })
+    Some(HostPort { host: host.trim_matches(['[', ']']).to_owned(), port: port.parse().ok()? })
 }
 
 /// The response to every Metadata request on a controller listener.
 pub(super) fn metadata(context: &RequestContext) -> MetadataResponse {
     let Controllers { nodes, active } = Controllers::known(context);
-    let nodes = nodes
-        .into_iter()
-        .map(|(node_id, address)| MetadataResponseBroker {
-            node_id,
-            host: address.host,
-            port: address.port.into(),
-            ..Default::default()
-        });
+    let nodes = nodes.into_iter().map(|(node_id, address)| MetadataResponseBroker {
+        node_id,
+        host: address.host,
+        port: address.port.into(),
+        ..Default::default()
+    });
     MetadataResponse {
         brokers: nodes.collect(),
         cluster_id: Some(context.node().cluster_id.to_string()),

@@ -16,9 +16,7 @@ pub(super) fn check(
     context: &RequestContext,
     operations: &[ConfigOperation],
 ) -> Result<(), (ErrorCode, String)> {
-    let mut changes = operations
-        .iter()
-        .filter(|operation| operation.op != AlterOp::Delete);
+    let mut changes = operations.iter().filter(|operation| operation.op != AlterOp::Delete);
     let change = changes.find(|operation| operation.name == "errors.deadletterqueue.topic.name");
     let Some(name) = change
         .and_then(|change| change.value.as_deref())
@@ -36,9 +34,7 @@ pub(super) fn check(
         return Err((ErrorCode::TopicAuthorizationFailed, message));
     }
     if context.node().image.get().share_version() == 1 {
-        return Err(invalid(
-            "Dead letter topics need share.version 2.".to_owned(),
-        ));
+        return Err(invalid("Dead letter topics need share.version 2.".to_owned()));
     }
     check_dead_letter_topic(&context.node().share_context(), name).map_err(invalid)
 }

@@ -36,9 +36,7 @@ pub(super) async fn partition(
 /// `COORDINATOR_NOT_AVAILABLE`.
 pub(super) async fn group(context: &RequestContext, group_id: &str) -> Result<(), ErrorCode> {
     let image = context.node().image.get();
-    let topic = image
-        .topic(OFFSETS_TOPIC)
-        .ok_or(ErrorCode::CoordinatorNotAvailable)?;
+    let topic = image.topic(OFFSETS_TOPIC).ok_or(ErrorCode::CoordinatorNotAvailable)?;
     let index = coordinator_for(group_id, topic.partition_count());
     let synced = partition(context, OFFSETS_TOPIC, index).await;
     synced.map_err(|_| ErrorCode::CoordinatorNotAvailable)

@@ -41,9 +41,8 @@ pub(super) fn is_librdkafka(context: &RequestContext) -> bool {
 pub(super) async fn until_failed_over(context: &RequestContext, request: &MetadataRequest) {
     let (node, links) = (context.node(), &context.gateway.peer_links);
     let mut image = node.image.clone();
-    let leaders: BTreeSet<NodeId> = partitions(&image.get(), request)
-        .map(|partition| partition.leader)
-        .collect();
+    let leaders: BTreeSet<NodeId> =
+        partitions(&image.get(), request).map(|partition| partition.leader).collect();
     let probes = leaders.into_iter().map(|leader| async move {
         let lost_for = links.probe(leader, PROBE_TIMEOUT).await?;
         Some((leader, MAX_HOLD.checked_sub(lost_for)?))

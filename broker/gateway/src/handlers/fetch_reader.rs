@@ -50,20 +50,14 @@ impl Part {
             wanted: visit.wanted,
             source,
             nearer: -1,
-            read: Read {
-                offsets: visit.told,
-                ..Read::default()
-            },
+            read: Read { offsets: visit.told, ..Read::default() },
             read_end: None,
         }
     }
 
     /// The offsets and the error for the response.
     pub(super) fn told(&self) -> Told {
-        Told {
-            error_code: self.read.error.map_or(0, ErrorCode::code),
-            ..self.read.offsets
-        }
+        Told { error_code: self.read.error.map_or(0, ErrorCode::code), ..self.read.offsets }
     }
 
     fn note_read_end(&mut self, limits: Limits) {
@@ -115,11 +109,7 @@ impl Reading {
             }
             part
         });
-        Self {
-            plan,
-            limits,
-            parts,
-        }
+        Self { plan, limits, parts }
     }
 
     /// Reads until there are enough bytes, the response must be sent, or `max_wait` is over.
@@ -249,10 +239,7 @@ impl Reading {
                 return true;
             };
             let now = end(view, told(view), self.limits);
-            let bytes = part
-                .read_end
-                .zip(now)
-                .and_then(|(then, now)| then.bytes_to(now));
+            let bytes = part.read_end.zip(now).and_then(|(then, now)| then.bytes_to(now));
             let is_there = view.reader.view().local_start() <= part.wanted.fetch_offset;
             match bytes.filter(|_| is_there && !view.is_closed()) {
                 Some(bytes) => grown += bytes,
@@ -284,10 +271,9 @@ impl Reading {
             let left = limits.max_bytes.saturating_sub(total);
             let left = if is_full { 0 } else { left };
             let read = match &part.source {
-                Ok(Source { view, .. }) if part.nearer >= 0 => Read {
-                    offsets: told(view),
-                    ..Read::default()
-                },
+                Ok(Source { view, .. }) if part.nearer >= 0 => {
+                    Read { offsets: told(view), ..Read::default() }
+                }
                 Ok(Source { view, .. }) => {
                     match admit(view, &part.wanted, limits, left, total == 0 && may_wait) {
                         Admitted::Answered(read) => read,
@@ -296,10 +282,7 @@ impl Reading {
                         }
                     }
                 }
-                Err(code) => Read {
-                    error: Some(*code),
-                    ..Read::default()
-                },
+                Err(code) => Read { error: Some(*code), ..Read::default() },
             };
             part.read = match &part.source {
                 Ok(source) if source.follows => read.of_follower(),
@@ -350,19 +333,15 @@ fn find(
         let found = lookup::permitted(context, image, Operation::Read, by_id, &wanted.topic);
         (wanted.topic.clone(), found)
     });
-    let (topic, routing) = (
-        topic.as_ref().map_err(|code| *code)?,
-        &context.node().routing,
-    );
+    let (topic, routing) = (topic.as_ref().map_err(|code| *code)?, &context.node().routing);
     if let Some(view) = routing.led_view(topic.id, wanted.partition) {
         let follows = false;
         return Ok(Source { view, follows });
     }
     match routing.follower(topic.id, wanted.partition) {
-        Some(followed) if context.api_version >= 11 => Ok(Source {
-            view: followed.view,
-            follows: true,
-        }),
+        Some(followed) if context.api_version >= 11 => {
+            Ok(Source { view: followed.view, follows: true })
+        }
         _ if topic.partition(wanted.partition).is_none() => Err(ErrorCode::UnknownTopicOrPartition),
         _ => Err(ErrorCode::NotLeaderOrFollower),
     }

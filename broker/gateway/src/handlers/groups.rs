@@ -121,9 +121,7 @@ pub fn admit_offsets(
         let mut answer = TopicErrors {
             topic: topic.topic.clone(),
             topic_id: topic.topic_id,
-            partitions: partitions
-                .map(|one| (one.partition, ErrorCode::None))
-                .collect(),
+            partitions: partitions.map(|one| (one.partition, ErrorCode::None)).collect(),
         };
         let admitted = match coordinator {
             Ok(_) => admit_topic(context, &image, topic, &mut answer),
@@ -151,20 +149,14 @@ fn admit_topic(
     if !context.allows_topic(Operation::Read, &topic) {
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
-    let found = image
-        .topic(&topic)
-        .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let found = image.topic(&topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     for (partition, error) in &mut answer.partitions {
         if found.partition(*partition).is_none() {
             *error = ErrorCode::UnknownTopicOrPartition;
         }
     }
     partitions.retain(|one| found.partition(one.partition).is_some());
-    Ok(CommitTopic {
-        topic,
-        topic_id,
-        partitions,
-    })
+    Ok(CommitTopic { topic, topic_id, partitions })
 }
 
 /// Puts what the coordinator said of the offsets that were passed on in its places.

@@ -13,15 +13,9 @@ pub(super) fn fields(
     if !requested.iter().any(|field| field.tag == IDENTITY_TAG) {
         return Vec::new();
     }
-    let field = |tag, text: String| RawTaggedField {
-        tag,
-        value: text.into(),
-    };
+    let field = |tag, text: String| RawTaggedField { tag, value: text.into() };
     let peer = &context.peer;
-    let mut fields = vec![field(
-        IDENTITY_TAG,
-        format!("{} {}", peer.host, peer.principal),
-    )];
+    let mut fields = vec![field(IDENTITY_TAG, format!("{} {}", peer.host, peer.principal))];
     if let Some(acls) = &context.gateway.acls
         && context.shows(Operation::Describe, Resource::CLUSTER)
     {

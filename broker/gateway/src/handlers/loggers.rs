@@ -40,10 +40,7 @@ pub(super) fn describe(
     context: &RequestContext,
     resource: DescribeConfigsResource,
 ) -> DescribeConfigsResult {
-    let mut result = DescribeConfigsResult {
-        error_message: None,
-        ..Default::default()
-    };
+    let mut result = DescribeConfigsResult { error_message: None, ..Default::default() };
     match levels(context, Operation::DescribeConfigs, &resource.resource_name) {
         Ok(levels) => {
             let keys = resource.configuration_keys.unwrap_or_default();

@@ -38,11 +38,7 @@ pub async fn internal_topic(
     let wanted = NewTopic::automatic(name, node.internal_topic(name));
     let replicas = wanted.replication_factor;
     let created = node.controller.create_topics(vec![wanted], false).await;
-    let ids: Vec<_> = created
-        .iter()
-        .flatten()
-        .map(|topic| topic.topic_id)
-        .collect();
+    let ids: Vec<_> = created.iter().flatten().map(|topic| topic.topic_id).collect();
     node.until_led(&ids).await;
     if let Some(found) = node.image.get().topic(name) {
         return Ok(found.clone());
@@ -69,20 +65,14 @@ pub async fn internal_topic(
     let stall = stall.get_or_insert_with(|| node.stalls.track(&CREATING));
     stall.fail(name, &cause);
     stall.lapse_after(QUIET);
-    if context
-        .gateway
-        .warnings
-        .is_due(name, node.clock.monotonic())
-    {
+    if context.gateway.warnings.is_due(name, node.clock.monotonic()) {
         tracing::warn!(
             topic = name,
             cause,
             "cannot create an internal topic; clients that need its coordinators wait"
         );
     }
-    unavailable(format!(
-        "The internal topic {name} cannot be created. {cause}"
-    ))
+    unavailable(format!("The internal topic {name} cannot be created. {cause}"))
 }
 
 /// Whether a replica is out of reach: its broker, or the log directory that it is in.
@@ -95,10 +85,7 @@ pub fn is_offline(image: &MetadataImage, partition: &PartitionImage, id: NodeId)
 /// The names that come more than once.
 pub fn repeated<'a>(names: impl Iterator<Item = &'a str>) -> HashSet<String> {
     let mut seen = HashSet::new();
-    names
-        .filter(|name| !seen.insert(*name))
-        .map(str::to_owned)
-        .collect()
+    names.filter(|name| !seen.insert(*name)).map(str::to_owned).collect()
 }
 
 /// Finds a topic by id when the request names one, else by name.
@@ -107,15 +94,9 @@ pub fn repeated<'a>(names: impl Iterator<Item = &'a str>) -> HashSet<String> {
 /// `UNKNOWN_TOPIC_ID` or `UNKNOWN_TOPIC_OR_PARTITION`.
 pub fn topic(image: &MetadataImage, name: &str, id: Uuid) -> Result<Arc<TopicImage>, ErrorCode> {
     if id.is_zero() {
-        return image
-            .topic(name)
-            .cloned()
-            .ok_or(ErrorCode::UnknownTopicOrPartition);
+        return image.topic(name).cloned().ok_or(ErrorCode::UnknownTopicOrPartition);
     }
-    image
-        .topic_by_id(id)
-        .cloned()
-        .ok_or(ErrorCode::UnknownTopicId)
+    image.topic_by_id(id).cloned().ok_or(ErrorCode::UnknownTopicId)
 }
 
 /// Finds a topic that the requester may do `operation` to. A name that is not known is refused like
@@ -174,12 +155,10 @@ pub fn route(
 
 /// Who leads a partition by the image, for the `current_leader` of an answer.
 pub fn leader(context: &RequestContext, topic: &TopicImage, partition: PartitionId) -> Leader {
-    topic
-        .partition(partition)
-        .map_or(Leader { id: -1, epoch: -1 }, |partition| Leader {
-            id: context.node().leader_for_clients(partition),
-            epoch: partition.leader_epoch,
-        })
+    topic.partition(partition).map_or(Leader { id: -1, epoch: -1 }, |partition| Leader {
+        id: context.node().leader_for_clients(partition),
+        epoch: partition.leader_epoch,
+    })
 }
 
 /// Where a client that came by a listener finds a node: host, port and rack.
@@ -190,11 +169,7 @@ pub fn endpoint(
 ) -> Option<(String, i32, Option<String>)> {
     let broker = image.broker(node)?;
     let endpoint = broker.endpoint(listener)?;
-    Some((
-        endpoint.host.clone(),
-        endpoint.port.into(),
-        broker.rack.clone(),
-    ))
+    Some((endpoint.host.clone(), endpoint.port.into(), broker.rack.clone()))
 }
 
 /// Checks the leader epoch a client believes in against the local leader's.

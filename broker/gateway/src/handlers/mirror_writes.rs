@@ -39,10 +39,7 @@ pub(super) fn append(
     partition: PartitionProduceData,
     acks: Acks,
 ) -> Result<Receiver, AppendError> {
-    let error = |code, message: &str| AppendError {
-        code,
-        message: Some(message.to_owned()),
-    };
+    let error = |code, message: &str| AppendError { code, message: Some(message.to_owned()) };
     if !context.allows_cluster(Operation::Alter) {
         return Err(error(ErrorCode::ClusterAuthorizationFailed, NEEDS_ALTER));
     }
@@ -74,9 +71,7 @@ async fn finish(
     log_start: Offset,
     clock: &SharedClock,
 ) -> Result<Appended, AppendError> {
-    let mut appended = committed
-        .await
-        .map_err(|_| ErrorCode::NotLeaderOrFollower)??;
+    let mut appended = committed.await.map_err(|_| ErrorCode::NotLeaderOrFollower)??;
     if appended.duplicate {
         return Ok(appended);
     }
@@ -107,9 +102,7 @@ pub(super) fn may_set<'a>(
     context: &RequestContext,
     names: impl IntoIterator<Item = &'a String>,
 ) -> bool {
-    !names
-        .into_iter()
-        .any(|name| name.starts_with(mirror::PREFIX))
+    !names.into_iter().any(|name| name.starts_with(mirror::PREFIX))
         || context.allows_cluster(Operation::Alter)
 }
 
@@ -122,9 +115,7 @@ pub(super) fn may_alter(
 ) -> bool {
     let image = context.node().image.get();
     operations.retain(|one| {
-        let current = image
-            .config_value(resource, &one.name)
-            .map(|value| &**value);
+        let current = image.config_value(resource, &one.name).map(|value| &**value);
         let repeats = one.op == AlterOp::Set && one.value.as_deref() == current;
         !(repeats && one.name.starts_with(mirror::PREFIX))
             || context.holds(Operation::Alter, Resource::CLUSTER)
@@ -139,11 +130,7 @@ pub(super) fn is_name_list(name: &str) -> bool {
 
 /// Describes such a list, without the topics whose settings the client may not describe.
 pub(super) fn describe_names(context: &RequestContext, list: &str) -> Vec<DescribedConfig> {
-    let mut names = context
-        .node()
-        .image
-        .get()
-        .config_map(&ConfigResource::topic(list));
+    let mut names = context.node().image.get().config_map(&ConfigResource::topic(list));
     names.retain(|name, _| context.holds(Operation::DescribeConfigs, Resource::topic(name)));
     let entries = names.into_iter().map(|(name, value)| DescribedConfig {
         name,

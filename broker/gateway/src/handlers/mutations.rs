@@ -53,9 +53,7 @@ fn admit(context: &RequestContext, api: ApiKey) -> Result<(), Refusal> {
 
 fn record(context: &RequestContext, event: &'static str, topic: &str, partitions: usize) {
     context.charge_mutations(partitions);
-    context.audit(event, |event| {
-        event.with("topic", topic).with("partitions", partitions)
-    });
+    context.audit(event, |event| event.with("topic", topic).with("partitions", partitions));
 }
 
 /// Audits a request whose outcome is unknown.
@@ -84,16 +82,9 @@ pub(super) async fn create_topics(
             mirror_writes::NEEDS_ALTER,
         ));
     }
-    let results = context
-        .node()
-        .controller
-        .create_topics(topics, validate_only)
-        .await;
+    let results = context.node().controller.create_topics(topics, validate_only).await;
     let results = results.inspect_err(|refusal| note_timeout(context, "topic_created", refusal))?;
-    for created in results
-        .iter()
-        .filter(|one| !validate_only && !one.error.is_error())
-    {
+    for created in results.iter().filter(|one| !validate_only && !one.error.is_error()) {
         let partitions = usize::try_from(created.num_partitions).unwrap_or(0);
         record(context, "topic_created", &created.name, partitions);
         if let Some(state) = created.configs.get(mirror::STATE) {
@@ -114,12 +105,7 @@ pub(super) async fn delete_topics(
     let results = results.inspect_err(|refusal| note_timeout(context, "topic_deleted", refusal))?;
     for deleted in results.iter().filter(|one| !one.error.is_error()) {
         let name = deleted.name.as_deref().unwrap_or_default();
-        record(
-            context,
-            "topic_deleted",
-            name,
-            partition_count(&before, name),
-        );
+        record(context, "topic_deleted", name, partition_count(&before, name));
     }
     Ok(results)
 }
@@ -132,11 +118,7 @@ pub(super) async fn create_partitions(
     admit(context, ApiKey::CreatePartitions)?;
     let before = context.node().image.get();
     let requested = topics.clone();
-    let results = context
-        .node()
-        .controller
-        .create_partitions(topics, validate_only)
-        .await;
+    let results = context.node().controller.create_partitions(topics, validate_only).await;
     let results =
         results.inspect_err(|refusal| note_timeout(context, "partitions_created", refusal))?;
     for (topic, result) in requested.iter().zip(&results) {

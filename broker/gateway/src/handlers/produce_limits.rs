@@ -101,9 +101,8 @@ impl ProduceCost {
         }
         if records.len() <= MAX_SMALL_BYTES {
             let records = records.clone();
-            let job = context.decompress(Job::Small, move |_| {
-                validate_within(records, rules, MAX_SMALL_BYTES)
-            });
+            let job = context
+                .decompress(Job::Small, move |_| validate_within(records, rules, MAX_SMALL_BYTES));
             if let Some(result) = Box::pin(job).await {
                 return result;
             }

@@ -23,9 +23,7 @@ pub(super) fn note(context: &RequestContext, topic: &TopicRef, index: PartitionI
         "" => topic.id.to_string(),
         name => name.to_owned(),
     };
-    node.routing
-        .rejected()
-        .note(&name, index, batch, node.clock.monotonic());
+    node.routing.rejected().note(&name, index, batch, node.clock.monotonic());
 }
 
 /// The batches whose verification has failed or was cancelled. They are recorded when this is dropped.
@@ -55,14 +53,9 @@ pub(super) async fn append_unverified(
     batches: Vec<Unverified>,
 ) -> Vec<Result<Receiver, AppendError>> {
     let identify = |one: &Unverified| (one.partition(), one.batch.header().into());
-    let mut unsent = Unsent {
-        context,
-        batches: batches.iter().map(identify).collect(),
-    };
+    let mut unsent = Unsent { context, batches: batches.iter().map(identify).collect() };
     let appended = unverified::append(context, transactional_id, batches).await;
     let mut results = appended.iter();
-    unsent
-        .batches
-        .retain(|_| results.next().is_some_and(Result::is_err));
+    unsent.batches.retain(|_| results.next().is_some_and(Result::is_err));
     appended
 }

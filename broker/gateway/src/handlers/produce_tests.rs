@@ -15,10 +15,7 @@ fn records_make_room_once_they_are_written_and_the_rest_of_it_once_they_are_answ
         partition_data: vec![partition(0), partition(1)],
         ..Default::default()
     };
-    let mut request = ProduceRequest {
-        topic_data: vec![topic],
-        ..Default::default()
-    };
+    let mut request = ProduceRequest { topic_data: vec![topic], ..Default::default() };
     charge(&mut request, &mut permit);
     let mut partitions = request.topic_data.remove(0).partition_data;
     let second = partitions.pop().and_then(|partition| partition.records);

@@ -34,9 +34,8 @@ pub(super) fn limits(context: &RequestContext, request: &FetchRequest) -> Limits
     let (principal, client_id) = (&context.peer.principal, &context.client_id);
     let image = context.node().image.get();
     let quota_bytes = ClientQuotas::fetch_bytes_max(&image, principal, client_id);
-    let quota_bytes = quota_bytes.map_or(usize::MAX, |bytes| {
-        usize::try_from(bytes).unwrap_or(usize::MAX)
-    });
+    let quota_bytes =
+        quota_bytes.map_or(usize::MAX, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     // A fetch must not wait for more bytes than it can return.
     let min_bytes = bytes(request.min_bytes.min(request.max_bytes)).min(quota_bytes / 2);
     let worthwhile_bytes = context.worthwhile_bytes.max(min_bytes).min(quota_bytes);
@@ -72,11 +71,7 @@ impl Read {
         if !is_beyond && self.diverging.is_none() {
             return self;
         }
-        Self {
-            error: Some(ErrorCode::NotLeaderOrFollower),
-            diverging: None,
-            ..self
-        }
+        Self { error: Some(ErrorCode::NotLeaderOrFollower), diverging: None, ..self }
     }
 }
 
@@ -128,13 +123,7 @@ pub(super) fn admit(
     first: bool,
 ) -> Admitted {
     let offsets = told(view);
-    let reject = |code| {
-        Admitted::Answered(Read {
-            error: Some(code),
-            offsets,
-            ..Read::default()
-        })
-    };
+    let reject = |code| Admitted::Answered(Read { error: Some(code), offsets, ..Read::default() });
     if view.is_closed() {
         return reject(ErrorCode::NotLeaderOrFollower);
     }
@@ -161,10 +150,7 @@ pub(super) fn admit(
     let bound = offsets.readable_end(limits.committed);
     let max_bytes = left_bytes.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
     if wanted.fetch_offset >= bound || (max_bytes == 0 && !first) {
-        return Admitted::Answered(Read {
-            offsets,
-            ..Read::default()
-        });
+        return Admitted::Answered(Read { offsets, ..Read::default() });
     }
     let range = Range {
         offset: wanted.fetch_offset,
@@ -187,15 +173,8 @@ pub(super) async fn read_records(
     while let Some(remote) = &node.tiering
         && range.offset < view.reader.view().local_start()
     {
-        let mut result = Read {
-            offsets,
-            ..Read::default()
-        };
-        if node
-            .routing
-            .led_view(view.topic_id, view.partition)
-            .is_none()
-        {
+        let mut result = Read { offsets, ..Read::default() };
+        if node.routing.led_view(view.topic_id, view.partition).is_none() {
             result.error = Some(ErrorCode::NotLeaderOrFollower);
             return result;
         }
@@ -206,11 +185,7 @@ pub(super) async fn read_records(
             }
             Ok(RemoteRead::Records(read, aborted)) => {
                 if let Some(bytes) = read.too_large_bytes.filter(|_| range.at_least_one) {
-                    context
-                        .gateway
-                        .responses
-                        .wait_for(&context.memory, bytes)
-                        .await;
+                    context.gateway.responses.wait_for(&context.memory, bytes).await;
                     range.max_bytes = bytes;
                     continue;
                 }
@@ -234,12 +209,7 @@ async fn read_local(
     range: Range,
     offsets: Told,
 ) -> Read {
-    let Range {
-        offset,
-        bound,
-        committed,
-        ..
-    } = range;
+    let Range { offset, bound, committed, .. } = range;
     let blocking = context.node().blocking;
     let read = async {
         let reader = &view.reader;
@@ -266,11 +236,7 @@ async fn read_local(
                 %error,
                 "failed to read a partition's log for a client"
             );
-            Read {
-                error: Some(lookup::log_error(&error)),
-                offsets,
-                ..Read::default()
-            }
+            Read { error: Some(lookup::log_error(&error)), offsets, ..Read::default() }
         }
     }
 }

@@ -48,9 +48,7 @@ impl SeenPartitions {
 pub(super) fn drop_fetch_repeats(request: &mut FetchRequest) {
     // A fetch session has each partition once, and the most common request needs no hashing.
     let is_plain = match &request.topics[..] {
-        [one] => one
-            .partitions
-            .is_sorted_by(|a, b| a.partition < b.partition),
+        [one] => one.partitions.is_sorted_by(|a, b| a.partition < b.partition),
         _ => false,
     };
     if request.session_epoch > 0 || is_plain {
@@ -58,10 +56,6 @@ pub(super) fn drop_fetch_repeats(request: &mut FetchRequest) {
     }
     let mut seen = SeenPartitions::default();
     request.topics.retain_mut(|topic| {
-        seen.retain_new(
-            (&topic.topic, topic.topic_id),
-            &mut topic.partitions,
-            |one| one.partition,
-        )
+        seen.retain_new((&topic.topic, topic.topic_id), &mut topic.partitions, |one| one.partition)
     });
 }

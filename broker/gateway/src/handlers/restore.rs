@@ -24,12 +24,7 @@ const NO_SCHEMAS: &str = "the store has no schemas for this topic; if its record
 /// Returns the JSON of a request to restore.
 pub(super) fn requested(request: &CreateTopicsRequest) -> Option<Bytes> {
     let mut fields = request.unknown_tagged_fields.iter();
-    Some(
-        fields
-            .find(|field| field.tag == TieredStats::TAG)?
-            .value
-            .clone(),
-    )
+    Some(fields.find(|field| field.tag == TieredStats::TAG)?.value.clone())
 }
 
 pub(super) async fn handle(context: &RequestContext, json: &[u8]) -> CreateTopicsResponse {
@@ -62,9 +57,7 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
         }
         RestoreRequest::Restore(options) => {
             if options.take_over {
-                context.audit("topic_restore_started", |event| {
-                    event.with("topic_id", &options.id)
-                });
+                context.audit("topic_restore_started", |event| event.with("topic_id", &options.id));
             }
             let result = Box::pin(with_schemas(context, store, &options)).await;
             if let Ok(topic) = &result
@@ -72,9 +65,7 @@ async fn respond(context: &RequestContext, json: &[u8]) -> Result<Value, String>
                 && (!topic.existed || topic.needs_take_over)
             {
                 context.audit("topic_restored", |event| {
-                    event
-                        .with("topic", &topic.topic)
-                        .with("topic_id", &topic.id)
+                    event.with("topic", &topic.topic).with("topic_id", &topic.id)
                 });
             }
             result.map(|topic| json!(topic))
@@ -90,31 +81,20 @@ async fn with_schemas(
     options: &RestoreOptions,
 ) -> Result<StoredTopic, String> {
     let (node, registry) = (context.node(), &context.gateway.registry);
-    let id = options
-        .id
-        .parse::<TopicId>()
-        .map_err(|error| error.to_string())?;
+    let id = options.id.parse::<TopicId>().map_err(|error| error.to_string())?;
     let image = node.image.get();
-    let owner = image
-        .topic_by_id(id)
-        .and_then(|topic| owner_of(&image, &topic.name));
+    let owner = image.topic_by_id(id).and_then(|topic| owner_of(&image, &topic.name));
     let is_written_here = owner.and_then(|owner| writer_of(&image, owner)).is_some();
     let tiering = node.tiering_context();
-    let dry_run = RestoreOptions {
-        take_over: false,
-        ..options.clone()
-    };
-    let mut topic = restore::restore(&tiering, store, &dry_run)
-        .await
-        .map_err(|error| error.to_string())?;
+    let dry_run = RestoreOptions { take_over: false, ..options.clone() };
+    let mut topic =
+        restore::restore(&tiering, store, &dry_run).await.map_err(|error| error.to_string())?;
     let schemas = SavedSchemas::find(store, id, is_written_here).await?;
     // After the take-over, the topic's link names this registry, and no repetition could import the missing ids.
     if options.take_over
         && !is_written_here
-        && let Some(notes) = registry
-            .restore(&schemas, true)
-            .await?
-            .filter(|notes| notes.is_ambiguous)
+        && let Some(notes) =
+            registry.restore(&schemas, true).await?.filter(|notes| notes.is_ambiguous)
     {
         return Err(notes.missing.join("; "));
     }
@@ -126,18 +106,17 @@ async fn with_schemas(
         Err(reason) => vec![format!("--take-over would fail: {reason}")],
     };
     if options.take_over {
-        topic = restore::restore(&tiering, store, options)
-            .await
-            .map_err(|error| error.to_string())?;
+        topic =
+            restore::restore(&tiering, store, options).await.map_err(|error| error.to_string())?;
     }
     topic.notes.extend(notes);
     // The previous cluster may have saved schemas, and uploaded their records, until it was fenced.
     if options.take_over
         && let Err(reason) = registry.restore(&schemas, false).await
     {
-        topic.notes.push(format!(
-            "schemas that were saved during the take-over may be missing: {reason}"
-        ));
+        topic
+            .notes
+            .push(format!("schemas that were saved during the take-over may be missing: {reason}"));
     }
     Ok(topic)
 }

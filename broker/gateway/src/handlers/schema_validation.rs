@@ -17,10 +17,7 @@ pub(super) async fn check(
     cost: &mut ProduceCost,
 ) -> Result<PreparedBatch, ValidationError> {
     let (mut batch, registry) = (validated?, &context.gateway.registry);
-    let (ids, strategies) = (
-        std::mem::take(&mut batch.schema_ids),
-        rules.schema_validation,
-    );
+    let (ids, strategies) = (std::mem::take(&mut batch.schema_ids), rules.schema_validation);
     if registry.knows(topic, strategies, &ids) {
         return Ok(batch);
     }

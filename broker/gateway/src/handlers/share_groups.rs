@@ -32,10 +32,7 @@ pub(super) fn readable_topic(
         return Err(ErrorCode::TopicAuthorizationFailed);
     }
     let image = context.node().image.get();
-    image
-        .topic(name)
-        .cloned()
-        .ok_or(ErrorCode::UnknownTopicOrPartition)
+    image.topic(name).cloned().ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
 /// Explains the error of a whole group, where its code alone does not.

@@ -53,12 +53,7 @@ struct Source<'a> {
 
 impl<'a> ShareReading<'a> {
     pub(super) fn new(context: &'a RequestContext, limits: Limits, demand: Demand) -> Self {
-        Self {
-            context,
-            limits,
-            demand,
-            bytes: 0,
-        }
+        Self { context, limits, demand, bytes: 0 }
     }
 
     /// Reads the parts in order until one has records or an error, `max_wait` is over, or `superseded` closes.
@@ -72,12 +67,9 @@ impl<'a> ShareReading<'a> {
         let (clock, mut deadline) = (&context.node().clock, context.arrived + max_wait);
         for part in parts {
             match (part.member.clone(), part.error.is_some()) {
-                (Some(member), false) => sources.push(Source {
-                    member,
-                    part,
-                    turn: None,
-                    is_stalled: false,
-                }),
+                (Some(member), false) => {
+                    sources.push(Source { member, part, turn: None, is_stalled: false })
+                }
                 _ => deadline = Duration::ZERO,
             }
         }
@@ -105,11 +97,8 @@ impl<'a> ShareReading<'a> {
 
     /// Reads each partition that has records, unless another fetch is reading it. Returns whether to respond.
     async fn read_all(&mut self, sources: &mut [Source<'_>], is_due: bool) -> bool {
-        let max_bytes = self
-            .context
-            .gateway
-            .responses
-            .reserve(&self.context.memory, self.limits.max_bytes);
+        let max_bytes =
+            self.context.gateway.responses.reserve(&self.context.memory, self.limits.max_bytes);
         let min_bytes = self.limits.min_bytes.min(max_bytes);
         if !is_due && min_bytes > 1 && !self.has_bytes(sources, min_bytes).await {
             for source in sources {
@@ -118,21 +107,14 @@ impl<'a> ShareReading<'a> {
             return false;
         }
         // The partition whose turn is held comes first, so that no turn is held during another partition's read.
-        sources.rotate_left(
-            sources
-                .iter()
-                .position(|source| source.turn.is_some())
-                .unwrap_or(0),
-        );
+        sources.rotate_left(sources.iter().position(|source| source.turn.is_some()).unwrap_or(0));
         let mut has_failed = false;
         for source in sources {
             if self.demand.remaining() > 0 && source.member.is_ready(self.limits.committed) {
                 source.turn = source.turn.take().or_else(|| source.member.try_turn());
                 // Records that are already locked must be delivered. The next fetch meets the error again.
                 let error = self.read_partition(source, max_bytes).await.err();
-                if error
-                    .as_ref()
-                    .is_some_and(|error| error.code == ErrorCode::ReplicaNotAvailable)
+                if error.as_ref().is_some_and(|error| error.code == ErrorCode::ReplicaNotAvailable)
                 {
                     // The other partitions would wait for the same coordinator.
                     self.demand.max_records = 0;
@@ -191,10 +173,7 @@ impl<'a> ShareReading<'a> {
             };
             drop(reading);
             // The log start offset may have moved during the read.
-            if let Some(code) = read
-                .error
-                .filter(|code| *code != ErrorCode::OffsetOutOfRange)
-            {
+            if let Some(code) = read.error.filter(|code| *code != ErrorCode::OffsetOutOfRange) {
                 return Err(code.into());
             }
             let headers = headers(&read.records)?;
@@ -210,9 +189,8 @@ impl<'a> ShareReading<'a> {
                 break;
             }
             if let Some(sizes) = source.turn.as_deref_mut() {
-                let records = usize::try_from(read_end - headers[0].base_offset)
-                    .unwrap_or(1)
-                    .max(1);
+                let records =
+                    usize::try_from(read_end - headers[0].base_offset).unwrap_or(1).max(1);
                 sizes.record_bytes = read.records.len().div_ceil(records);
                 sizes.batch_bytes = read.records.len().div_ceil(headers.len());
             }
@@ -236,10 +214,7 @@ impl<'a> ShareReading<'a> {
     ) -> Read {
         let log = member.log();
         let wanted = Wanted {
-            topic: TopicRef {
-                name: log.topic.clone(),
-                id: log.topic_id,
-            },
+            topic: TopicRef { name: log.topic.clone(), id: log.topic_id },
             partition: log.partition,
             fetch_offset: offset,
             max_bytes: i32::MAX,
@@ -282,18 +257,13 @@ fn read_bytes(sizes: ReadSizes, demand: Demand) -> usize {
         return MAX_READ_BYTES / 4;
     }
     let records = usize::try_from(demand.remaining()).unwrap_or(usize::MAX);
-    let bytes = sizes
-        .record_bytes
-        .saturating_mul(records)
-        .min(MAX_READ_BYTES);
+    let bytes = sizes.record_bytes.saturating_mul(records).min(MAX_READ_BYTES);
     (bytes + sizes.batch_bytes).max(MIN_READ_BYTES)
 }
 
 fn headers(records: &Bytes) -> Result<Vec<BatchHeader>, ErrorCode> {
     let headers = split_batches(records.clone()).map(|batch| batch.map(|(header, _)| header));
-    headers
-        .collect::<Result<_, _>>()
-        .map_err(|_| ErrorCode::CorruptMessage)
+    headers.collect::<Result<_, _>>().map_err(|_| ErrorCode::CorruptMessage)
 }
 
 /// The offsets of the batches that are not markers, empty, or part of an `aborted` transaction.
@@ -321,16 +291,9 @@ fn deliverable(
 
 /// The batches from the first delivery to the last, or `None` without deliveries.
 fn trim(records: &Bytes, headers: &[BatchHeader], deliveries: &[Delivery]) -> Option<Bytes> {
-    let (first, end) = (
-        deliveries.first()?.offsets.start,
-        deliveries.last()?.offsets.end,
-    );
-    let position = |index: usize| {
-        headers[..index]
-            .iter()
-            .map(BatchHeader::size_bytes)
-            .sum::<usize>()
-    };
+    let (first, end) = (deliveries.first()?.offsets.start, deliveries.last()?.offsets.end);
+    let position =
+        |index: usize| headers[..index].iter().map(BatchHeader::size_bytes).sum::<usize>();
     let from = position(headers.partition_point(|header| header.last_offset() < first));
     let to = position(headers.partition_point(|header| header.base_offset < end));
     // A slice keeps the whole buffer, for which the response budget is not charged.

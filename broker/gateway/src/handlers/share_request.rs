@@ -62,10 +62,7 @@ impl Part {
         is_uncounted: bool,
         may_renew: bool,
     ) -> Result<(), &'static str> {
-        let previous_end = self
-            .acknowledgements
-            .last()
-            .map_or(0, |(offsets, _)| offsets.end);
+        let previous_end = self.acknowledgements.last().map_or(0, |(offsets, _)| offsets.end);
         if !(previous_end..=last).contains(&first) || last == i64::MAX {
             return Err("Acknowledged offsets must ascend without overlap.");
         }
@@ -86,11 +83,7 @@ impl Part {
                     );
                 }
             };
-            let end = if types.len() == 1 {
-                last + 1
-            } else {
-                first + run.len() as i64
-            };
+            let end = if types.len() == 1 { last + 1 } else { first + run.len() as i64 };
             self.acknowledgements.push((first..end, kind));
             first = end;
         }
@@ -102,11 +95,7 @@ impl Part {
     }
 
     fn needs_verification(&self) -> bool {
-        self.is_fetched
-            && self
-                .member
-                .as_ref()
-                .is_some_and(|member| !member.is_verified())
+        self.is_fetched && self.member.as_ref().is_some_and(|member| !member.is_verified())
     }
 
     async fn synchronize(&mut self) {
@@ -114,11 +103,7 @@ impl Part {
         if !acknowledgements.is_empty() && self.acknowledge_error.is_none() {
             self.acknowledge_error = match &self.member {
                 Some(member) => member.acknowledge(acknowledgements).await.err(),
-                None => Some(
-                    self.error
-                        .clone()
-                        .unwrap_or(ErrorCode::InvalidRecordState.into()),
-                ),
+                None => Some(self.error.clone().unwrap_or(ErrorCode::InvalidRecordState.into())),
             };
         }
         if self.needs_verification()
@@ -260,10 +245,7 @@ impl Redirects {
         context: &RequestContext,
     ) -> impl Iterator<Item = (NodeId, (String, i32, Option<String>))> {
         let endpoint = move |id| {
-            Some((
-                id,
-                lookup::endpoint(&context.node().image.get(), id, &context.peer.listener)?,
-            ))
+            Some((id, lookup::endpoint(&context.node().image.get(), id, &context.peer.listener)?))
         };
         self.0.into_iter().filter_map(endpoint)
     }

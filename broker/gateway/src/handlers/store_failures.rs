@@ -42,10 +42,7 @@ struct Failure {
 /// Returns the response's field for the request's, or `None` if this broker has no store and no failure.
 pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Option<RawTaggedField> {
     let mut failures = of_store(gateway, request);
-    let actors = gateway
-        .user_actors
-        .get()
-        .filter(|_| request.value.is_empty());
+    let actors = gateway.user_actors.get().filter(|_| request.value.is_empty());
     for (actor, cause) in actors.into_iter().flat_map(|actors| actors.problems()) {
         let partitions = BTreeMap::new();
         let Failures(all) = failures.get_or_insert_default();
@@ -61,18 +58,11 @@ pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Opti
     }
     let mut json = failures?.into_json();
     json.as_array_mut()?.extend(others);
-    Some(RawTaggedField {
-        tag: TieredStats::TAG,
-        value: json.to_string().into(),
-    })
+    Some(RawTaggedField { tag: TieredStats::TAG, value: json.to_string().into() })
 }
 
 fn of_limit(warning: &LimitWarning) -> Value {
-    let verb = if warning.is_reached {
-        "reached"
-    } else {
-        "neared"
-    };
+    let verb = if warning.is_reached { "reached" } else { "neared" };
     json!({
         "kind": NEAR_LIMIT,
         "signature": format!("{verb} the limit {}", warning.kind.setting),
@@ -132,10 +122,7 @@ impl Failures {
 
     fn entry(&mut self, kind: &'static str, cause: &str, topic: &str) -> &mut Failure {
         let entry = self.0.entry((kind, signature(cause, topic)));
-        entry.or_insert_with(|| Failure {
-            cause: cause.to_owned(),
-            partitions: BTreeMap::new(),
-        })
+        entry.or_insert_with(|| Failure { cause: cause.to_owned(), partitions: BTreeMap::new() })
     }
 
     fn into_json(self) -> Value {
@@ -189,10 +176,7 @@ mod tests {
         assert_eq!(found(15_000, true, false), "history_unreadable");
         assert_eq!(found(0, false, true), "needs_take_over");
         assert_eq!(found(15_000, false, true), "needs_take_over");
-        assert_eq!(
-            found(15_000, true, true),
-            "needs_take_over history_unreadable"
-        );
+        assert_eq!(found(15_000, true, true), "needs_take_over history_unreadable");
     }
 
     #[test]

@@ -91,9 +91,7 @@ pub async fn vouch(
     let request = AddRequest {
         transactional_id: transactional_id.to_owned(),
         producer,
-        partitions: names
-            .map(|one| (one.topic.clone(), one.partition))
-            .collect(),
+        partitions: names.map(|one| (one.topic.clone(), one.partition)).collect(),
         verify_only: support != Support::Implicit,
         version: support.version(),
     };

@@ -129,15 +129,9 @@ fn refusal(code: ErrorCode, support: Support) -> AppendError {
     let (code, message) = match is_passing {
         true => (
             ErrorCode::NotEnoughReplicas,
-            format!(
-                "the transaction coordinator could not verify the partition: {}",
-                code.name()
-            ),
+            format!("the transaction coordinator could not verify the partition: {}", code.name()),
         ),
         false => (code, code.message().to_owned()),
     };
-    AppendError {
-        code,
-        message: Some(message),
-    }
+    AppendError { code, message: Some(message) }
 }

@@ -35,19 +35,14 @@ pub(super) async fn change(
         let message = "The request does not specify the voter's address".to_owned();
         (ErrorCode::InvalidRequest, Some(message))
     } else {
-        let replica = ReplicaId {
-            node_id: voter.node_id,
-            directory_id: voter.directory_id,
-        };
+        let replica = ReplicaId { node_id: voter.node_id, directory_id: voter.directory_id };
         let outcome = match adds {
             true => node.quorum.add_voter(replica).await,
             false => node.quorum.remove_voter(replica).await,
         };
         let event = if adds { "voter_added" } else { "voter_removed" };
         let code = outcome.as_ref().err().map_or(ErrorCode::None, code_of);
-        audited::audit(context, event, code, |event| {
-            event.with("node", voter.node_id)
-        });
+        audited::audit(context, event, code, |event| event.with("node", voter.node_id));
         match outcome {
             Ok(()) => return (0, None),
             Err(error) => (code_of(&error), Some(error.to_string())),

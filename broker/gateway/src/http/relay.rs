@@ -60,19 +60,13 @@ impl HttpAccess {
             listener: Arc::from(&*listener.name),
             security_protocol: Arc::from(listener.protocol.name()),
         });
-        let frame = Frame {
-            permit: admit(&gateway.budget, frame.len()).await,
-            bytes: frame,
-        };
+        let frame = Frame { permit: admit(&gateway.budget, frame.len()).await, bytes: frame };
         let (now, mut state) = (gateway.node.clock.monotonic(), ConnectionState::default());
         let request = Request::parse(gateway, &peer, frame, now, &mut state).ok_or_else(invalid)?;
         match dispatch::start(request).await.outcome.await {
-            Outcome::Answer {
-                segments, throttle, ..
-            } => Ok(Relayed {
-                frame: Bytes::from(segments.concat()).slice(4..),
-                throttle,
-            }),
+            Outcome::Answer { segments, throttle, .. } => {
+                Ok(Relayed { frame: Bytes::from(segments.concat()).slice(4..), throttle })
+            }
             Outcome::Nothing { .. } | Outcome::Close => Err(invalid()),
         }
     }

@@ -122,10 +122,7 @@ impl HttpAccess {
         self.check_channel(channel).ok()?;
         let sessions = locks::lock(&self.sessions);
         let session = sessions.get(token, self.gateway.node.clock.monotonic())?;
-        let scram_user = session
-            .user
-            .as_ref()
-            .and_then(|(user, _)| self.scram_user(user));
+        let scram_user = session.user.as_ref().and_then(|(user, _)| self.scram_user(user));
         let is_current = (session.user.as_ref())
             .is_none_or(|(user, credentials)| self.credentials(user) == *credentials);
         is_current.then(|| Caller {

@@ -115,9 +115,7 @@ impl HttpSettings {
             return Err(format!("{KEY_STORE} is set, but {TLS} is off"));
         }
         if settings.tls == Some(true) && settings.store.is_none() {
-            return Err(format!(
-                "{TLS}=on needs a listener with TLS, or {KEY_STORE}"
-            ));
+            return Err(format!("{TLS}=on needs a listener with TLS, or {KEY_STORE}"));
         }
         let asks_for_certificates =
             is(config, CLIENT_AUTH, "required") || is(config, CLIENT_AUTH, "requested");
@@ -197,11 +195,7 @@ pub(super) fn serving_listeners(config: &BrokerConfig) -> Vec<&Listener> {
     let network = &config.network;
     let (controllers, clients): (Vec<_>, Vec<_>) = (network.listeners.iter())
         .partition(|one| network.controller_listener_names.contains(&one.name));
-    if clients.is_empty() {
-        controllers
-    } else {
-        clients
-    }
+    if clients.is_empty() { controllers } else { clients }
 }
 
 fn requires_certificate(config: &BrokerConfig, listener: &Listener) -> bool {

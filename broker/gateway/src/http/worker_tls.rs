@@ -35,22 +35,14 @@ impl WorkerTls {
     pub fn load(properties: &ConfigMap, clock: &SharedClock) -> Result<Self, String> {
         let settings = TlsSettings::below(properties, WORKER_STORE);
         let is_read = |key: &&String| {
-            let short = key
-                .strip_prefix(WORKER_STORE)
-                .and_then(|rest| rest.strip_prefix('.'));
+            let short = key.strip_prefix(WORKER_STORE).and_then(|rest| rest.strip_prefix('.'));
             short.is_some_and(|short| settings.value(short).is_some())
         };
         if let Some(key) = properties.keys().find(|key| !is_read(key)) {
             return Err(format!("{} is not a TLS setting", key.escape_debug()));
         }
-        let stores = ListenerTls::new(
-            properties,
-            WORKER_STORE,
-            SecurityProtocol::Ssl,
-            true,
-            None,
-            clock,
-        )?;
+        let stores =
+            ListenerTls::new(properties, WORKER_STORE, SecurityProtocol::Ssl, true, None, clock)?;
         let context = &stores.current().context;
         if context.client_auth() != ClientAuth::None && context.trust_store().is_none() {
             return Err(format!(

@@ -31,18 +31,12 @@ pub(super) async fn serve(
     let mut pending = gateway.logins.admit(ip);
     let Some(stores) = config.tls else {
         let (read, write) = stream.into_split();
-        return Box::pin(serve_secured(
-            read, write, gateway, peer, limits, sasl, pending,
-        ))
-        .await;
+        return Box::pin(serve_secured(read, write, gateway, peer, limits, sasl, pending)).await;
     };
     let handshake = Box::pin(tls::accept(&gateway.tls, &stores, stream, &mut peer));
     if let Some((read, write)) = pending.guard(handshake).await.flatten() {
         audit_certificate(&gateway, &peer);
-        Box::pin(serve_secured(
-            read, write, gateway, peer, limits, sasl, pending,
-        ))
-        .await;
+        Box::pin(serve_secured(read, write, gateway, peer, limits, sasl, pending)).await;
     }
 }
 

@@ -40,11 +40,7 @@ pub(super) enum Step {
 
 impl Exchange {
     pub(super) fn new(mechanism: Mechanism) -> Self {
-        Self {
-            mechanism,
-            user: String::new(),
-            state: State::First,
-        }
+        Self { mechanism, user: String::new(), state: State::First }
     }
 
     /// Processes the client's next message.
@@ -63,10 +59,7 @@ impl Exchange {
             (State::First, Mechanism::Plain) => {
                 let (user, password) = plain::parse(message)?;
                 user.clone_into(&mut self.user);
-                Ok(Step::Done(
-                    sasl.check_plain(user, password).await?,
-                    Vec::new(),
-                ))
+                Ok(Step::Done(sasl.check_plain(user, password).await?, Vec::new()))
             }
             (State::First, Mechanism::Scram(hash)) => {
                 let first = ClientFirst::parse(message)?;
@@ -173,15 +166,10 @@ fn made_up_salt(image: &MetadataImage, cluster_id: &str, hash: ScramHash, user: 
 fn scram_challenge(gateway: &GatewayState, hash: ScramHash, first: ClientFirst) -> Challenge {
     let image = gateway.node.image.get();
     let made_up = made_up_salt(&image, &gateway.node.cluster_id, hash, &first.user);
-    match image
-        .scram_credential(hash.code(), &first.user)
-        .filter(|_| !first.is_token)
-    {
-        Some(stored) => first.challenge(
-            unpredictable(),
-            &stored.salt,
-            stored.iterations.unsigned_abs(),
-        ),
+    match image.scram_credential(hash.code(), &first.user).filter(|_| !first.is_token) {
+        Some(stored) => {
+            first.challenge(unpredictable(), &stored.salt, stored.iterations.unsigned_abs())
+        }
         None => first.challenge(unpredictable(), &made_up, DEFAULT_ITERATIONS),
     }
 }
@@ -198,10 +186,7 @@ async fn scram_final(
         (false, _) => {
             let image = node.image.get();
             let stored = image.scram_credential(hash.code(), user);
-            (
-                stored.map(|stored| scram::keys_of(hash, stored)),
-                Some(Identity::user(user)),
-            )
+            (stored.map(|stored| scram::keys_of(hash, stored)), Some(Identity::user(user)))
         }
         (true, None) => (None, None),
         (true, Some(settings)) => {
@@ -209,15 +194,9 @@ async fn scram_final(
             let keys = compute(gateway, move || settings.scram_keys(&id, hash, &salt)).await?;
             let image = node.image.get();
             let token = image.delegation_token(user);
-            (
-                Some(keys),
-                token.and_then(|token| delegation::identity(token, node.clock.now_ms())),
-            )
+            (Some(keys), token.and_then(|token| delegation::identity(token, node.clock.now_ms())))
         }
     };
     let last = challenge.verify(hash, keys.as_ref(), message)?;
-    Ok(Step::Done(
-        identity.ok_or(LoginError::Credentials)?,
-        last.into(),
-    ))
+    Ok(Step::Done(identity.ok_or(LoginError::Credentials)?, last.into()))
 }

@@ -55,12 +55,7 @@ impl Table {
 
 impl Pending {
     pub(super) fn new(limit: usize, clock: SharedClock) -> Self {
-        Self {
-            limit,
-            clock,
-            table: Mutex::default(),
-            dropped: AtomicU64::new(0),
-        }
+        Self { limit, clock, table: Mutex::default(), dropped: AtomicU64::new(0) }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -76,11 +71,7 @@ impl Pending {
         let id = table.next_id;
         table.next_id += 1;
         table.len += 1;
-        table
-            .by_address
-            .entry(address)
-            .or_default()
-            .insert(id, sender);
+        table.by_address.entry(address).or_default().insert(id, sender);
         PendingLogin {
             pending: Arc::clone(self),
             address,
@@ -108,10 +99,8 @@ impl PendingLogin {
     /// first; the caller must then close the connection.
     pub async fn guard<T>(&mut self, phase: impl Future<Output = T>) -> Option<T> {
         let clock = &self.pending.clock;
-        let (evicted, left) = (
-            self.evicted.as_mut()?,
-            self.deadline.saturating_sub(clock.monotonic()),
-        );
+        let (evicted, left) =
+            (self.evicted.as_mut()?, self.deadline.saturating_sub(clock.monotonic()));
         let reason = tokio::select! {
             biased;
             _ = evicted => "odeon.connections.max.unauthenticated is reached",

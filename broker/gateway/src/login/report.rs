@@ -90,12 +90,7 @@ pub(super) fn misuse(gateway: &GatewayState, sasl: &ListenerSasl, host: &str, re
     let now = gateway.node.clock.monotonic();
     if gateway.logins.report.is_due(Problem::Misuse, host, now) {
         let listener = &*sasl.name;
-        tracing::warn!(
-            listener,
-            host,
-            reason,
-            "closed a connection to a SASL listener"
-        );
+        tracing::warn!(listener, host, reason, "closed a connection to a SASL listener");
     }
 }
 

@@ -17,9 +17,8 @@ use crate::context::GatewayState;
 impl ListenerSasl {
     /// Whether a user has a credential for one of this listener's SCRAM mechanisms.
     pub(crate) fn has_scram_user(&self, image: &MetadataImage, user: &str) -> bool {
-        let mut enabled = ScramHash::ALL
-            .into_iter()
-            .filter(|hash| self.settings.has(Mechanism::Scram(*hash)));
+        let mut enabled =
+            ScramHash::ALL.into_iter().filter(|hash| self.settings.has(Mechanism::Scram(*hash)));
         enabled.any(|hash| image.scram_credential(hash.code(), user).is_some())
     }
 }

@@ -141,18 +141,13 @@ impl Session {
             // The handlers of the SASL requests respond with ILLEGAL_SASL_STATE.
             return Screening::Dispatch;
         };
-        let may_renew = self
-            .renewed_at
-            .is_none_or(|at| now >= at + RENEWAL_INTERVAL);
+        let may_renew = self.renewed_at.is_none_or(|at| now >= at + RENEWAL_INTERVAL);
         if self.exchange.is_some() || (may_renew && api == Some(ApiKey::SaslHandshake)) {
             Screening::Authenticate
         } else if now < ends_at {
             Screening::Dispatch
         } else {
-            tracing::debug!(
-                host = self.host,
-                "closed a connection whose SASL session has expired"
-            );
+            tracing::debug!(host = self.host, "closed a connection whose SASL session has expired");
             Screening::Close
         }
     }
@@ -203,24 +198,14 @@ impl Session {
         };
         let response = SaslHandshakeResponse {
             error_code: code.code(),
-            mechanisms: settings
-                .mechanisms
-                .iter()
-                .map(|(one, _)| one.name().to_owned())
-                .collect(),
+            mechanisms: settings.mechanisms.iter().map(|(one, _)| one.name().to_owned()).collect(),
         };
-        Some((
-            call.encode::<SaslHandshakeRequest>(&response)?,
-            code == ErrorCode::None,
-        ))
+        Some((call.encode::<SaslHandshakeRequest>(&response)?, code == ErrorCode::None))
     }
 
     async fn authenticate(&mut self, frame: Bytes) -> Option<Reply> {
         let (request, call) = Call::decode::<SaslAuthenticateRequest>(frame)?;
-        let mut response = SaslAuthenticateResponse {
-            error_message: None,
-            ..Default::default()
-        };
+        let mut response = SaslAuthenticateResponse { error_message: None, ..Default::default() };
         match self.step(&request.auth_bytes).await? {
             Ok((message, lifetime)) => {
                 response.auth_bytes = message.into();
@@ -234,10 +219,7 @@ impl Session {
                 response.error_message = Some(message);
             }
         }
-        Some((
-            call.encode::<SaslAuthenticateRequest>(&response)?,
-            response.error_code == 0,
-        ))
+        Some((call.encode::<SaslAuthenticateRequest>(&response)?, response.error_code == 0))
     }
 
     /// A bare frame cannot carry an error, so a failure only closes the connection.
@@ -303,14 +285,9 @@ impl Session {
     /// Starts or renews the session, and returns its lifetime.
     fn begin(&mut self, mechanism: Mechanism, identity: Identity) -> Duration {
         let clock = &self.gateway.node.clock;
-        let left_ms = identity
-            .expires_ms
-            .map(|end| end.saturating_sub(clock.now_ms()).max(1));
+        let left_ms = identity.expires_ms.map(|end| end.saturating_sub(clock.now_ms()).max(1));
         let left = left_ms.map(|ms| Duration::from_millis(ms.unsigned_abs()));
-        let lifetime = left
-            .into_iter()
-            .chain(self.sasl.settings.max_session(mechanism))
-            .min();
+        let lifetime = left.into_iter().chain(self.sasl.settings.max_session(mechanism)).min();
         self.ends_at = lifetime.map(|lifetime| clock.monotonic().saturating_add(lifetime));
         self.login = Some((mechanism, identity));
         self.is_bare = false;

@@ -27,10 +27,7 @@ pub(super) struct Work {
 
 impl Default for Work {
     fn default() -> Self {
-        Self {
-            waiting: Semaphore::new(WAITING),
-            running: Arc::new(Semaphore::new(THREADS)),
-        }
+        Self { waiting: Semaphore::new(WAITING), running: Arc::new(Semaphore::new(THREADS)) }
     }
 }
 
@@ -78,12 +75,7 @@ impl ListenerSasl {
             Ok(identity) => Ok(identity),
             Err(_) => self.check_scram(gateway, user, password).await,
         };
-        let attempt = Attempt {
-            sasl: self,
-            host,
-            mechanism: "password",
-            user,
-        };
+        let attempt = Attempt { sasl: self, host, mechanism: "password", user };
         attempt.conclude(gateway, result.as_ref()).await;
         result
     }
@@ -99,12 +91,7 @@ impl ListenerSasl {
         token: &str,
     ) -> Result<Identity, LoginError> {
         let result = self.check_bearer(gateway, token).await;
-        let attempt = Attempt {
-            sasl: self,
-            host,
-            mechanism: "bearer",
-            user: "",
-        };
+        let attempt = Attempt { sasl: self, host, mechanism: "bearer", user: "" };
         attempt.conclude(gateway, result.as_ref()).await;
         result
     }
@@ -124,9 +111,7 @@ impl ListenerSasl {
             }
             _ => users.verify(user, password),
         };
-        is_valid
-            .then(|| Identity::user(user))
-            .ok_or(LoginError::Credentials)
+        is_valid.then(|| Identity::user(user)).ok_or(LoginError::Credentials)
     }
 
     async fn check_scram(
@@ -170,12 +155,8 @@ impl ListenerSasl {
             }
         }
         let check = || {
-            let (rules, token, keys, now_ms) = (
-                rules.clone(),
-                token.to_owned(),
-                self.keys.get(),
-                clock.now_ms(),
-            );
+            let (rules, token, keys, now_ms) =
+                (rules.clone(), token.to_owned(), self.keys.get(), clock.now_ms());
             compute(gateway, move || rules.verify(&token, &keys, now_ms))
         };
         match check().await? {

@@ -124,13 +124,7 @@ impl Buckets {
         }
         let bucket = self.buckets.entry(key).or_insert_with(|| {
             *self.count_by_creator.entry(creator).or_default() += 1;
-            Bucket {
-                kind,
-                rate,
-                level: f64::MAX,
-                updated: now,
-                creator,
-            }
+            Bucket { kind, rate, level: f64::MAX, updated: now, creator }
         });
         bucket.refill(now);
         bucket.rate = rate;
@@ -165,13 +159,7 @@ mod tests {
     const ZERO: Duration = Duration::ZERO;
 
     fn account<'a>(kind: Kind, rate: f64, user: &'a str, client: Option<&'a str>) -> Account<'a> {
-        Account {
-            kind,
-            rate,
-            user,
-            is_per_user: true,
-            client,
-        }
+        Account { kind, rate, user, is_per_user: true, client }
     }
 
     #[test]
@@ -199,10 +187,7 @@ mod tests {
         let mut buckets = Buckets::default();
         let bucket = buckets.of(&account(Kind::Connections, 2.0, "", Some("a")), SECOND);
         let waits = [(); 5].map(|()| bucket.spend_within(1.0, SECOND));
-        assert_eq!(
-            waits,
-            [Some(ZERO), Some(ZERO), Some(SECOND / 2), Some(SECOND), None]
-        );
+        assert_eq!(waits, [Some(ZERO), Some(ZERO), Some(SECOND / 2), Some(SECOND), None]);
         let bucket = buckets.of(&account(Kind::Connections, 0.0, "", Some("b")), SECOND);
         assert_eq!(bucket.spend_within(1.0, SECOND), None);
         assert!(bucket.spend(1.0) > ZERO);

@@ -22,19 +22,12 @@ pub(crate) async fn timed<F: Future<Output = Started>>(
         return start(request).await;
     }
     let context = request.context.clone();
-    context
-        .gateway
-        .quotas
-        .has_timed
-        .store(true, Ordering::Relaxed);
+    context.gateway.quotas.has_timed.store(true, Ordering::Relaxed);
     let mut starting = pin!(start(request));
     let started = poll_fn(|task| charged(&context, || starting.as_mut().poll(task))).await;
     let mut outcome = started.outcome;
     let outcome = poll_fn(move |task| charged(&context, || outcome.as_mut().poll(task)));
-    Started {
-        outcome: Box::pin(outcome),
-        ..started
-    }
+    Started { outcome: Box::pin(outcome), ..started }
 }
 
 impl RequestContext {

@@ -57,9 +57,7 @@ fn the_charged_bytes_equal_the_unsent_responses_in_any_order_of_events() {
                 assert!(*bytes > reserved + SMALL_BYTES, "seed {seed}");
                 (*account, *bytes) = (Account::default(), 0);
             }
-            let unsent = connections
-                .iter()
-                .map(|one| one.1.saturating_sub(UNCHARGED_BYTES) as u64);
+            let unsent = connections.iter().map(|one| one.1.saturating_sub(UNCHARGED_BYTES) as u64);
             assert_eq!(budget.used_bytes(), unsent.sum::<u64>(), "seed {seed}");
         }
     }

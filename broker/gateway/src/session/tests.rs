@@ -4,10 +4,7 @@ use super::*;
 
 fn wanted(name: &str, partition: i32) -> Wanted {
     Wanted {
-        topic: TopicRef {
-            name: name.into(),
-            id: Uuid::ZERO,
-        },
+        topic: TopicRef { name: name.into(), id: Uuid::ZERO },
         partition,
         fetch_offset: 0,
         max_bytes: 1,
@@ -17,13 +14,7 @@ fn wanted(name: &str, partition: i32) -> Wanted {
 }
 
 fn request(session_id: i32, session_epoch: i32, wanted: Vec<Wanted>) -> SessionRequest {
-    SessionRequest {
-        session_id,
-        session_epoch,
-        uses_ids: false,
-        wanted,
-        forgotten: Vec::new(),
-    }
+    SessionRequest { session_id, session_epoch, uses_ids: false, wanted, forgotten: Vec::new() }
 }
 
 fn sessions(slots: usize) -> FetchSessions {
@@ -54,11 +45,7 @@ fn a_fetch_that_a_later_one_has_superseded_leaves_the_session_alone() {
     assert!(earlier.changed().is_some());
     let later = cache.plan_of(request(earlier.session_id, 1, vec![]), 1);
     assert!(earlier.changed().is_none());
-    let idle = Found {
-        told: Told::default(),
-        has_payload: false,
-        committed: false,
-    };
+    let idle = Found { told: Told::default(), has_payload: false, committed: false };
     let mut ids = vec![1, 2];
     earlier.retain_to_send(&mut ids, |id| (*id, idle));
     let later = later.unwrap();
@@ -71,10 +58,7 @@ fn a_fetch_that_a_later_one_has_superseded_leaves_the_session_alone() {
 #[test]
 fn a_wrong_epoch_and_an_unknown_session_are_refused() {
     let cache = sessions(10);
-    let id = cache
-        .plan_of(request(0, 0, vec![wanted("a", 0)]), 0)
-        .unwrap()
-        .session_id;
+    let id = cache.plan_of(request(0, 0, vec![wanted("a", 0)]), 0).unwrap().session_id;
     let error = |plan: Result<Plan, ErrorCode>| plan.unwrap_err();
     assert_eq!(
         error(cache.plan_of(request(id, 7, vec![]), 0)),
@@ -84,28 +68,16 @@ fn a_wrong_epoch_and_an_unknown_session_are_refused() {
         error(cache.plan_of(request(id ^ 1, 1, vec![]), 0)),
         ErrorCode::FetchSessionIdNotFound
     );
-    let by_id = SessionRequest {
-        uses_ids: true,
-        ..request(id, 1, vec![])
-    };
-    assert_eq!(
-        error(cache.plan_of(by_id, 0)),
-        ErrorCode::FetchSessionTopicIdError
-    );
+    let by_id = SessionRequest { uses_ids: true, ..request(id, 1, vec![]) };
+    assert_eq!(error(cache.plan_of(by_id, 0)), ErrorCode::FetchSessionTopicIdError);
 }
 
 #[test]
 fn a_final_epoch_ends_the_session() {
     let cache = sessions(10);
-    let id = cache
-        .plan_of(request(0, 0, vec![wanted("a", 0)]), 0)
-        .unwrap()
-        .session_id;
+    let id = cache.plan_of(request(0, 0, vec![wanted("a", 0)]), 0).unwrap().session_id;
     assert_eq!(
-        cache
-            .plan_of(request(id, FINAL_EPOCH, vec![wanted("a", 0)]), 0)
-            .unwrap()
-            .session_id,
+        cache.plan_of(request(id, FINAL_EPOCH, vec![wanted("a", 0)]), 0).unwrap().session_id,
         0
     );
     assert!(cache.is_empty());
@@ -114,30 +86,12 @@ fn a_final_epoch_ends_the_session() {
 #[test]
 fn a_full_cache_gives_way_to_larger_sessions_and_drops_stale_ones() {
     let cache = sessions(1);
-    assert_ne!(
-        cache
-            .plan_of(request(0, 0, vec![wanted("a", 0)]), 0)
-            .unwrap()
-            .session_id,
-        0
-    );
-    assert_eq!(
-        cache
-            .plan_of(request(0, 0, vec![wanted("b", 0)]), 1)
-            .unwrap()
-            .session_id,
-        0
-    );
+    assert_ne!(cache.plan_of(request(0, 0, vec![wanted("a", 0)]), 0).unwrap().session_id, 0);
+    assert_eq!(cache.plan_of(request(0, 0, vec![wanted("b", 0)]), 1).unwrap().session_id, 0);
     let larger = vec![wanted("b", 0), wanted("b", 1)];
+    assert_ne!(cache.plan_of(request(0, 0, larger), 2).unwrap().session_id, 0);
     assert_ne!(
-        cache.plan_of(request(0, 0, larger), 2).unwrap().session_id,
-        0
-    );
-    assert_ne!(
-        cache
-            .plan_of(request(0, 0, vec![wanted("c", 0)]), EVICTION_MS + 3)
-            .unwrap()
-            .session_id,
+        cache.plan_of(request(0, 0, vec![wanted("c", 0)]), EVICTION_MS + 3).unwrap().session_id,
         0
     );
     assert_eq!(cache.len(), 1);
@@ -153,19 +107,14 @@ fn a_full_cache_is_searched_once_a_second_however_many_clients_are_refused() {
     assert!(ask(0));
     let refused_ms = EVICTION_MS - 100;
     assert!(!ask(refused_ms));
-    assert!(
-        !ask(refused_ms + SEARCH_MS - 1),
-        "the old session is stale by now"
-    );
+    assert!(!ask(refused_ms + SEARCH_MS - 1), "the old session is stale by now");
     assert!(ask(refused_ms + SEARCH_MS));
 }
 
 #[test]
 fn forgotten_partitions_are_not_read_and_an_empty_session_ends() {
     let cache = sessions(10);
-    let plan = cache
-        .plan_of(request(0, 0, vec![wanted("a", 0), wanted("a", 1)]), 0)
-        .unwrap();
+    let plan = cache.plan_of(request(0, 0, vec![wanted("a", 0), wanted("a", 1)]), 0).unwrap();
     let id = plan.session_id;
     let topic = wanted("a", 0).topic;
     let forget = |epoch, partition| SessionRequest {
@@ -191,11 +140,7 @@ fn a_session_has_no_more_partitions_than_exist() {
     assert_eq!(plan(request(id, 1, many("a", 3))).unwrap().size(), 3);
     let grown = plan(request(id, 2, many("b", 1)));
     assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);
-    assert_eq!(
-        (cache.len(), cache.partitions()),
-        (0, 0),
-        "the client starts anew"
-    );
+    assert_eq!((cache.len(), cache.partitions()), (0, 0), "the client starts anew");
 }
 
 #[test]
@@ -218,27 +163,16 @@ fn all_sessions_together_have_a_bounded_number_of_partitions() {
 #[test]
 fn a_session_that_grows_over_the_bound_ends() {
     let cache = FetchSessions::new(100, 10, Rng::from_seed(1));
-    let begin = |size| {
-        cache
-            .plan_of(request(0, 0, many("a", size)), 0)
-            .unwrap()
-            .session_id
-    };
+    let begin = |size| cache.plan_of(request(0, 0, many("a", size)), 0).unwrap().session_id;
     let (first, second) = (begin(5), begin(5));
     let forgotten = (0..3).map(|index| (wanted("a", 0).topic, index)).collect();
-    let shrunk = SessionRequest {
-        forgotten,
-        ..request(first, 1, many("b", 2))
-    };
+    let shrunk = SessionRequest { forgotten, ..request(first, 1, many("b", 2)) };
     assert_eq!(cache.plan_of(shrunk, 0).unwrap().size(), 4);
     assert_eq!(cache.partitions(), 9);
     let grown = cache.plan_of(request(first, 2, many("c", 2)), 0);
     assert_eq!(grown.unwrap_err(), ErrorCode::FetchSessionIdNotFound);
     assert_eq!((cache.len(), cache.partitions()), (1, 5));
-    assert_eq!(
-        cache.plan_of(request(second, 1, vec![]), 0).unwrap().size(),
-        5
-    );
+    assert_eq!(cache.plan_of(request(second, 1, vec![]), 0).unwrap().size(), 5);
 }
 
 #[test]

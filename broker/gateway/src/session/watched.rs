@@ -79,12 +79,7 @@ impl Watched {
         last_used_ms: i64,
         wanted: impl Iterator<Item = Wanted>,
     ) -> Self {
-        let mut session = Self {
-            epoch: 1,
-            uses_ids,
-            last_used_ms,
-            ..Self::default()
-        };
+        let mut session = Self { epoch: 1, uses_ids, last_used_ms, ..Self::default() };
         wanted.for_each(|partition| session.partitions.put(partition));
         session
     }

@@ -142,10 +142,7 @@ mod tests {
         let offer = Offer {
             instance_id: id(number),
             subscription_id: 0,
-            demand: Demand {
-                metrics: BTreeSet::new(),
-                interval_ms: 3_600_000,
-            },
+            demand: Demand { metrics: BTreeSet::new(), interval_ms: 3_600_000 },
         };
         instances.turn(&client, &offer, now);
     }
@@ -183,10 +180,7 @@ mod tests {
             let instance = instances.instances.get(&id(number));
             instance.is_some_and(|one| one.metrics.text_bytes() > 0)
         };
-        assert_eq!(
-            [10, 11, 12, 13, 14, 15].map(held),
-            [false, false, true, true, true, true]
-        );
+        assert_eq!([10, 11, 12, 13, 14, 15].map(held), [false, false, true, true, true, true]);
         instances.sweep(Duration::from_secs(11_000));
         assert_eq!((instances.instances.len(), instances.text_bytes), (0, 0));
     }

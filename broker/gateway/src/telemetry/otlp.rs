@@ -86,9 +86,7 @@ pub(super) fn read(
 ) -> Result<Exposition, ErrorCode> {
     let read = Exposition::default();
     let mut reader = Reader { read, max_bytes };
-    each_of(payload, 1, |metrics| {
-        labels.scoped(|labels| reader.resource(&metrics, labels))
-    })?;
+    each_of(payload, 1, |metrics| labels.scoped(|labels| reader.resource(&metrics, labels)))?;
     Ok(reader.read)
 }
 
@@ -97,9 +95,7 @@ impl Reader {
         each_of(message, 1, |resource| {
             each_of(&resource, 1, |attribute| label(&attribute, labels))
         })?;
-        each_of(message, 2, |scope| {
-            each_of(&scope, 2, |metric| self.metric(&metric, labels))
-        })
+        each_of(message, 2, |scope| each_of(&scope, 2, |metric| self.metric(&metric, labels)))
     }
 
     fn metric(&mut self, message: &Bytes, labels: &mut Labels) -> Result<(), ErrorCode> {

@@ -105,10 +105,7 @@ fn clients_speak_once_an_interval_and_after_what_they_could_not_know() {
         asked.map_err(|code| code.name())
     };
     let push = |image: &MetadataImage, offer: &Offer, port, second, terminating| {
-        let request = PushTelemetryRequest {
-            terminating,
-            ..push(offer, Bytes::new())
-        };
+        let request = PushTelemetryRequest { terminating, ..push(offer, Bytes::new()) };
         let pushed = telemetry.push(image, client(instance_id, port), &request, SECOND * second);
         pushed.map_err(|code| code.name())
     };
@@ -149,9 +146,7 @@ fn what_cannot_be_kept_is_refused_with_a_reason() {
         let offer = telemetry.ask(&image, client, SECOND).unwrap();
         let mut packed = Vec::new();
         let zeros = vec![0; zeros];
-        Codec::from(codec)
-            .compress_into(&zeros, &mut packed)
-            .unwrap();
+        Codec::from(codec).compress_into(&zeros, &mut packed).unwrap();
         let mut request = push(&offer, packed.into());
         request.compression_type = codec.id().cast_signed();
         let pushed = telemetry.push(&image, client, &request, SECOND);
@@ -170,12 +165,7 @@ fn what_cannot_be_kept_is_refused_with_a_reason() {
 #[test]
 fn names_become_what_prometheus_allows_and_each_label_is_there_once() {
     let mut labels = Labels::default();
-    for (name, value) in [
-        ("a-b", "1"),
-        ("a.b", "2"),
-        ("__name__", "x\\y\nz"),
-        ("7", ""),
-    ] {
+    for (name, value) in [("a-b", "1"), ("a.b", "2"), ("__name__", "x\\y\nz"), ("7", "")] {
         labels.add(name, value);
     }
     let payload = payload("9.metric", f64::NAN);

@@ -35,10 +35,7 @@ where
     let stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
     let handshake = TlsAcceptor::from(loaded.server.clone()?).accept(stream);
     let report = |cause: &str| listeners.report_failure(listener.name(), &peer.host, cause);
-    let mut stream = match listeners
-        .handshake(async { handshake.await.map(Box::new) })
-        .await
-    {
+    let mut stream = match listeners.handshake(async { handshake.await.map(Box::new) }).await {
         Ok(stream) => stream,
         Err(error) => {
             report(&explain_failure(&error)?);
@@ -48,10 +45,7 @@ where
     let (_, session) = stream.get_mut();
     session.set_buffer_limit(Some(WRITE_BUFFER_BYTES));
     // With SASL, the login names the principal, and the mapping rules do not apply.
-    if let Some([certificate, ..]) = session
-        .peer_certificates()
-        .filter(|_| !listener.uses_sasl())
-    {
+    if let Some([certificate, ..]) = session.peer_certificates().filter(|_| !listener.uses_sasl()) {
         let certificate = CertificateInfo::read(certificate)?;
         let Some(principal) = loaded.context.principal(&certificate) else {
             report(&format!(

@@ -27,9 +27,7 @@ pub(crate) async fn check_alteration(
         return Ok(false);
     }
     let is_tls = |one: &&ConfigOperation| {
-        without_listener_prefix(&one.name)
-            .unwrap_or(&one.name)
-            .starts_with("ssl.")
+        without_listener_prefix(&one.name).unwrap_or(&one.name).starts_with("ssl.")
     };
     let named: Vec<&ConfigOperation> = operations.iter().filter(is_tls).collect();
     if *resource != ConfigResource::broker(node.node_id) {
@@ -46,16 +44,10 @@ pub(crate) async fn check_alteration(
         return Ok(false);
     }
     let (own, defaults) = dynamic_layers(&node.image.get(), node.node_id);
-    let base = if replace_all {
-        ConfigMap::new()
-    } else {
-        own.clone()
-    };
+    let base = if replace_all { ConfigMap::new() } else { own.clone() };
     let altered = apply(base, &named).map_err(|error| invalid(error.to_string()))?;
-    let (before, after) = (
-        super::merge(node, &own, &defaults),
-        super::merge(node, &altered, &defaults),
-    );
+    let (before, after) =
+        (super::merge(node, &own, &defaults), super::merge(node, &altered, &defaults));
     let mut is_concerned = false;
     for listener in gateway.tls.listeners.values() {
         // Setting the same path again reloads the file.
@@ -63,10 +55,7 @@ pub(crate) async fn check_alteration(
         let is_named = named.iter().any(|one| one.name.starts_with(&prefix));
         if is_named || listener.settings(&before) != listener.settings(&after) {
             let (listener, after) = (listener.clone(), after.clone());
-            node.blocking
-                .run(move || listener.check(&after))
-                .await
-                .map_err(invalid)?;
+            node.blocking.run(move || listener.check(&after)).await.map_err(invalid)?;
             is_concerned = true;
         }
     }

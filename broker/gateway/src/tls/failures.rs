@@ -40,24 +40,13 @@ impl Interval {
 
 impl FailureLog {
     pub(super) fn new(clock: SharedClock, audit: Arc<AuditLog>) -> Self {
-        Self {
-            clock,
-            audit,
-            interval: Mutex::default(),
-            count: AtomicU64::new(0),
-        }
+        Self { clock, audit, interval: Mutex::default(), count: AtomicU64::new(0) }
     }
 
     pub(super) fn report(&self, listener: &str, host: &str, cause: &str) {
         self.count.fetch_add(1, Ordering::Relaxed);
-        let origin = Origin {
-            principal: "User:ANONYMOUS",
-            host,
-            listener,
-            client_id: "",
-        };
-        self.audit
-            .record(AuditEvent::new("tls_handshake", origin).failed(cause));
+        let origin = Origin { principal: "User:ANONYMOUS", host, listener, client_id: "" };
+        self.audit.record(AuditEvent::new("tls_handshake", origin).failed(cause));
         if locks::lock(&self.interval).admits(host, self.clock.monotonic()) {
             tracing::warn!(listener, host, cause, "TLS handshake failed");
         } else {

@@ -49,17 +49,11 @@ impl TlsListeners {
             let mut config = loaded.context.server_config(client_auth).map_err(invalid)?;
             config.alpn_protocols = vec![LINK_PROTOCOL.to_vec()];
             config.require_ems = true;
-            let mut stream = TlsAcceptor::from(Arc::new(config))
-                .accept(buffered(stream))
-                .await?;
+            let mut stream = TlsAcceptor::from(Arc::new(config)).accept(buffered(stream)).await?;
             let session = stream.get_mut().1;
             session.set_buffer_limit(Some(WRITE_BUFFER_BYTES));
             let binding = session.export_keying_material([0; 32], EXPORTER_LABEL, Some(&[]));
-            Ok(link(
-                stream.into(),
-                binding.map_err(invalid)?,
-                &loaded.context,
-            ))
+            Ok(link(stream.into(), binding.map_err(invalid)?, &loaded.context))
         };
         self.handshake(Box::pin(handshake)).await.map_err(explained)
     }
@@ -74,25 +68,18 @@ impl TlsListeners {
         stream: TcpStream,
         host: &str,
     ) -> io::Result<TlsLink> {
-        let (loaded, host) = (
-            listener.current(),
-            ServerName::try_from(host.to_owned()).map_err(invalid)?,
-        );
+        let (loaded, host) =
+            (listener.current(), ServerName::try_from(host.to_owned()).map_err(invalid)?);
         let handshake = async move {
             let mut config = loaded.context.client_config().map_err(invalid)?;
             config.alpn_protocols = vec![LINK_PROTOCOL.to_vec()];
             config.require_ems = true;
-            let mut stream = TlsConnector::from(Arc::new(config))
-                .connect(host, buffered(stream))
-                .await?;
+            let mut stream =
+                TlsConnector::from(Arc::new(config)).connect(host, buffered(stream)).await?;
             let session = stream.get_mut().1;
             session.set_buffer_limit(Some(WRITE_BUFFER_BYTES));
             let binding = session.export_keying_material([0; 32], EXPORTER_LABEL, Some(&[]));
-            Ok(link(
-                stream.into(),
-                binding.map_err(invalid)?,
-                &loaded.context,
-            ))
+            Ok(link(stream.into(), binding.map_err(invalid)?, &loaded.context))
         };
         self.handshake(Box::pin(handshake)).await.map_err(explained)
     }
@@ -107,11 +94,7 @@ fn link(
     binding: [u8; 32],
     context: &TlsContext,
 ) -> TlsLink {
-    let certificate = stream
-        .get_ref()
-        .1
-        .peer_certificates()
-        .and_then(<[_]>::first);
+    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate = certificate.and_then(|der| CertificateInfo::read(der));
     TlsLink {
         principal: certificate.and_then(|certificate| context.principal(&certificate)),

@@ -89,9 +89,7 @@ impl ListenerTls {
         clock: &SharedClock,
     ) -> Result<Self, String> {
         let source = Source::read(properties, name, protocol);
-        let loaded = source
-            .load(is_own)
-            .map_err(|error| format!("listener {name}: {error}"))?;
+        let loaded = source.load(is_own).map_err(|error| format!("listener {name}: {error}"))?;
         let tls = Self {
             name: name.to_owned(),
             protocol,
@@ -169,16 +167,9 @@ impl ListenerTls {
 
     fn log_loaded(&self) {
         if let Some(store) = self.current().context.key_store() {
-            let (subject, expires) = (
-                &store.certificate().subject,
-                format_time(store.certificate().not_after),
-            );
-            tracing::info!(
-                listener = self.name,
-                subject,
-                expires,
-                "loaded the TLS stores"
-            );
+            let (subject, expires) =
+                (&store.certificate().subject, format_time(store.certificate().not_after));
+            tracing::info!(listener = self.name, subject, expires, "loaded the TLS stores");
         }
         self.log_warnings();
     }

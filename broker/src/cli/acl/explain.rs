@@ -36,9 +36,7 @@ pub(in crate::cli) struct ExplainArgs {
 
 pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
     if args.operation == All {
-        return Err(Failure::usage(
-            "name one operation; no request performs `all`",
-        ));
+        return Err(Failure::usage("name one operation; no request performs `all`"));
     }
     text::check_applies(args.operation, args.resource.kind)?;
     let admin = args.cluster.connect().await?.admin();
@@ -61,12 +59,8 @@ pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
     let fix = (!is_allowed).then(|| match deciding {
         Some(denial) => text::command("remove", denial),
         None => {
-            let acl = Acl::allow(
-                access.principal,
-                access.operation,
-                access.resource_type,
-                access.name,
-            );
+            let acl =
+                Acl::allow(access.principal, access.operation, access.resource_type, access.name);
             text::command("add", &acl)
         }
     });
@@ -95,36 +89,18 @@ pub(super) async fn run(args: ExplainArgs) -> Result<(), Failure> {
             "fix": fix,
         }));
     }
-    let (result, may) = if is_allowed {
-        ("Allowed", "may")
-    } else {
-        ("Denied", "may not")
-    };
-    let (
-        Access {
-            principal,
-            host,
-            operation,
-            ..
-        },
-        resource,
-    ) = (access, &args.resource);
+    let (result, may) = if is_allowed { ("Allowed", "may") } else { ("Denied", "may not") };
+    let (Access { principal, host, operation, .. }, resource) = (access, &args.resource);
     let mut lines = vec![
         format!("{result}: {principal} from {host} {may} {operation} {resource}"),
         format!("Reason: {reason}"),
     ];
-    lines.extend(
-        misses
-            .iter()
-            .map(|miss| format!("Near miss: `{}`: {}", miss.acl, miss.mismatch)),
-    );
+    lines.extend(misses.iter().map(|miss| format!("Near miss: `{}`: {}", miss.acl, miss.mismatch)));
     lines.extend(fix.map(|fix| match deciding {
         Some(_) => format!("To remove the denial: {fix}"),
         None => format!("To allow it: {fix}"),
     }));
-    lines
-        .iter()
-        .try_for_each(|line| output::line(&printable(line)))
+    lines.iter().try_for_each(|line| output::line(&printable(line)))
 }
 
 fn policy(settings: Option<&AclSettings>) -> AclPolicy {

@@ -19,10 +19,7 @@ pub(super) struct NamedResource {
 
 impl NamedResource {
     pub(super) fn of(acl: &Acl) -> Self {
-        Self {
-            kind: acl.resource_type,
-            name: acl.name.clone(),
-        }
+        Self { kind: acl.resource_type, name: acl.name.clone() }
     }
 
     pub(super) fn is_cluster(&self) -> bool {
@@ -36,9 +33,7 @@ impl FromStr for NamedResource {
     fn from_str(text: &str) -> Result<Self, String> {
         let (kind, name) = text.split_once(':').unwrap_or((text, ""));
         let expected = "expected `cluster` or TYPE:NAME, such as topic:orders";
-        let kind = kind
-            .parse()
-            .map_err(|error| format!("{expected}; {error}"))?;
+        let kind = kind.parse().map_err(|error| format!("{expected}; {error}"))?;
         let name = match (kind, name) {
             (AclResourceType::Cluster, "") => CLUSTER_NAME.to_owned(),
             (_, "") => return Err(expected.to_owned()),
@@ -79,10 +74,7 @@ pub(super) fn parse_principal(text: &str) -> Result<String, String> {
 pub(super) fn kafka_host(address: IpAddr) -> String {
     match address.to_canonical() {
         IpAddr::V4(address) => address.to_string(),
-        IpAddr::V6(address) => address
-            .segments()
-            .map(|group| format!("{group:x}"))
-            .join(":"),
+        IpAddr::V6(address) => address.segments().map(|group| format!("{group:x}")).join(":"),
     }
 }
 
@@ -107,10 +99,8 @@ pub(in crate::cli) fn command(verb: &str, acl: &Acl) -> String {
             false => format!("'{}'", word.replace('\'', r"'\''")),
         }
     };
-    let (principal, resource) = (
-        quoted(&acl.principal),
-        quoted(&NamedResource::of(acl).to_string()),
-    );
+    let (principal, resource) =
+        (quoted(&acl.principal), quoted(&NamedResource::of(acl).to_string()));
     let mut command = format!("odeon acl {verb} {principal} {} {resource}", acl.operation);
     if acl.pattern_type == AclPatternType::Prefixed {
         command.push_str(" --prefix");

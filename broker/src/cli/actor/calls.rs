@@ -12,16 +12,8 @@ use crate::cli::{ClusterArgs, Failure, output};
 const MAX_BYTES: usize = 1 << 30;
 /// How many of the calls that a command changes it prints as text.
 const PREVIEW: usize = 20;
-const COLUMNS: [&str; 8] = [
-    "key",
-    "state",
-    "call",
-    "id",
-    "due",
-    "failures",
-    "interruptions",
-    "reason",
-];
+const COLUMNS: [&str; 8] =
+    ["key", "state", "call", "id", "due", "failures", "interruptions", "reason"];
 
 #[derive(Debug, Args)]
 struct Selector {
@@ -29,13 +21,7 @@ struct Selector {
     #[arg(long, allow_negative_numbers = true)]
     key: Option<String>,
     /// The type of --key.
-    #[arg(
-        long,
-        value_enum,
-        default_value = "text",
-        value_name = "TYPE",
-        requires = "key"
-    )]
+    #[arg(long, value_enum, default_value = "text", value_name = "TYPE", requires = "key")]
     key_type: KeyType,
     /// Only the calls with this name, as given to `Call::new`.
     #[arg(long, value_name = "NAME")]
@@ -81,11 +67,7 @@ pub(in crate::cli) struct ChangeArgs {
 
 impl Selector {
     async fn read(&self, client: &Client, name: &str, limit: usize) -> Result<Listing, Failure> {
-        let key = self
-            .key
-            .as_ref()
-            .map(|key| self.key_type.encode(key))
-            .transpose()?;
+        let key = self.key.as_ref().map(|key| self.key_type.encode(key)).transpose()?;
         let query = Query {
             partition: None,
             key: key.as_deref(),
@@ -121,13 +103,7 @@ fn print(items: &[Item], total: usize) -> Result<(), Failure> {
     }
 }
 
-pub(super) async fn list(
-    ListArgs {
-        name,
-        limit,
-        selector,
-    }: ListArgs,
-) -> Result<(), Failure> {
+pub(super) async fn list(ListArgs { name, limit, selector }: ListArgs) -> Result<(), Failure> {
     let client = selector.cluster.connect().await?;
     let Some(name) = name else {
         let mut types = Vec::new();
@@ -149,16 +125,9 @@ pub(super) async fn list(
 }
 
 pub(super) async fn change(args: ChangeArgs, action: Action) -> Result<(), Failure> {
-    let ChangeArgs {
-        name,
-        execute,
-        selector,
-        ..
-    } = args;
+    let ChangeArgs { name, execute, selector, .. } = args;
     if selector.state.as_deref() == Some("held") {
-        return Err(Failure::usage(
-            "a held command is not a call; see `odeon actor skip`",
-        ));
+        return Err(Failure::usage("a held command is not a call; see `odeon actor skip`"));
     }
     let client = selector.cluster.connect().await?;
     let mut calls = selector.read(&client, &name, usize::MAX).await?.items;
@@ -188,11 +157,7 @@ pub(super) async fn change(args: ChangeArgs, action: Action) -> Result<(), Failu
     }
     print(&calls[..calls.len().min(PREVIEW)], calls.len())?;
     let count = output::count(calls.len(), "call");
-    let verb = if action == Action::Retry {
-        "retry"
-    } else {
-        "cancel"
-    };
+    let verb = if action == Action::Retry { "retry" } else { "cancel" };
     output::line(&match execute {
         true => {
             format!("requested that the hosts {verb} {count}; a host of Odeon 0.1.2 ignores this")

@@ -13,10 +13,7 @@ pub(super) struct Latencies {
 impl Latencies {
     pub(super) fn record(&mut self, micros: u64) {
         let shift = (micros | 1).ilog2().saturating_sub(PRECISION_BITS);
-        self.add(
-            ((u64::from(shift) << PRECISION_BITS) + (micros >> shift)) as usize,
-            1,
-        );
+        self.add(((u64::from(shift) << PRECISION_BITS) + (micros >> shift)) as usize, 1);
         self.max_us = self.max_us.max(micros);
     }
 
@@ -58,9 +55,7 @@ mod tests {
     #[test]
     fn quantiles_are_at_most_one_percent_too_high() {
         let rng = Rng::from_seed(1);
-        let mut values: Vec<u64> = (0..10_000)
-            .map(|_| rng.next_u64() >> rng.below(64))
-            .collect();
+        let mut values: Vec<u64> = (0..10_000).map(|_| rng.next_u64() >> rng.below(64)).collect();
         let (mut all, mut half) = (Latencies::default(), Latencies::default());
         values[..5_000].iter().for_each(|value| all.record(*value));
         values[5_000..].iter().for_each(|value| half.record(*value));
@@ -68,10 +63,7 @@ mod tests {
         values.sort_unstable();
         for rank in (625..=10_000).step_by(625) {
             let (exact, found) = (values[rank - 1], all.quantile_us(rank as f64 / 10_000.0));
-            assert!(
-                found >= exact && found - exact <= exact / 100,
-                "{found} for {exact}"
-            );
+            assert!(found >= exact && found - exact <= exact / 100, "{found} for {exact}");
         }
         assert_eq!(Latencies::default().quantile_us(0.5), 0);
     }

@@ -78,20 +78,13 @@ impl Workload {
         let words = (0..(POOL_BYTES + self.record_size) / 8 + 1).map(|_| rng.next_u64());
         let pool: Vec<u8> = words.flat_map(u64::to_le_bytes).collect();
         let clock = SystemClock::new();
-        let run = Arc::new(Run {
-            started: clock.monotonic(),
-            clock,
-            total: AtomicU64::new(UNKNOWN),
-        });
+        let run =
+            Arc::new(Run { started: clock.monotonic(), clock, total: AtomicU64::new(UNKNOWN) });
         let mut consuming = TaskGuard::spawn(consume(consumer, Arc::clone(&run), self.timeout));
         let consumed = async { ended(consuming.join().await) };
         let (produced, consumed) = try_join(self.produce(&producer, &run, &pool), consumed).await?;
         producer.close().await;
-        Ok(Measured {
-            records: produced.1.count,
-            produced,
-            consumed,
-        })
+        Ok(Measured { records: produced.1.count, produced, consumed })
     }
 
     /// Passes one record through each partition, so that elections and connections are not measured.
@@ -104,11 +97,8 @@ impl Workload {
         client.topic(&self.topic, false).await?;
         let mut deliveries = Vec::new();
         for index in 0..self.partitions {
-            deliveries.push(
-                producer
-                    .enqueue(Record::to(self.topic.clone()).partition(index))
-                    .await?,
-            );
+            deliveries
+                .push(producer.enqueue(Record::to(self.topic.clone()).partition(index)).await?);
         }
         for mut delivery in deliveries {
             delivery.wait().await?;
@@ -120,9 +110,7 @@ impl Workload {
         while missing > 0 {
             match consumer.poll(self.timeout).await?.len() {
                 0 => {
-                    return Err(Failure::new(
-                        "the consumer did not receive the first records",
-                    ));
+                    return Err(Failure::new("the consumer did not receive the first records"));
                 }
                 count => missing = missing.saturating_sub(count),
             }
@@ -140,19 +128,14 @@ impl Workload {
         let (queues, tasks): (Vec<_>, Vec<_>) = (0..self.partitions)
             .map(|_| {
                 let (queue, deliveries) = mpsc::unbounded_channel();
-                (
-                    queue,
-                    TaskGuard::spawn(acknowledgements(deliveries, Arc::clone(run))),
-                )
+                (queue, TaskGuard::spawn(acknowledgements(deliveries, Arc::clone(run))))
             })
             .unzip();
         let bar = output::progress(None).with_finish(indicatif::ProgressFinish::AndClear);
         let mut sent = 0;
         while sent < self.max_records {
             let now = run.elapsed();
-            let due = self
-                .rate
-                .map_or(now, |rate| Duration::from_secs(sent) / rate);
+            let due = self.rate.map_or(now, |rate| Duration::from_secs(sent) / rate);
             if sent > 0 && due.max(now) >= self.duration {
                 run.clock.sleep(self.duration.saturating_sub(now)).await;
                 break;
@@ -160,15 +143,11 @@ impl Workload {
             if due > now {
                 run.clock.sleep(due - now).await;
             }
-            let (due_us, at) = (
-                due.as_micros() as u64,
-                sent as usize * self.record_size % POOL_BYTES,
-            );
+            let (due_us, at) =
+                (due.as_micros() as u64, sent as usize * self.record_size % POOL_BYTES);
             let mut value = pool[at..at + self.record_size].to_vec();
             value[..8].copy_from_slice(&due_us.to_be_bytes());
-            let delivery = producer
-                .enqueue(Record::to(self.topic.clone()).value(value))
-                .await?;
+            let delivery = producer.enqueue(Record::to(self.topic.clone()).value(value)).await?;
             let queue = queues.get(delivery.partition().partition as usize);
             if queue.is_none_or(|queue| queue.send((delivery, due_us)).is_err()) {
                 // The partition's task has failed, and its result says why.
@@ -211,10 +190,7 @@ async fn consume(
     loop {
         let records = consumer.poll(POLL_TIMEOUT).await?;
         let (now, total) = (run.elapsed(), run.total.load(Ordering::Relaxed));
-        for due in records
-            .iter()
-            .filter_map(|one| one.value.as_ref()?.first_chunk())
-        {
+        for due in records.iter().filter_map(|one| one.value.as_ref()?.first_chunk()) {
             latencies.record((now.as_micros() as u64).saturating_sub(u64::from_be_bytes(*due)));
         }
         if latencies.count >= total {

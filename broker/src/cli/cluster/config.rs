@@ -119,12 +119,8 @@ pub(super) async fn run(command: ConfigCommand) -> Result<(), Failure> {
     match command {
         ConfigCommand::List(args) => list(args).await,
         ConfigCommand::Set(args) => {
-            let mut settings = args
-                .file
-                .as_deref()
-                .map(read_properties)
-                .transpose()?
-                .unwrap_or_default();
+            let mut settings =
+                args.file.as_deref().map(read_properties).transpose()?.unwrap_or_default();
             settings.extend(args.settings);
             for (key, value) in &settings {
                 match find_broker_or_listener(key).map(|def| review_setting(def, value)) {
@@ -136,9 +132,7 @@ pub(super) async fn run(command: ConfigCommand) -> Result<(), Failure> {
                 }
             }
             let keys = settings.keys().cloned().collect();
-            let changes = settings
-                .into_iter()
-                .map(|(key, value)| ConfigChange::Set(key, value));
+            let changes = settings.into_iter().map(|(key, value)| ConfigChange::Set(key, value));
             alter(&args.common, "set", keys, changes.collect()).await
         }
         ConfigCommand::Unset(args) => {
@@ -156,18 +150,12 @@ async fn alter(
     changes: Vec<ConfigChange>,
 ) -> Result<(), Failure> {
     if changes.is_empty() {
-        return Err(Failure::usage(
-            "nothing to change: the file has no settings",
-        ));
+        return Err(Failure::usage("nothing to change: the file has no settings"));
     }
     let (admin, _) = args.nodes().await?;
-    let resource = args
-        .node
-        .map_or(ConfigResource::BrokerDefaults, ConfigResource::Broker);
+    let resource = args.node.map_or(ConfigResource::BrokerDefaults, ConfigResource::Broker);
     admin.alter_configs(&resource, &changes).await?;
-    let scope = args
-        .node
-        .map_or("all nodes".to_owned(), |node| format!("node {node}"));
+    let scope = args.node.map_or("all nodes".to_owned(), |node| format!("node {node}"));
     let text = format!("{scope}: {verb} {}", keys.join(", "));
     output::result(args.json, &json!({"node": args.node, verb: keys}), &text)
 }
@@ -224,19 +212,17 @@ async fn list(args: ListArgs) -> Result<(), Failure> {
         false => args.keys.contains(&one.name),
     };
     let (merged, failure) = describe(&admin, &nodes, ConfigResource::Broker, is_shown).await;
-    let rows = merged.iter().map(
-        |((key, value, source, is_read_only, is_sensitive), nodes)| {
-            let is_hidden = *is_sensitive && !args.common.json;
-            json!({
-                "key": key,
-                "value": if is_hidden { Some("[hidden]") } else { value.as_deref() },
-                "source": source,
-                "read_only": is_read_only,
-                "sensitive": is_sensitive,
-                "nodes": nodes,
-            })
-        },
-    );
+    let rows = merged.iter().map(|((key, value, source, is_read_only, is_sensitive), nodes)| {
+        let is_hidden = *is_sensitive && !args.common.json;
+        json!({
+            "key": key,
+            "value": if is_hidden { Some("[hidden]") } else { value.as_deref() },
+            "source": source,
+            "read_only": is_read_only,
+            "sensitive": is_sensitive,
+            "nodes": nodes,
+        })
+    });
     let columns = ["key", "nodes", "source", "read_only", "value"];
     output::objects(args.common.json, &columns, rows.collect())?;
     failure.map_or_else(|| check_found("setting", &args.keys, &merged), Err)
@@ -248,10 +234,7 @@ pub(super) async fn log_level(mut args: LogLevelArgs) -> Result<(), Failure> {
         args.loggers.push("odeon".to_owned());
     }
     let (mut failure, selected) = (None, nodes.clone());
-    for node in selected
-        .into_iter()
-        .filter(|_| args.level.is_some() || args.reset)
-    {
+    for node in selected.into_iter().filter(|_| args.level.is_some() || args.reset) {
         if let Err(error) = change_levels(&admin, node, &args).await {
             error.supersede(&mut failure);
             nodes.retain(|other| *other != node);
@@ -279,13 +262,7 @@ async fn change_levels(admin: &Admin, node: NodeId, args: &LogLevelArgs) -> Resu
     let resource = ConfigResource::BrokerLogger(node);
     let mut loggers = args.loggers.clone();
     if loggers.is_empty() {
-        loggers.extend(
-            admin
-                .describe_configs(&resource)
-                .await?
-                .into_iter()
-                .map(|one| one.name),
-        );
+        loggers.extend(admin.describe_configs(&resource).await?.into_iter().map(|one| one.name));
         // Kafka cannot reset its root logger, and would give all others the root's level.
         if !loggers.iter().any(|logger| logger == "odeon") {
             return Err(Failure::usage(format!(

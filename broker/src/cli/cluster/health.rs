@@ -75,12 +75,8 @@ pub(super) async fn run(args: HealthArgs) -> Result<(), Failure> {
             clock.sleep(POLL_INTERVAL).await;
             check(&config, limit, &args.ignore).await
         };
-        if let Ok(next) = timeout(
-            &clock,
-            left.min(Duration::from_secs(86_400)),
-            Box::pin(again),
-        )
-        .await
+        if let Ok(next) =
+            timeout(&clock, left.min(Duration::from_secs(86_400)), Box::pin(again)).await
         {
             result = next;
         }
@@ -134,10 +130,8 @@ fn report(result: Result<Checked, Failure>, as_json: bool) -> Result<(), Failure
         }))?;
     } else {
         let (status, nodes) = (status.name(), output::count(nodes, "live node"));
-        let (user, internal) = (
-            output::count(partitions.user, "partition"),
-            partitions.internal_note(),
-        );
+        let (user, internal) =
+            (output::count(partitions.user, "partition"), partitions.internal_note());
         output::line(&format!("{status}: {nodes}, {user}{internal}"))?;
         for problem in &health.problems {
             output::line(&format!("  {}", printable(&problem.message)))?;
@@ -150,9 +144,7 @@ fn report(result: Result<Checked, Failure>, as_json: bool) -> Result<(), Failure
         }
     }
     for error in &health.skipped {
-        output::note(&printable(&format!(
-            "warning: a check was skipped: {error}"
-        )));
+        output::note(&printable(&format!("warning: a check was skipped: {error}")));
     }
     match status {
         HealthStatus::Healthy => Ok(()),

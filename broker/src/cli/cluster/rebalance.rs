@@ -58,10 +58,7 @@ pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
         balancer::include(&mover.admin, nodes.clone()).await;
     }
 
-    let loads: Vec<Value> = nodes
-        .iter()
-        .map(|node| load(*node, &before, &plan))
-        .collect();
+    let loads: Vec<Value> = nodes.iter().map(|node| load(*node, &before, &plan)).collect();
     if !args.execute.json {
         let columns = [
             "node",
@@ -76,14 +73,10 @@ pub(super) async fn run(args: RebalanceArgs) -> Result<(), Failure> {
         output::line("")?;
     }
     let to_elect = plan.iter().filter(|one| {
-        one.replicas
-            .first()
-            .is_some_and(|id| nodes.contains(id) && !one.unfit.contains(id))
+        one.replicas.first().is_some_and(|id| nodes.contains(id) && !one.unfit.contains(id))
     });
     let to_elect = to_elect.map(Placement::name).collect();
-    let mut result = mover
-        .execute(layout.moves_to(&plan), &to_elect, &args.execute)
-        .await?;
+    let mut result = mover.execute(layout.moves_to(&plan), &to_elect, &args.execute).await?;
     result["nodes"] = loads.into();
     match args.execute.json {
         true => output::json(&result),
@@ -99,18 +92,13 @@ fn participants(
     partitions: &[Placement],
     excluded: &[NodeId],
 ) -> Result<BTreeSet<NodeId>, Failure> {
-    let holders: BTreeSet<NodeId> = partitions
-        .iter()
-        .flat_map(|one| one.replicas.clone())
-        .collect();
+    let holders: BTreeSet<NodeId> =
+        partitions.iter().flat_map(|one| one.replicas.clone()).collect();
     for node in excluded.iter().filter(|node| !holders.contains(node)) {
         layout.is_live(*node)?;
     }
     let mut nodes = layout.live();
-    if let Some(down) = holders
-        .difference(&nodes)
-        .find(|node| !excluded.contains(node))
-    {
+    if let Some(down) = holders.difference(&nodes).find(|node| !excluded.contains(node)) {
         let hint = format!("Start it, decommission it, or add --exclude {down}.");
         return Err(Failure::new(format!("node {down} is down and has replicas")).hint(hint));
     }
@@ -124,10 +112,7 @@ fn note_lack_of_space(plan: &[Placement], nodes: &Nodes) {
     let share = plan.iter().map(|one| one.replicas.len()).sum::<usize>() / nodes.ids.len().max(1);
     let largest = plan.iter().map(|one| one.bytes).max().unwrap_or(0);
     for node in &nodes.ids {
-        let count = plan
-            .iter()
-            .filter(|one| one.replicas.contains(node))
-            .count();
+        let count = plan.iter().filter(|one| one.replicas.contains(node)).count();
         if count < share && !nodes.space.has_spare_room(*node, largest) {
             output::note(&format!(
                 "warning: node {node} lacks the disk space for its share of replicas, or is near its limit of them"
@@ -137,16 +122,10 @@ fn note_lack_of_space(plan: &[Placement], nodes: &Nodes) {
 }
 
 fn load(node: NodeId, before: &[Placement], after: &[Placement]) -> Value {
-    let replicas = |all: &[Placement]| {
-        all.iter()
-            .filter(|one| one.replicas.contains(&node))
-            .count()
-    };
-    let leaders = |all: &[Placement]| {
-        all.iter()
-            .filter(|one| one.replicas.first() == Some(&node))
-            .count()
-    };
+    let replicas =
+        |all: &[Placement]| all.iter().filter(|one| one.replicas.contains(&node)).count();
+    let leaders =
+        |all: &[Placement]| all.iter().filter(|one| one.replicas.first() == Some(&node)).count();
     let bytes = |all: &[Placement]| {
         let held = all.iter().filter(|one| one.replicas.contains(&node));
         held.map(|one| one.bytes).sum::<u64>()

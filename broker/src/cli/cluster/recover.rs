@@ -90,14 +90,10 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), Failure> {
             node.commit(&image)?;
         }
     }
-    let cluster_id = args
-        .execute
-        .then(|| node.complete(&rng))
-        .transpose()
-        .map_err(|error| {
-            Failure::from(error)
-                .hint("The recovery is incomplete. Remove the cause, and run the command again.")
-        })?;
+    let cluster_id = args.execute.then(|| node.complete(&rng)).transpose().map_err(|error| {
+        Failure::from(error)
+            .hint("The recovery is incomplete. Remove the cause, and run the command again.")
+    })?;
     match cluster_id {
         _ if args.json => output::json(&json!({"new_cluster_id": cluster_id, "report": report})),
         Some(id) => output::line(&format!(
@@ -170,13 +166,10 @@ impl Report {
                     false => behind.push(*index),
                 }
             }
-            let resources = [
-                ConfigResource::topic(topic.name.clone()),
-                ConfigResource::default_broker(),
-            ];
-            let min_isr = resources
-                .iter()
-                .find_map(|one| image.config_value(one, "min.insync.replicas"));
+            let resources =
+                [ConfigResource::topic(topic.name.clone()), ConfigResource::default_broker()];
+            let min_isr =
+                resources.iter().find_map(|one| image.config_value(one, "min.insync.replicas"));
             topics.push(json!({
                 "topic": &*topic.name,
                 "min_isr": min_isr.and_then(|value| value.trim().parse::<u32>().ok()),
@@ -193,10 +186,7 @@ impl Report {
             metadata_term: image.position().term,
             metadata_index: image.position().index,
             metadata_modified_ms: survivor.metadata_modified_ms()?,
-            users: image
-                .scram_credentials()
-                .map(|user| user.name.clone())
-                .collect(),
+            users: image.scram_credentials().map(|user| user.name.clone()).collect(),
             acls: image.acls().count(),
             topics,
             strays,
@@ -217,20 +207,11 @@ impl Report {
             output::count(self.users.len(), "user"),
             output::count(self.acls, "ACL"),
         ))?;
-        let columns = [
-            "topic",
-            "min_isr",
-            "partitions",
-            "in_sync",
-            "partitions_behind",
-            "partitions_lost",
-        ];
+        let columns =
+            ["topic", "min_isr", "partitions", "in_sync", "partitions_behind", "partitions_lost"];
         // Without brackets, partition 0 would look like a count.
         let mut rows = self.topics.clone();
-        let cells = rows
-            .iter_mut()
-            .filter_map(|row| row.as_object_mut())
-            .flatten();
+        let cells = rows.iter_mut().filter_map(|row| row.as_object_mut()).flatten();
         for (_, list) in cells.filter(|(_, cell)| cell.is_array()) {
             *list = list.to_string().into();
         }

@@ -29,10 +29,7 @@ pub(super) async fn run(args: UpgradeArgs) -> Result<(), Failure> {
     let client = args.cluster.connect().await?;
     let admin = client.admin();
     let features = upgradable(&admin).await?;
-    let levels: Vec<_> = features
-        .iter()
-        .map(|one| (&*one.name, one.max_level))
-        .collect();
+    let levels: Vec<_> = features.iter().map(|one| (&*one.name, one.max_level)).collect();
     if !levels.is_empty() {
         admin.upgrade_features(&levels, args.validate_only).await?;
     }

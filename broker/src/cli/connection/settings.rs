@@ -20,21 +20,14 @@ const PROTOCOL: &str = "security.protocol";
 pub(in crate::cli) const PROVIDERS: [(&str, &str); 4] = [
     ("config.providers", "file,directory,env"),
     ("config.providers.file.class", "FileConfigProvider"),
-    (
-        "config.providers.directory.class",
-        "DirectoryConfigProvider",
-    ),
+    ("config.providers.directory.class", "DirectoryConfigProvider"),
     ("config.providers.env.class", "EnvVarConfigProvider"),
 ];
 /// Each variable with the property that it sets, and the other properties with which a file says the same.
 const VARIABLES: [(&str, &str, &[&str]); 6] = [
     (Service::Registry.variable(), Service::Registry.key(), &[]),
     ("ODEON_SECURITY_PROTOCOL", PROTOCOL, &[]),
-    (
-        "ODEON_SASL_MECHANISM",
-        "sasl.mechanism",
-        &["sasl.mechanisms"],
-    ),
+    ("ODEON_SASL_MECHANISM", "sasl.mechanism", &["sasl.mechanisms"]),
     ("ODEON_USER", "sasl.username", &["sasl.jaas.config"]),
     ("ODEON_PASSWORD", "sasl.password", &["sasl.jaas.config"]),
     (
@@ -133,11 +126,7 @@ impl File {
             Some(name) => Some(Store::of(environment)?.usable(name)?),
             None => path,
         };
-        Ok(path.map(|path| Self {
-            path,
-            profile,
-            is_option,
-        }))
+        Ok(path.map(|path| Self { path, profile, is_option }))
     }
 }
 
@@ -184,10 +173,8 @@ impl Settings {
             Some(file) => read_properties(&file.path)?,
             None => ConfigMap::new(),
         };
-        let mut sources: BTreeMap<_, _> = written
-            .keys()
-            .map(|key| (key.clone(), origin.clone()))
-            .collect();
+        let mut sources: BTreeMap<_, _> =
+            written.keys().map(|key| (key.clone(), origin.clone())).collect();
         if !written.contains_key(PROVIDERS[0].0) {
             written.extend(PROVIDERS.map(|(key, value)| (key.to_owned(), value.to_owned())));
         }
@@ -195,19 +182,14 @@ impl Settings {
         let mut properties = resolved.properties.clone();
 
         if environment.get("ODEON_USER").is_some() && environment.get("ODEON_PASSWORD").is_none() {
-            return Err(Failure::usage(
-                "ODEON_USER is set, but ODEON_PASSWORD is not",
-            ));
+            return Err(Failure::usage("ODEON_USER is set, but ODEON_PASSWORD is not"));
         }
         let file_wins = file.as_ref().is_some_and(|file| file.is_option);
         let own_address = (service.variable(), service.key(), &[][..]);
         for (variable, key, synonyms) in VARIABLES.into_iter().chain([own_address]) {
             let mut keys = synonyms.iter().chain([&key]);
             let is_in_file = keys.any(|key| value(&properties, key).is_some());
-            if let Some(text) = environment
-                .get(variable)
-                .filter(|_| !(file_wins && is_in_file))
-            {
+            if let Some(text) = environment.get(variable).filter(|_| !(file_wins && is_in_file)) {
                 properties.retain(|key, _| !synonyms.contains(&key.as_str()));
                 properties.insert(key.to_owned(), text.to_owned());
                 sources.insert(key.to_owned(), variable.to_owned());
@@ -238,11 +220,8 @@ impl Settings {
             && value(&properties, service.key()).is_none()
         {
             let key = service.key();
-            return Err(
-                Failure::usage(format!("profile '{name}' has no {key}")).hint(format!(
-                    "Add it with `odeon profile set {name} --set {key}=ADDRESS`."
-                )),
-            );
+            return Err(Failure::usage(format!("profile '{name}' has no {key}"))
+                .hint(format!("Add it with `odeon profile set {name} --set {key}=ADDRESS`.")));
         }
 
         let (client, mut ignored) = ClientConfig::from_properties(&properties)
@@ -253,13 +232,7 @@ impl Settings {
         if !ignored.is_empty() {
             tracing::warn!(file = %origin, keys = ?ignored, "ignoring properties that have no effect");
         }
-        Ok(Self {
-            properties,
-            sources,
-            profile,
-            client,
-            service,
-        })
+        Ok(Self { properties, sources, profile, client, service })
     }
 }
 

@@ -35,10 +35,7 @@ pub(super) struct ApiArgs {
 
 /// The route of a connector.
 pub(super) fn path(connector: &str) -> String {
-    format!(
-        "/connectors/{}",
-        utf8_percent_encode(connector, NON_ALPHANUMERIC)
-    )
+    format!("/connectors/{}", utf8_percent_encode(connector, NON_ALPHANUMERIC))
 }
 
 pub(super) struct Api {
@@ -51,12 +48,8 @@ impl Api {
         let settings = args.file.settings(Service::Connect, args.url.as_deref())?;
         let url = settings.address().unwrap_or(DEFAULT_URL);
         let timeout = Duration::from_secs(args.timeout);
-        let rest = RestClient::new(
-            url,
-            &settings.properties,
-            args.credentials.as_deref(),
-            timeout,
-        )?;
+        let rest =
+            RestClient::new(url, &settings.properties, args.credentials.as_deref(), timeout)?;
         Ok(Self { rest, timeout })
     }
 
@@ -77,15 +70,9 @@ impl Api {
             Failure::new(format!("no response from the Connect worker at {error}"))
                 .hint("`odeon` starts a node and prints its Connect address; --url selects another worker.")
         };
-        let (status, bytes) = self
-            .rest
-            .request(method, route, body.as_bytes())
-            .map_err(unreachable)?;
-        let body = if bytes.is_empty() {
-            Ok(Value::Null)
-        } else {
-            serde_json::from_slice(&bytes)
-        };
+        let (status, bytes) =
+            self.rest.request(method, route, body.as_bytes()).map_err(unreachable)?;
+        let body = if bytes.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(&bytes) };
         let message = match body {
             Ok(body) if (200..300).contains(&status) => return Ok(body),
             Ok(body) if body["message"].is_string() => {

@@ -93,9 +93,8 @@ fn skip_comments(mut text: &str) -> &str {
     let comments = [("//", "\n"), ("#", "\n"), ("--", "\n"), ("/*", "*/")];
     loop {
         text = text.trim_start();
-        let rest = comments
-            .iter()
-            .find_map(|(start, end)| text.strip_prefix(*start)?.split_once(*end));
+        let rest =
+            comments.iter().find_map(|(start, end)| text.strip_prefix(*start)?.split_once(*end));
         match rest {
             Some((_, rest)) => text = rest,
             None => return text,
@@ -119,15 +118,8 @@ impl ConfigArgs {
 
 pub(super) fn create(args: &CreateArgs) -> Result<(), Failure> {
     let mut body = args.config.body()?;
-    let in_file = || {
-        Some(
-            body["name"]
-                .as_str()
-                .or(body["config"]["name"].as_str())?
-                .trim()
-                .to_owned(),
-        )
-    };
+    let in_file =
+        || Some(body["name"].as_str().or(body["config"]["name"].as_str())?.trim().to_owned());
     let Some(name) = args.name.clone().or_else(in_file) else {
         return Err(Failure::usage("the connector has no name")
             .hint("Give it as the first argument, or as the key name."));
@@ -153,21 +145,10 @@ pub(super) fn update(args: &UpdateArgs) -> Result<(), Failure> {
     for key in &args.unset {
         config[key] = Value::Null;
     }
-    let (api, route) = (
-        Api::new(&args.config.api)?,
-        format!("{}/config", path(&args.name)),
-    );
+    let (api, route) = (Api::new(&args.config.api)?, format!("{}/config", path(&args.name)));
     // A PUT would create a connector whose name is misspelt. An unreadable connector still has a status.
     api.get(&format!("{}/status", path(&args.name)))?;
-    api.send(
-        if args.config.file.is_some() {
-            "PUT"
-        } else {
-            "PATCH"
-        },
-        &route,
-        Some(&config),
-    )?;
+    api.send(if args.config.file.is_some() { "PUT" } else { "PATCH" }, &route, Some(&config))?;
     report(&api, &args.config, &args.name, "updated")
 }
 
@@ -176,18 +157,12 @@ fn report(api: &Api, args: &ConfigArgs, name: &str, verb: &str) -> Result<(), Fa
     if !args.json {
         output::line(&format!("{verb} connector {}", printable(name)))?;
     }
-    let details = api
-        .get(&format!("/odeon{}", path(name)))
-        .unwrap_or_default();
+    let details = api.get(&format!("/odeon{}", path(name))).unwrap_or_default();
     let warnings: Vec<_> = items(&details["warnings"]).collect();
     for warning in &warnings {
         output::note(&format!("warning: {}", text(warning)));
     }
-    let running = if args.no_wait {
-        Ok(None)
-    } else {
-        wait_for_tasks(api, name)
-    };
+    let running = if args.no_wait { Ok(None) } else { wait_for_tasks(api, name) };
     if args.json {
         let count = running.as_ref().ok();
         output::json(
@@ -222,11 +197,8 @@ fn wait_for_tasks(api: &Api, name: &str) -> Result<Option<usize>, Failure> {
         }
         std::thread::sleep(POLL_INTERVAL);
     }
-    Err(Failure::new(format!(
-        "the tasks did not start within {} s",
-        api.timeout.as_secs()
-    ))
-    .hint(hint))
+    Err(Failure::new(format!("the tasks did not start within {} s", api.timeout.as_secs()))
+        .hint(hint))
 }
 
 #[cfg(test)]
@@ -242,15 +214,9 @@ mod tests {
         ];
         for text in files {
             let body = parse(Path::new("f"), text).unwrap();
-            assert_eq!(
-                body["config"],
-                json!({"topic": "t", "file": "x y"}),
-                "{text}"
-            );
+            assert_eq!(body["config"], json!({"topic": "t", "file": "x y"}), "{text}");
         }
-        let error = parse(Path::new("f"), "{\"a\": 1,}")
-            .unwrap_err()
-            .to_string();
+        let error = parse(Path::new("f"), "{\"a\": 1,}").unwrap_err().to_string();
         assert_eq!(error, "f: invalid JSON: trailing comma at line 1 column 9");
     }
 
@@ -258,10 +224,7 @@ mod tests {
     fn json_after_a_comment_is_not_read_as_properties() {
         for comment in ["// a\n", "# a\r\n\r\n# b\r\n", "/* a\n b */ "] {
             let error = parse(Path::new("f"), &format!("{comment}{{}}")).unwrap_err();
-            assert!(
-                error.to_string().contains("starts with a comment"),
-                "{error}"
-            );
+            assert!(error.to_string().contains("starts with a comment"), "{error}");
         }
     }
 }

@@ -24,11 +24,7 @@ fn entries(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
 
 fn joined(array: &Value) -> String {
     let texts: Vec<_> = items(array).map(text).collect();
-    if texts.is_empty() {
-        "-".to_owned()
-    } else {
-        texts.join(", ")
-    }
+    if texts.is_empty() { "-".to_owned() } else { texts.join(", ") }
 }
 
 fn table<'a>(
@@ -41,30 +37,22 @@ fn table<'a>(
 
 pub(super) fn connectors(all: &Value) -> Result<(), Failure> {
     let statuses = entries(all).map(|(_, connector)| &connector["status"]);
-    table(
-        &["CONNECTOR", "TYPE", "STATE", "TASKS"],
-        statuses,
-        |status| {
-            let count = |state| {
-                items(&status["tasks"])
-                    .filter(|task| task["state"] == state)
-                    .count()
-            };
-            let counts = ["RUNNING", "PAUSED", "FAILED", "UNASSIGNED", "RESTARTING"]
-                .map(|state| (count(state), state));
-            let counts = counts
-                .iter()
-                .filter(|(count, _)| *count > 0)
-                .map(|(count, state)| format!("{count} {state}"));
-            let tasks = joined(&counts.collect());
-            vec![
-                text(&status["name"]),
-                text(&status["type"]),
-                text(&status["connector"]["state"]),
-                tasks,
-            ]
-        },
-    )
+    table(&["CONNECTOR", "TYPE", "STATE", "TASKS"], statuses, |status| {
+        let count = |state| items(&status["tasks"]).filter(|task| task["state"] == state).count();
+        let counts = ["RUNNING", "PAUSED", "FAILED", "UNASSIGNED", "RESTARTING"]
+            .map(|state| (count(state), state));
+        let counts = counts
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, state)| format!("{count} {state}"));
+        let tasks = joined(&counts.collect());
+        vec![
+            text(&status["name"]),
+            text(&status["type"]),
+            text(&status["connector"]["state"]),
+            tasks,
+        ]
+    })
 }
 
 pub(super) fn connector(details: &Value) -> Result<(), Failure> {
@@ -78,25 +66,13 @@ pub(super) fn connector(details: &Value) -> Result<(), Failure> {
         joined(&details["topics"])
     ))?;
     let now_ms = SystemClock::new().now_ms();
-    let heads = [
-        "TASK",
-        "STATE",
-        "WORKER",
-        "RECORDS",
-        "SKIPPED",
-        "RESTARTS",
-        "LAST COMMIT",
-    ];
+    let heads = ["TASK", "STATE", "WORKER", "RECORDS", "SKIPPED", "RESTARTS", "LAST COMMIT"];
     table(&heads, items(&details["tasks"]), |task| {
         let age = task["last_commit_ms"]
             .as_i64()
             .map(|ms| format!("{} s ago", now_ms.saturating_sub(ms).max(0) / 1000));
         let fields = ["id", "state", "worker_id", "records", "skipped", "restarts"];
-        fields
-            .iter()
-            .map(|name| text(&task[name]))
-            .chain([text(&age.into())])
-            .collect()
+        fields.iter().map(|name| text(&task[name])).chain([text(&age.into())]).collect()
     })?;
     for task in items(&details["tasks"]) {
         if !task["progress"].is_null() {
@@ -106,12 +82,7 @@ pub(super) fn connector(details: &Value) -> Result<(), Failure> {
             output::line(&format!("task {}, problem: {}", task["id"], text(problem)))?;
         }
         for (name, count) in entries(&task["counts"]) {
-            output::line(&format!(
-                "task {}, {}: {}",
-                task["id"],
-                printable(name),
-                text(count)
-            ))?;
+            output::line(&format!("task {}, {}: {}", task["id"], printable(name), text(count)))?;
         }
         let (label, error) = match (&task["trace"], &task["last_error"]) {
             (Value::Null, Value::Null) => continue,
@@ -127,9 +98,8 @@ pub(super) fn connector(details: &Value) -> Result<(), Failure> {
         output::line(&format!("signal {id}, {state}: {reason}"))?;
     }
     output::line("")?;
-    let config: Vec<_> = entries(&details["config"])
-        .map(|(key, value)| vec![printable(key), text(value)])
-        .collect();
+    let config: Vec<_> =
+        entries(&details["config"]).map(|(key, value)| vec![printable(key), text(value)]).collect();
     output::table(&["KEY", "VALUE"], &config)?;
     for warning in items(&details["warnings"]) {
         output::note(&format!("warning: {}", text(warning)));
@@ -156,22 +126,14 @@ pub(super) fn workers(all: &Value) -> Result<(), Failure> {
 
 pub(super) fn plugins(all: &Value) -> Result<(), Failure> {
     table(&["PLUGIN", "TYPE", "CLASS"], items(all), |plugin| {
-        ["name", "type", "class"]
-            .iter()
-            .map(|name| text(&plugin[name]))
-            .collect()
+        ["name", "type", "class"].iter().map(|name| text(&plugin[name])).collect()
     })
 }
 
 pub(super) fn plugin(plugin: &Value) -> Result<(), Failure> {
     let prose = |value: &Value| {
         printable(
-            &value
-                .as_str()
-                .unwrap_or_default()
-                .split_whitespace()
-                .collect::<Vec<_>>()
-                .join(" "),
+            &value.as_str().unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" "),
         )
     };
     let (class, kind) = (text(&plugin["class"]), text(&plugin["type"]));
@@ -183,19 +145,12 @@ pub(super) fn plugin(plugin: &Value) -> Result<(), Failure> {
         };
         if key["required"] == true {
             notes += "; required";
-        } else if key["default"]
-            .as_str()
-            .is_some_and(|default| !default.is_empty())
-        {
+        } else if key["default"].as_str().is_some_and(|default| !default.is_empty()) {
             notes += &format!("; default {}", text(&key["default"]));
         }
         output::line(
-            format!(
-                "\n{} ({notes})\n    {}",
-                text(&key["name"]),
-                prose(&key["documentation"])
-            )
-            .trim_end(),
+            format!("\n{} ({notes})\n    {}", text(&key["name"]), prose(&key["documentation"]))
+                .trim_end(),
         )?;
     }
     Ok(())
@@ -207,9 +162,6 @@ mod tests {
 
     #[test]
     fn control_characters_are_escaped_and_other_text_is_kept() {
-        assert_eq!(
-            printable("é \"a\"\n\x1b[2J\u{9b}"),
-            r#"é "a"\n\u{1b}[2J\u{9b}"#
-        );
+        assert_eq!(printable("é \"a\"\n\x1b[2J\u{9b}"), r#"é "a"\n\u{1b}[2J\u{9b}"#);
     }
 }

@@ -50,9 +50,7 @@ impl OutageCheck {
                     return Err(Failure::from(error).prefix("cannot read records"));
                 }
                 Some(Err(error)) if !self.has_warned => {
-                    output::note(&format!(
-                        "warning: cannot read records, still retrying: {error}"
-                    ));
+                    output::note(&format!("warning: cannot read records, still retrying: {error}"));
                     self.has_warned = true;
                 }
                 Some(Err(_)) => {}
@@ -63,10 +61,7 @@ impl OutageCheck {
             let wanted = partitions.map(|one| (one, OffsetSpec::Latest)).collect();
             let admin = self.admin.clone();
             self.check = Some(TaskGuard::spawn(async move {
-                admin
-                    .list_offsets(&wanted, Isolation::default())
-                    .await
-                    .map(drop)
+                admin.list_offsets(&wanted, Isolation::default()).await.map(drop)
             }));
         }
         Ok(())

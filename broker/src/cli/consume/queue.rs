@@ -77,37 +77,27 @@ impl Reader {
         while self.count < max && !self.out.is_closed() {
             let limit = usize::try_from(max - self.count).unwrap_or(usize::MAX);
             let records = self.consumer.poll_up_to(limit, POLL).await?;
-            self.outage
-                .polled(|| self.consumer.assignment(), records.is_empty())
-                .await?;
+            self.outage.polled(|| self.consumer.assignment(), records.is_empty()).await?;
             has_joined = has_joined || !self.consumer.assignment().is_empty();
             if !has_joined {
                 self.consumer.coordinator_error().map_or(Ok(()), Err)?;
             }
             self.out.look();
             for mut acquired in records {
-                let size = acquired
-                    .record
-                    .value
-                    .as_ref()
-                    .map_or(0, |value| value.len() as u64);
+                let size = acquired.record.value.as_ref().map_or(0, |value| value.len() as u64);
                 if !self.decoder.decode(&mut acquired.record).await? {
                     self.handled.push((acquired, Outcome::Reject));
                     continue;
                 }
                 args.render(&acquired.record, &mut text);
-                self.out
-                    .write(&text)
-                    .inspect_err(|_| self.handled.clear())?;
+                self.out.write(&text).inspect_err(|_| self.handled.clear())?;
                 self.count += 1;
                 self.bytes += size;
                 self.handled.push((acquired, Outcome::Accept));
             }
             self.flush()?;
             if let Err(error) = self.consumer.commit().await {
-                output::note(&format!(
-                    "warning: printed records may be delivered again: {error}"
-                ));
+                output::note(&format!("warning: printed records may be delivered again: {error}"));
             }
         }
         Ok(())

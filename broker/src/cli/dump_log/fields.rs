@@ -66,16 +66,10 @@ pub(super) fn batch_fields(position: u64, header: &BatchHeader) -> Fields {
 pub(super) fn entry_fields(dumped: &Dumped) -> Fields {
     match dumped {
         Dumped::Position { offset, position } => {
-            vec![
-                ("offset", (*offset).into()),
-                ("position", (*position).into()),
-            ]
+            vec![("offset", (*offset).into()), ("position", (*position).into())]
         }
         Dumped::Time { timestamp, offset } => {
-            vec![
-                ("timestamp", (*timestamp).into()),
-                ("offset", (*offset).into()),
-            ]
+            vec![("timestamp", (*timestamp).into()), ("offset", (*offset).into())]
         }
         Dumped::Aborted(txn) => vec![
             ("producerId", txn.producer_id.into()),
@@ -85,17 +79,11 @@ pub(super) fn entry_fields(dumped: &Dumped) -> Fields {
         ],
         Dumped::Producer { producer_id, entry } => producer_fields(*producer_id, entry),
         Dumped::Epoch(entry) => {
-            vec![
-                ("epoch", entry.epoch.into()),
-                ("startOffset", entry.start_offset.into()),
-            ]
+            vec![("epoch", entry.epoch.into()), ("startOffset", entry.start_offset.into())]
         }
         Dumped::TopicId(id) => vec![("topicId", id.to_string().into())],
         Dumped::Checkpoint { partition, offset } => {
-            vec![
-                ("partition", partition.to_string().into()),
-                ("offset", (*offset).into()),
-            ]
+            vec![("partition", partition.to_string().into()), ("offset", (*offset).into())]
         }
         // Shown elsewhere.
         Dumped::Batch { .. } | Dumped::Fault(_) => Vec::new(),
@@ -105,19 +93,13 @@ pub(super) fn entry_fields(dumped: &Dumped) -> Fields {
 fn producer_fields(producer_id: i64, entry: &ProducerEntry) -> Fields {
     let batches = entry.batches().iter().map(|batch| {
         let first = batch.last_offset - i64::from(batch.offset_delta);
-        format!(
-            "{first}..={} to sequence {}",
-            batch.last_offset, batch.last_sequence
-        )
+        format!("{first}..={} to sequence {}", batch.last_offset, batch.last_sequence)
     });
     vec![
         ("producerId", producer_id.into()),
         ("producerEpoch", entry.epoch.into()),
         ("coordinatorEpoch", entry.coordinator_epoch.into()),
-        (
-            "currentTxnFirstOffset",
-            entry.current_txn_first_offset.into(),
-        ),
+        ("currentTxnFirstOffset", entry.current_txn_first_offset.into()),
         ("lastTimestamp", entry.last_timestamp.into()),
         ("batches", batches.collect()),
     ]

@@ -30,9 +30,7 @@ pub(super) fn load(path: &Path) -> Result<Option<(SharedDisk, PathBuf)>, Failure
         Some(name) if path.extension().is_some() => Path::new("/").join(name),
         _ => {
             // A segment starts with the offset of its first batch.
-            let base = chunk
-                .first_chunk()
-                .map_or(0, |bytes| i64::from_be_bytes(*bytes));
+            let base = chunk.first_chunk().map_or(0, |bytes| i64::from_be_bytes(*bytes));
             PathBuf::from(format!("/{:020}.log", base.max(0)))
         }
     };

@@ -33,11 +33,7 @@ pub(super) async fn run(args: ConfigArgs) -> Result<(), Failure> {
     let admin = args.cluster.connect().await?.admin();
     let resource = ConfigResource::Group(args.group.clone());
     let mut changes: Vec<_> = args.unset.into_iter().map(ConfigChange::Unset).collect();
-    changes.extend(
-        args.set
-            .into_iter()
-            .map(|(key, value)| ConfigChange::Set(key, value)),
-    );
+    changes.extend(args.set.into_iter().map(|(key, value)| ConfigChange::Set(key, value)));
     if !changes.is_empty() {
         admin.alter_configs(&resource, &changes).await?;
         let text = format!("changed {}", output::count(changes.len(), "setting"));
@@ -55,53 +51,33 @@ pub(super) async fn run(args: ConfigArgs) -> Result<(), Failure> {
             .map(|one| json!({"key": one.name, "value": one.value, "source": one.source.name()}));
         return output::json(&configs.collect());
     }
-    let rows = configs.into_iter().map(|one| {
-        vec![
-            one.name,
-            one.value.unwrap_or_default(),
-            one.source.name().to_owned(),
-        ]
-    });
+    let rows = configs
+        .into_iter()
+        .map(|one| vec![one.name, one.value.unwrap_or_default(), one.source.name().to_owned()]);
     output::table(&["KEY", "VALUE", "SOURCE"], &rows.collect::<Vec<_>>())
 }
 
 /// Returns a share group's delivery limit, and the milliseconds of all waits between those deliveries. Returns `None`
 /// if the group has no backoff, or the user may not read its settings.
 pub(super) async fn retries(admin: &Admin, group: &str) -> Result<Option<(i64, i64)>, Failure> {
-    let configs = match admin
-        .describe_configs(&ConfigResource::Group(group.to_owned()))
-        .await
-    {
+    let configs = match admin.describe_configs(&ConfigResource::Group(group.to_owned())).await {
         Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => return Ok(None),
         configs => configs?,
     };
     let mut config = GroupConfig::default();
     for (name, setting) in [
-        (
-            "share.delivery.count.limit",
-            &mut config.share_delivery_count_limit,
-        ),
-        (
-            GroupConfig::RETRY_BACKOFF,
-            &mut config.share_retry_backoff_ms,
-        ),
-        (
-            GroupConfig::RETRY_BACKOFF_MAX,
-            &mut config.share_retry_backoff_max_ms,
-        ),
+        ("share.delivery.count.limit", &mut config.share_delivery_count_limit),
+        (GroupConfig::RETRY_BACKOFF, &mut config.share_retry_backoff_ms),
+        (GroupConfig::RETRY_BACKOFF_MAX, &mut config.share_retry_backoff_max_ms),
     ] {
-        if let Some(text) = configs
-            .iter()
-            .find(|one| one.name == name)
-            .and_then(|one| one.value.as_deref())
+        if let Some(text) =
+            configs.iter().find(|one| one.name == name).and_then(|one| one.value.as_deref())
         {
             let invalid = |_| Failure::new(format!("the group's {name} is not a number"));
             *setting = text.trim().parse::<i32>().map_err(invalid)?.into();
         }
     }
     let limit = config.share_delivery_count_limit;
-    let span_ms: i64 = (1..limit)
-        .map(|failed| config.share_retry_wait_ms(failed))
-        .sum();
+    let span_ms: i64 = (1..limit).map(|failed| config.share_retry_wait_ms(failed)).sum();
     Ok((span_ms > 0).then_some((limit, span_ms)))
 }

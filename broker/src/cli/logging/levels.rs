@@ -14,12 +14,8 @@ const LISTED: &str = "root odeon odeon::node odeon_actors odeon_actors::broker o
     odeon_connect_mysql odeon_connect_postgres odeon_connect_s3 odeon_connect_search odeon_connect_sql odeon_console \
     odeon_gateway odeon_kernel odeon_log odeon_mesh odeon_quorum odeon_security openraft ractor ractor_cluster";
 /// The crates that `odeon-actors` consists of. A logger `odeon_actors::MODULE` covers that module in any of them.
-const ACTOR_CRATES: [&str; 4] = [
-    "odeon_actors",
-    "odeon_actors_controller",
-    "odeon_actors_partition",
-    "odeon_actors_group",
-];
+const ACTOR_CRATES: [&str; 4] =
+    ["odeon_actors", "odeon_actors_controller", "odeon_actors_partition", "odeon_actors_group"];
 /// Kafka's names. Rust has no level above `ERROR`, so `FATAL` logs nothing.
 const LEVELS: [(&str, LevelFilter); 7] = [
     ("OFF", LevelFilter::OFF),
@@ -61,9 +57,7 @@ impl Levels {
                 _ => levels.other.push(directive.to_owned()),
             }
         }
-        levels
-            .initial
-            .insert(RESTRICTED.to_owned(), LevelFilter::ERROR);
+        levels.initial.insert(RESTRICTED.to_owned(), LevelFilter::ERROR);
         levels
     }
 
@@ -77,9 +71,9 @@ impl Levels {
     pub(super) fn directives(&self) -> String {
         let levels = self.in_force().into_iter().map(|(name, level)| match name {
             ROOT_LOGGER => level.to_string(),
-            _ if let Some(module) = name.strip_prefix("odeon_actors::") => ACTOR_CRATES
-                .map(|of| format!("{of}::{module}={level}"))
-                .join(","),
+            _ if let Some(module) = name.strip_prefix("odeon_actors::") => {
+                ACTOR_CRATES.map(|of| format!("{of}::{module}={level}")).join(",")
+            }
             _ => format!("{name}={level}"),
         });
         let all: Vec<_> = levels.chain(self.other.iter().cloned()).collect();
@@ -91,12 +85,8 @@ impl Levels {
         let in_force = self.in_force();
         let describe = |name: &str| {
             // Of two prefixes of one name, the longer sorts last.
-            let nearest = in_force
-                .iter()
-                .rfind(|(prefix, _)| name.starts_with(**prefix));
-            let level = nearest
-                .map(|(_, level)| level)
-                .or(in_force.get(ROOT_LOGGER));
+            let nearest = in_force.iter().rfind(|(prefix, _)| name.starts_with(**prefix));
+            let level = nearest.map(|(_, level)| level).or(in_force.get(ROOT_LOGGER));
             let named = LEVELS.iter().find(|(_, one)| Some(one) == level);
             let described = LoggerLevel {
                 level: named.map_or("OFF", |(name, _)| name),
@@ -120,9 +110,7 @@ impl Levels {
                 "Logger {RESTRICTED} stays at ERROR, because its debug output contains the cluster's cookie."
             ));
         }
-        let is_path = name
-            .bytes()
-            .all(|c| c.is_ascii_alphanumeric() || b"_:".contains(&c));
+        let is_path = name.bytes().all(|c| c.is_ascii_alphanumeric() || b"_:".contains(&c));
         let of_crate = name.split("::").next().unwrap_or_default();
         let mut known = LISTED
             .split_whitespace()
@@ -138,9 +126,7 @@ impl Levels {
             self.changed.remove(name);
             return Ok(());
         };
-        let found = LEVELS
-            .iter()
-            .find(|(name, _)| name.eq_ignore_ascii_case(level.trim()));
+        let found = LEVELS.iter().find(|(name, _)| name.eq_ignore_ascii_case(level.trim()));
         let (_, level) = found.ok_or_else(|| {
             format!("Invalid log level {level}; expected OFF, ERROR, WARN, INFO, DEBUG or TRACE.")
         })?;
@@ -168,16 +154,8 @@ mod tests {
         levels.set("root", Some("FATAL"), 8).unwrap();
         levels.set("my_plugin::io", Some("Warn"), 9).unwrap();
         let loggers = levels.loggers();
-        let names = [
-            "odeon_actors::group",
-            "odeon_log",
-            "openraft",
-            "my_plugin::io",
-        ];
-        assert_eq!(
-            names.map(|name| loggers[name].level),
-            ["DEBUG", "INFO", "OFF", "WARN"]
-        );
+        let names = ["odeon_actors::group", "odeon_log", "openraft", "my_plugin::io"];
+        assert_eq!(names.map(|name| loggers[name].level), ["DEBUG", "INFO", "OFF", "WARN"]);
         assert_eq!(loggers["odeon_actors"].changed_at_ms, Some(7));
         for name in ["odeon_actors", "root", "my_plugin::io"] {
             levels.set(name, None, 10).unwrap();
@@ -194,30 +172,18 @@ mod tests {
         assert!(levels.set(RESTRICTED, Some("DEBUG"), 0).is_err());
         assert!(levels.set(&module, Some("DEBUG"), 0).is_err());
         levels.set("ractor", Some("TRACE"), 0).unwrap();
-        assert_eq!(
-            levels.directives(),
-            "ractor=trace,ractor_cluster=error,trace"
-        );
+        assert_eq!(levels.directives(), "ractor=trace,ractor_cluster=error,trace");
     }
 
     #[test]
     fn unknown_loggers_and_levels_and_too_many_changes_are_rejected() {
         let mut levels = Levels::new("warn");
-        for name in [
-            "",
-            "kafka.server",
-            "odeon_typo",
-            "odeon::a,b",
-            "odeon::a=trace",
-        ] {
+        for name in ["", "kafka.server", "odeon_typo", "odeon::a,b", "odeon::a=trace"] {
             assert!(levels.set(name, Some("INFO"), 0).is_err(), "{name}");
         }
         assert!(levels.set("odeon", Some("LOUD"), 0).is_err());
-        let set = |number: &usize| {
-            levels
-                .set(&format!("odeon::m{number}"), Some("INFO"), 0)
-                .is_ok()
-        };
+        let set =
+            |number: &usize| levels.set(&format!("odeon::m{number}"), Some("INFO"), 0).is_ok();
         assert_eq!((0..1000).filter(set).count(), MAX_CHANGED);
     }
 }

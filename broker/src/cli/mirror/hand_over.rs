@@ -44,13 +44,8 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<(), Failure> {
     let mut settings = Settings::read(&args.mirror)?;
     settings.config.accepted.extend(args.accepted.accept);
     let mirror = settings.mirror().await?;
-    let result = retry(
-        &mirror,
-        &args.part.into(),
-        args.execute,
-        args.wait.unwrap_or_default(),
-    )
-    .await;
+    let result =
+        retry(&mirror, &args.part.into(), args.execute, args.wait.unwrap_or_default()).await;
     let result = result.map_err(|error| unfinished(error, args.execute))?;
     let is_empty = result.topics.is_empty() && result.groups.is_empty();
     if args.json {
@@ -81,13 +76,8 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<(), Failure> {
     match result.sealed {
         None if args.execute => {
             let hint = "--wait DURATION retries while the source is in use.";
-            Err(Failure::new("nothing was promoted").hint(
-                if result.is_blocked || args.wait.is_some() {
-                    ""
-                } else {
-                    hint
-                },
-            ))
+            Err(Failure::new("nothing was promoted")
+                .hint(if result.is_blocked || args.wait.is_some() { "" } else { hint }))
         }
         _ if args.json || !result.obstacles.is_empty() || is_empty => Ok(()),
         None => output::line("Nothing prevents it. Add --execute to promote."),
@@ -151,9 +141,7 @@ pub(super) async fn failover(args: FailoverArgs) -> Result<(), Failure> {
     }
     let mut outcome = Outcome::default();
     if args.execute {
-        outcome = Box::pin(plan.execute(&target))
-            .await
-            .map_err(|error| unfinished(error, true))?;
+        outcome = Box::pin(plan.execute(&target)).await.map_err(|error| unfinished(error, true))?;
     }
     let topics = Vec::from_iter(plan.topics.iter().map(|topic| topic.name.clone()));
     if args.json {
@@ -182,17 +170,11 @@ pub(super) async fn failover(args: FailoverArgs) -> Result<(), Failure> {
     }
     section(
         "The copied records end at",
-        outcome
-            .ends
-            .iter()
-            .map(|(partition, end)| format!("{partition}: {end}")),
+        outcome.ends.iter().map(|(partition, end)| format!("{partition}: {end}")),
     )?;
     let aborted = outcome.aborted.iter();
     let aborted = aborted.map(|one| {
-        format!(
-            "{}: producer {}, from offset {}",
-            one.partition, one.producer_id, one.start_offset
-        )
+        format!("{}: producer {}, from offset {}", one.partition, one.producer_id, one.start_offset)
     });
     section("Aborted transactions", aborted)?;
     section("After a failover", AFTER_FAILOVER.map(str::to_owned))?;

@@ -88,9 +88,8 @@ async fn serve(
         Failure::new(format!("cannot serve metrics at {address}: {error}"))
             .hint("Use --metrics to choose another address.")
     };
-    let listening = Listening::bind(&address.host, address.port)
-        .await
-        .map_err(|error| failed(&error))?;
+    let listening =
+        Listening::bind(&address.host, address.port).await.map_err(|error| failed(&error))?;
     let server = serve_mirror_metrics(&listening.socket(), Arc::clone(metrics)).await;
     Ok((listening.address(), server.map_err(|error| failed(&error))?))
 }
@@ -128,20 +127,15 @@ async fn watch(
         }
         has_caught_up |= !is_first_copy;
         let stopped_topics = running.stopped_topics();
-        *locks::lock(metrics) = MirrorMetrics {
-            report,
-            stopped_topics,
-        };
+        *locks::lock(metrics) = MirrorMetrics { report, stopped_topics };
     }
     Ok(())
 }
 
 /// One line on how far a copier is.
 pub(super) fn progress(report: &MirrorReport) -> String {
-    let (topics, rate) = (
-        output::count(report.topics, "topic"),
-        HumanBytes(report.bytes_per_second),
-    );
+    let (topics, rate) =
+        (output::count(report.topics, "topic"), HumanBytes(report.bytes_per_second));
     let mut line = if report.first_copy_count > 0 {
         let left = match report.remaining_bytes {
             Some(bytes) if report.bytes_per_second > 0 => {
@@ -154,17 +148,12 @@ pub(super) fn progress(report: &MirrorReport) -> String {
         let (unfinished, copied) = (report.first_copy_count, HumanBytes(report.copied_bytes));
         format!("first copy of {unfinished} of {topics}: {copied} at {rate}/s, {left} left")
     } else {
-        let (groups, lag) = (
-            output::count(report.groups, "group"),
-            output::count(report.lag, "record"),
-        );
+        let (groups, lag) =
+            (output::count(report.groups, "group"), output::count(report.lag, "record"));
         format!("copying {topics} and {groups} at {rate}/s, {lag} behind")
     };
     if report.problem_count > 0 {
-        line.push_str(&format!(
-            "; {}",
-            output::count(report.problem_count, "problem")
-        ));
+        line.push_str(&format!("; {}", output::count(report.problem_count, "problem")));
     }
     line
 }
@@ -182,10 +171,7 @@ mod tests {
             remaining_bytes: Some(600 << 20),
             ..MirrorReport::default()
         };
-        assert_eq!(
-            progress(&report),
-            "first copy of 2 of 3 topics: 0 B at 0 B/s, 9 records left"
-        );
+        assert_eq!(progress(&report), "first copy of 2 of 3 topics: 0 B at 0 B/s, 9 records left");
         report.bytes_per_second = 1 << 20;
         assert!(progress(&report).ends_with("at 1.00 MiB/s, about 600.00 MiB and 10 minutes left"));
         report.first_copy_count = 0;

@@ -93,18 +93,9 @@ impl Settings {
 }
 
 fn properties(args: &MirrorArgs) -> Result<ConfigMap, Failure> {
-    let mut properties = args
-        .file
-        .as_deref()
-        .map(read_properties)
-        .transpose()?
-        .unwrap_or_default();
+    let mut properties = args.file.as_deref().map(read_properties).transpose()?.unwrap_or_default();
     properties.extend(args.set.iter().cloned());
-    properties.extend(
-        args.from
-            .clone()
-            .map(|address| (format!("{SOURCE}{BOOTSTRAP}"), address)),
-    );
+    properties.extend(args.from.clone().map(|address| (format!("{SOURCE}{BOOTSTRAP}"), address)));
     Ok(properties)
 }
 
@@ -127,19 +118,15 @@ fn client(
         ("default.api.timeout.ms", &timeout_ms),
         ("request.timeout.ms", &timeout_ms),
     ] {
-        own.entry(key.to_owned())
-            .or_insert_with(|| default.to_owned());
+        own.entry(key.to_owned()).or_insert_with(|| default.to_owned());
     }
     let invalid = |error| Failure::usage(format!("{prefix}*: {}", resolved.mask(&error)));
     let (config, ignored) = ClientConfig::from_properties(&own).map_err(invalid)?;
     if config.bootstrap.is_empty() {
-        return Err(Failure::usage(format!(
-            "{prefix}{BOOTSTRAP} is missing or empty"
-        )));
+        return Err(Failure::usage(format!("{prefix}{BOOTSTRAP} is missing or empty")));
     }
-    if let Some(key) = ignored
-        .iter()
-        .find(|key| key.starts_with("ssl.") || key.starts_with("sasl."))
+    if let Some(key) =
+        ignored.iter().find(|key| key.starts_with("ssl.") || key.starts_with("sasl."))
     {
         let message = format!("{prefix}{key} has no effect with this {prefix}security.protocol");
         return Err(
@@ -179,22 +166,13 @@ mod tests {
     #[test]
     fn a_setting_that_would_not_be_honoured_is_a_usage_error() {
         for (line, expected) in [
-            (
-                "--from a:1 --set source.sasl.password=secret",
-                "source.sasl.password has no effect",
-            ),
-            (
-                "--set source.client.id=x",
-                "source.bootstrap.servers is missing",
-            ),
+            ("--from a:1 --set source.sasl.password=secret", "source.sasl.password has no effect"),
+            ("--set source.client.id=x", "source.bootstrap.servers is missing"),
             ("--set target.client.id=x --profile p", "cannot be combined"),
             ("--set topic=orders", "topic: is not a property"),
         ] {
             let failure = Settings::read(&args(line)).err().unwrap();
-            assert!(
-                failure.code() == 2 && failure.to_string().contains(expected),
-                "{failure}"
-            );
+            assert!(failure.code() == 2 && failure.to_string().contains(expected), "{failure}");
         }
     }
 

@@ -35,10 +35,7 @@ pub(super) async fn show(args: StatusArgs) -> Result<(), Failure> {
             "error": topic.error,
         })
     });
-    let groups = status
-        .groups
-        .iter()
-        .map(|group| json!({"group": group.id, "state": group.state}));
+    let groups = status.groups.iter().map(|group| json!({"group": group.id, "state": group.state}));
     let mut topics = Vec::from_iter(topics);
     let groups = Vec::from_iter(groups);
     if args.json {
@@ -60,10 +57,7 @@ pub(super) async fn show(args: StatusArgs) -> Result<(), Failure> {
             topic["state"] = json!("stopped");
         }
         let limit = |lines| if args.all { usize::MAX } else { lines };
-        section(
-            "Problems",
-            first(limit(SHOWN), status.problems.iter().map(describe)),
-        )?;
+        section("Problems", first(limit(SHOWN), status.problems.iter().map(describe)))?;
         if status.problems.is_empty() {
             output::line(match status.lags {
                 Some(_) => "No problems.",
@@ -72,9 +66,7 @@ pub(super) async fn show(args: StatusArgs) -> Result<(), Failure> {
                 }
             })?;
         }
-        let lag = status
-            .lag()
-            .map(|lag| format!(", {} behind", output::count(lag, "record")));
+        let lag = status.lag().map(|lag| format!(", {} behind", output::count(lag, "record")));
         output::line(&format!(
             "{}, {}{}.",
             total(&topics, "topic"),
@@ -125,11 +117,7 @@ fn total(rows: &[Value], noun: &str) -> String {
     for state in rows.iter().filter_map(|row| row["state"].as_str()) {
         *counts.entry(state).or_default() += 1;
     }
-    let counts = Vec::from_iter(
-        counts
-            .iter()
-            .map(|(state, count)| format!("{count} {state}")),
-    );
+    let counts = Vec::from_iter(counts.iter().map(|(state, count)| format!("{count} {state}")));
     match rows.len() {
         0 => format!("no {noun}s"),
         all => format!("{} ({})", output::count(all, noun), counts.join(", ")),
@@ -152,9 +140,7 @@ fn print(status: &Status, limit: usize) -> Result<(), Failure> {
     for report in &status.copiers {
         let mut lines = vec![progress(report)];
         lines.extend(
-            report
-                .last_round_ms
-                .map(|time_ms| format!("the positions are {} s old", age(time_ms))),
+            report.last_round_ms.map(|time_ms| format!("the positions are {} s old", age(time_ms))),
         );
         lines.extend(
             report
@@ -163,14 +149,8 @@ fn print(status: &Status, limit: usize) -> Result<(), Failure> {
                 .map(|held| format!("the next positions wait: {}", held.cause)),
         );
         let (source, age) = (&report.source_cluster_id, age(report.time_ms));
-        section(
-            &format!("The copier from cluster {source} reported {age} s ago"),
-            lines,
-        )?;
-        section(
-            "Records that were not copied",
-            first(limit, report.skipped.iter().map(describe)),
-        )?;
+        section(&format!("The copier from cluster {source} reported {age} s ago"), lines)?;
+        section("Records that were not copied", first(limit, report.skipped.iter().map(describe)))?;
     }
     ignored_settings(&status.copiers, limit)?;
     missing(&status.missing, limit)?;
@@ -180,31 +160,17 @@ fn print(status: &Status, limit: usize) -> Result<(), Failure> {
 pub(super) fn missing(missing: &Missing, limit: usize) -> Result<(), Failure> {
     let acls = missing.acls.iter().map(|acl| command("add", acl));
     section("ACLs that the target lacks", first(limit, acls))?;
-    section(
-        "Quotas that the target lacks",
-        first(limit, missing.quotas.clone()),
-    )?;
-    section(
-        "Users that the target lacks",
-        first(limit, missing.users.clone()),
-    )
+    section("Quotas that the target lacks", first(limit, missing.quotas.clone()))?;
+    section("Users that the target lacks", first(limit, missing.users.clone()))
 }
 
 pub(super) fn ignored_settings(reports: &[MirrorReport], limit: usize) -> Result<(), Failure> {
     let all = reports.iter().flat_map(|report| &report.ignored_settings);
-    section(
-        "Settings that the copies do not honour",
-        first(limit, all.map(describe)),
-    )
+    section("Settings that the copies do not honour", first(limit, all.map(describe)))
 }
 
 fn describe(problem: &MirrorProblem) -> String {
-    let MirrorProblem {
-        topic,
-        cause,
-        remedy,
-        ..
-    } = problem;
+    let MirrorProblem { topic, cause, remedy, .. } = problem;
     match topic {
         Some(topic) if !cause.contains(&format!("'{topic}'")) => {
             format!("topic '{topic}': {cause}; {remedy}")
@@ -222,9 +188,5 @@ pub(super) fn section(
     if lines.is_empty() {
         return Ok(());
     }
-    output::line(&format!(
-        "{}:\n  {}",
-        printable(heading),
-        lines.join("\n  ")
-    ))
+    output::line(&format!("{}:\n  {}", printable(heading), lines.join("\n  ")))
 }

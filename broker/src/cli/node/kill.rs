@@ -39,25 +39,15 @@ pub(in crate::cli) struct KillActorArgs {
 const LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(args: KillActorArgs) -> Result<(), Failure> {
-    let settings = args
-        .file
-        .settings(Service::Console, args.console.as_deref())?;
-    let given = settings
-        .address()
-        .unwrap_or(DEFAULT_CONSOLE)
-        .trim_end_matches('/')
-        .to_owned();
+    let settings = args.file.settings(Service::Console, args.console.as_deref())?;
+    let given = settings.address().unwrap_or(DEFAULT_CONSOLE).trim_end_matches('/').to_owned();
     let url = match given.strip_prefix("https://") {
         Some(address) => format!("https://{}", console_address(address)?),
-        None => format!(
-            "http://{}",
-            console_address(given.trim_start_matches("http://"))?
-        ),
+        None => format!("http://{}", console_address(given.trim_start_matches("http://"))?),
     };
     let (console, path) = (url.clone(), args.path);
-    let (status, answer) = Blocking::Pool
-        .run(move || ask(&console, &settings.properties, &path))
-        .await?;
+    let (status, answer) =
+        Blocking::Pool.run(move || ask(&console, &settings.properties, &path)).await?;
     if status == 200 {
         let killed = answer["killed"].as_str().unwrap_or_default();
         return match args.json {

@@ -52,14 +52,7 @@ pub(super) async fn run(args: AcceptLossArgs) -> Result<(), Failure> {
     if outcome.is_ok() || !rows.is_empty() {
         let mut seen = BTreeSet::new();
         rows.retain(|row| seen.insert(row.to_string()));
-        let columns = [
-            "topic",
-            "partition",
-            "state",
-            "node",
-            "first_offset",
-            "last_offset",
-        ];
+        let columns = ["topic", "partition", "state", "node", "first_offset", "last_offset"];
         output::objects_or(args.json, &columns, rows, "No partition reports a loss.")?;
     }
     outcome?;
@@ -91,9 +84,7 @@ async fn round(
     }
     if execute {
         // A partition whose election fails is still offline in the next round.
-        admin
-            .elect_leaders(ElectionType::Unclean, &affected)
-            .await?;
+        admin.elect_leaders(ElectionType::Unclean, &affected).await?;
     }
     for (node, dirs) in admin.log_dirs(Some(&[]), BROKER_TIMEOUT).await? {
         let before = affected.len();

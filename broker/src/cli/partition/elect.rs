@@ -49,23 +49,13 @@ pub(super) async fn run(args: ElectArgs) -> Result<(), Failure> {
     let is_preview = args.unclean && !args.execute;
     let results = match (is_preview, args.unclean) {
         (true, _) => partitions.into_iter().map(|one| (one, Ok(false))).collect(),
-        (_, true) => {
-            admin
-                .elect_leaders(ElectionType::Unclean, &partitions)
-                .await?
-        }
-        (_, false) => {
-            admin
-                .elect_leaders(ElectionType::Preferred, &partitions)
-                .await?
-        }
+        (_, true) => admin.elect_leaders(ElectionType::Unclean, &partitions).await?,
+        (_, false) => admin.elect_leaders(ElectionType::Preferred, &partitions).await?,
     };
     let succeeded = results.iter().filter(|(_, result)| result.is_ok());
     let succeeded: BTreeSet<_> = succeeded.map(|(one, _)| one.clone()).collect();
     if !args.unclean {
-        Mover::new(admin, &args.cluster)
-            .settle_leaders(&succeeded)
-            .await?;
+        Mover::new(admin, &args.cluster).settle_leaders(&succeeded).await?;
     }
     let rows = results.iter().map(|(partition, result)| {
         let old = state(&before, partition);
@@ -78,20 +68,8 @@ pub(super) async fn run(args: ElectArgs) -> Result<(), Failure> {
             "error": result.as_ref().err().map(ToString::to_string),
         })
     });
-    let columns = [
-        "topic",
-        "partition",
-        "old_leader",
-        "replicas",
-        "elected",
-        "error",
-    ];
-    output::objects_or(
-        args.json,
-        &columns,
-        rows.collect(),
-        "No partition needs an election.",
-    )?;
+    let columns = ["topic", "partition", "old_leader", "replicas", "elected", "error"];
+    output::objects_or(args.json, &columns, rows.collect(), "No partition needs an election.")?;
     if is_preview && !results.is_empty() {
         output::note("Nothing was changed. Add --execute to elect leaders that may lack records.");
     }

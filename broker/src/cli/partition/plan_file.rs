@@ -59,10 +59,7 @@ mod tests {
     fn kafkas_format_is_read_and_what_cannot_be_honoured_is_rejected() {
         let plan = r#"{"version":1,"partitions":[{"topic":"t","partition":3,"replicas":[2],"log_dirs":["any"]}]}"#;
         let read = parse(plan).unwrap().remove(0);
-        assert_eq!(
-            (&*read.topic, read.partition, read.replicas),
-            ("t", 3, vec![2])
-        );
+        assert_eq!((&*read.topic, read.partition, read.replicas), ("t", 3, vec![2]));
         for (from, to, expected) in [
             ("any", "/data", "t-3 names log directories"),
             (":1,", ":2,", "version 2 is not supported"),

@@ -52,10 +52,8 @@ impl Store {
     pub(super) fn existing(&self, name: &str) -> Result<PathBuf, Failure> {
         let path = self.path(name)?;
         if !path.exists() {
-            let message = format!(
-                "profile '{name}' does not exist in {}",
-                self.directory.display()
-            );
+            let message =
+                format!("profile '{name}' does not exist in {}", self.directory.display());
             return Err(Failure::usage(message).hint("`odeon profile list` shows the profiles."));
         }
         Ok(path)
@@ -66,9 +64,7 @@ impl Store {
         let path = self.existing(name)?;
         let properties = read_properties(&path)?;
         let mode = path.metadata()?.permissions().mode();
-        let has_secret = properties
-            .iter()
-            .any(|(key, value)| holds_secret(key, value));
+        let has_secret = properties.iter().any(|(key, value)| holds_secret(key, value));
         let problem = match mode {
             _ if mode & 0o002 != 0 => "other users can change",
             _ if mode & 0o077 != 0 && has_secret => "other users can read the secrets in",
@@ -87,10 +83,7 @@ impl Store {
         for entry in entries {
             let file = entry?.file_name();
             let name = file.to_str().and_then(|file| file.strip_suffix(SUFFIX));
-            names.extend(
-                name.filter(|name| self.path(name).is_ok())
-                    .map(str::to_owned),
-            );
+            names.extend(name.filter(|name| self.path(name).is_ok()).map(str::to_owned));
         }
         names.sort();
         Ok(names)
@@ -126,16 +119,9 @@ impl Store {
         let temporary = path.with_extension(format!("{}.tmp", std::process::id()));
         let write = || {
             let directory = path.parent().unwrap_or(path);
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(directory)?;
+            DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
             let mut options = OpenOptions::new();
-            let mut file = options
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&temporary)?;
+            let mut file = options.write(true).create_new(true).mode(0o600).open(&temporary)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             std::fs::rename(&temporary, path)
@@ -179,17 +165,11 @@ mod tests {
 
     #[test]
     fn written_properties_are_read_back_unchanged() {
-        let texts = [
-            "a.b", " x ", "#a=b:c", "=", "\\", "a\r\nb\t", "é😀", "\\u0041",
-        ];
+        let texts = ["a.b", " x ", "#a=b:c", "=", "\\", "a\r\nb\t", "é😀", "\\u0041"];
         for (key, value) in texts.iter().flat_map(|key| texts.map(|value| (key, value))) {
             let properties = ConfigMap::from([((*key).to_owned(), value.to_owned())]);
             let text = to_text(&properties);
-            assert_eq!(
-                odeon_model::parse_properties(&text),
-                Ok(properties),
-                "{text}"
-            );
+            assert_eq!(odeon_model::parse_properties(&text), Ok(properties), "{text}");
         }
     }
 }

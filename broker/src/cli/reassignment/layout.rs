@@ -56,11 +56,9 @@ impl Obstacle {
             }
             _ => return Ok(()),
         };
-        Err(
-            Failure::new(format!("the reassignment cannot proceed: {reason}")).hint(
-                "It stays pending in the cluster. Run this command again when the nodes are back.",
-            ),
-        )
+        Err(Failure::new(format!("the reassignment cannot proceed: {reason}")).hint(
+            "It stays pending in the cluster. Run this command again when the nodes are back.",
+        ))
     }
 }
 
@@ -76,10 +74,7 @@ fn disk(node: NodeId, dir: LogDir) -> Disk {
 }
 
 fn by_name(topics: Vec<Arc<Topic>>) -> BTreeMap<Arc<str>, Arc<Topic>> {
-    topics
-        .into_iter()
-        .map(|one| (one.name.clone(), one))
-        .collect()
+    topics.into_iter().map(|one| (one.name.clone(), one)).collect()
 }
 
 impl Layout {
@@ -89,18 +84,14 @@ impl Layout {
         let mut previous = None;
         for _ in 0..SNAPSHOTS {
             let layout = Self {
-                balancer: Box::pin(admin.balancer_as(REPORT_TIMEOUT))
-                    .await?
-                    .unwrap_or_default(),
+                balancer: Box::pin(admin.balancer_as(REPORT_TIMEOUT)).await?.unwrap_or_default(),
                 brokers: admin.brokers().await?,
                 reassignments: reassignments(admin).await?,
                 topics: by_name(admin.cluster().await?.topics()),
             };
             let placements = layout.targets();
             let is_same = |before: &BTreeMap<_, _>| {
-                placements
-                    .iter()
-                    .all(|(key, now)| before.get(key).is_none_or(|old| old == now))
+                placements.iter().all(|(key, now)| before.get(key).is_none_or(|old| old == now))
             };
             if previous.as_ref().is_some_and(is_same) {
                 return Ok(layout);
@@ -119,21 +110,13 @@ impl Layout {
         let reassignments = reassignments(admin).await?;
         let brokers = admin.brokers().await?;
         let mut described = Vec::new();
-        for (_, topic) in admin
-            .describe_topics(&topics.into_iter().collect::<Vec<_>>())
-            .await?
-        {
+        for (_, topic) in admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await? {
             match topic {
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
                 topic => described.push(topic?),
             }
         }
-        Ok(Self {
-            brokers,
-            balancer: Report::default(),
-            topics: by_name(described),
-            reassignments,
-        })
+        Ok(Self { brokers, balancer: Report::default(), topics: by_name(described), reassignments })
     }
 
     pub(in crate::cli) fn state(&self, of: &TopicPartition) -> Option<&Partition> {
@@ -218,9 +201,7 @@ impl Layout {
     /// Adds the nodes' restrictions to the failure of a plan.
     pub(in crate::cli) fn with_restrictions(&self, failure: Failure) -> Failure {
         let restrictions = self.balancer.restrictions.explain();
-        restrictions
-            .iter()
-            .fold(failure, |failure, one| failure.also_hint(one))
+        restrictions.iter().fold(failure, |failure, one| failure.also_hint(one))
     }
 
     /// Whether a reassignment in progress copies a replica to a node.
@@ -252,13 +233,10 @@ impl Layout {
 
     /// The starting point of a plan, which counts the reassignments in progress as finished.
     pub(in crate::cli) fn placements(&self) -> Vec<Placement> {
-        let placements = self
-            .targets()
-            .into_iter()
-            .map(|(partition, replicas)| Placement {
-                unfit: self.balancer.restrictions.unfit_for(&partition.topic),
-                ..Placement::new(partition.topic, partition.partition, replicas)
-            });
+        let placements = self.targets().into_iter().map(|(partition, replicas)| Placement {
+            unfit: self.balancer.restrictions.unfit_for(&partition.topic),
+            ..Placement::new(partition.topic, partition.partition, replicas)
+        });
         placements.collect()
     }
 
@@ -269,18 +247,11 @@ impl Layout {
             let (from, is_started) = match self.reassignments.get(&partition) {
                 Some(running) => (running.original(), running.target() == one.replicas),
                 None => {
-                    let now = self
-                        .state(&partition)
-                        .filter(|now| now.replicas != one.replicas)?;
+                    let now = self.state(&partition).filter(|now| now.replicas != one.replicas)?;
                     (now.replicas.clone(), false)
                 }
             };
-            Some(Move {
-                partition,
-                from,
-                to: one.replicas.clone(),
-                is_started,
-            })
+            Some(Move { partition, from, to: one.replicas.clone(), is_started })
         };
         plan.iter().filter_map(to_move).collect()
     }
@@ -288,9 +259,7 @@ impl Layout {
     /// Whether a move has finished, or its topic was deleted.
     pub(super) fn is_done(&self, one: &Move) -> bool {
         !self.reassignments.contains_key(&one.partition)
-            && self
-                .state(&one.partition)
-                .is_none_or(|now| now.replicas == one.to)
+            && self.state(&one.partition).is_none_or(|now| now.replicas == one.to)
     }
 
     pub(super) fn obstacle(&self, one: &Move) -> Option<Obstacle> {
@@ -305,11 +274,8 @@ impl Layout {
         }
         // Once everything is copied, Kafka may also wait for a replica that stays.
         let is_copied = one.added().all(|node| now.isr.contains(&node));
-        let mut needed = one
-            .to
-            .iter()
-            .copied()
-            .filter(|node| is_copied || !one.from.contains(node));
+        let mut needed =
+            one.to.iter().copied().filter(|node| is_copied || !one.from.contains(node));
         let down = needed.find(|node| !self.is_live(*node).unwrap_or(false))?;
         Some(Obstacle::NodeDown(partition, down))
     }

@@ -69,20 +69,14 @@ impl Progress {
 
     pub(super) fn finish(&mut self, moves: &[Move]) {
         self.finished += moves.len();
-        self.finished_bytes += moves
-            .iter()
-            .filter_map(|one| self.bytes.get(&one.partition))
-            .sum::<u64>();
+        self.finished_bytes +=
+            moves.iter().filter_map(|one| self.bytes.get(&one.partition)).sum::<u64>();
         self.bar.set_position(self.finished as u64);
     }
 
     /// Whether it is time to [`report`](Self::report).
     pub(super) fn is_due(&self, now: Duration) -> bool {
-        let interval = if self.bar.is_hidden() {
-            LINE_INTERVAL
-        } else {
-            BAR_INTERVAL
-        };
+        let interval = if self.bar.is_hidden() { LINE_INTERVAL } else { BAR_INTERVAL };
         now >= self.reported_at + interval
     }
 
@@ -97,11 +91,9 @@ impl Progress {
         let total = HumanBytes(self.bytes.values().sum());
         let text = format!("{} of {total} copied", HumanBytes(copied));
         match self.bar.is_hidden() {
-            true => output::note(&format!(
-                "{}/{} partitions, {text}",
-                self.finished,
-                self.bytes.len()
-            )),
+            true => {
+                output::note(&format!("{}/{} partitions, {text}", self.finished, self.bytes.len()))
+            }
             false => self.bar.set_message(text),
         }
     }

@@ -16,12 +16,7 @@ pub(in crate::cli) async fn check(
     moves: &[Move],
     limit: Duration,
 ) -> Result<(), Failure> {
-    let new = || {
-        moves
-            .iter()
-            .filter(|one| !one.is_started)
-            .flat_map(Move::added)
-    };
+    let new = || moves.iter().filter(|one| !one.is_started).flat_map(Move::added);
     if new().next().is_none() {
         return Ok(());
     }
@@ -29,24 +24,17 @@ pub(in crate::cli) async fn check(
     let nodes = admin.log_dirs(Some(&partitions), limit).await?;
     let size = |partition: &TopicPartition| {
         let dirs = nodes.values().flatten().flatten();
-        dirs.filter_map(|dir| dir.replica_sizes.get(partition).copied())
-            .max()
+        dirs.filter_map(|dir| dir.replica_sizes.get(partition).copied()).max()
     };
-    for (node, dirs) in nodes
-        .iter()
-        .filter(|(node, _)| new().any(|id| id == **node))
-    {
+    for (node, dirs) in nodes.iter().filter(|(node, _)| new().any(|id| id == **node)) {
         let Ok(dirs) = dirs else { continue };
         let online = dirs.iter().filter(|dir| dir.error.is_none());
-        let free = online
-            .map(|dir| dir.usable_bytes.unwrap_or(u64::MAX))
-            .fold(0, u64::saturating_add);
+        let free =
+            online.map(|dir| dir.usable_bytes.unwrap_or(u64::MAX)).fold(0, u64::saturating_add);
         let held: u64 = dirs.iter().flat_map(|dir| dir.replica_sizes.values()).sum();
         let planned = moves.iter().filter(|one| one.to.contains(node));
-        let needed = planned
-            .filter_map(|one| size(&one.partition))
-            .sum::<u64>()
-            .saturating_sub(held);
+        let needed =
+            planned.filter_map(|one| size(&one.partition)).sum::<u64>().saturating_sub(held);
         if needed > free {
             let (needed, free) = (HumanBytes(needed), HumanBytes(free));
             let failure = Failure::new(format!(

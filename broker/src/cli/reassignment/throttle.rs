@@ -12,31 +12,22 @@ use odeon_model::{ErrorCode, NodeId};
 use super::Move;
 use crate::cli::{Failure, output};
 
-const LISTS: [&str; 2] = [
-    "leader.replication.throttled.replicas",
-    "follower.replication.throttled.replicas",
-];
-const RATES: [&str; 2] = [
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
-];
+const LISTS: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+const RATES: [&str; 2] =
+    ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 /// How many topics are changed concurrently.
 const CONCURRENT_TOPICS: usize = 32;
 
 fn is_wildcard(config: &ConfigDetails) -> bool {
-    config
-        .value
-        .as_deref()
-        .is_some_and(|value| value.trim() == "*")
+    config.value.as_deref().is_some_and(|value| value.trim() == "*")
 }
 
 /// Limits the copying for these moves to `rate` bytes per second on each node.
 pub(super) async fn apply(admin: &Admin, moves: &[Move], rate: u64) -> Result<(), Failure> {
     edit_lists(admin, moves, ConfigChange::Append).await?;
     let copying = moves.iter().filter(|one| one.added().next().is_some());
-    let nodes: BTreeSet<&NodeId> = copying
-        .flat_map(|one| one.from.iter().chain(&one.to))
-        .collect();
+    let nodes: BTreeSet<&NodeId> = copying.flat_map(|one| one.from.iter().chain(&one.to)).collect();
     let set = RATES.map(|key| ConfigChange::Set(key.to_owned(), rate.to_string()));
     alter_nodes(admin, |node| nodes.contains(&node), &set).await
 }
@@ -48,18 +39,11 @@ pub(super) async fn note_earlier(admin: &Admin, moves: &[Move]) -> Result<(), Fa
     if topics.is_empty() {
         return Ok(());
     }
-    for (topic, configs) in admin
-        .topics_configs(&Vec::from_iter(topics), &LISTS)
-        .await?
-    {
-        let lists = configs
-            .iter()
-            .flatten()
-            .filter_map(|one| one.value.as_deref());
+    for (topic, configs) in admin.topics_configs(&Vec::from_iter(topics), &LISTS).await? {
+        let lists = configs.iter().flatten().filter_map(|one| one.value.as_deref());
         let entries = lists.flat_map(|list| list.split(','));
-        let listed: BTreeSet<i32> = entries
-            .filter_map(|entry| entry.split_once(':')?.0.parse().ok())
-            .collect();
+        let listed: BTreeSet<i32> =
+            entries.filter_map(|entry| entry.split_once(':')?.0.parse().ok()).collect();
         let mut partitions = copying().map(|one| &one.partition);
         if let Some(one) =
             partitions.find(|one| *one.topic == *topic && listed.contains(&one.partition))
@@ -97,14 +81,8 @@ async fn edit_lists(
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => continue,
             configs => configs?,
         };
-        let is_all = |key: &str| {
-            configs
-                .iter()
-                .any(|one| one.name == key && is_wildcard(one))
-        };
-        let entries = LISTS
-            .into_iter()
-            .zip(lists.remove(&*topic).unwrap_or_default());
+        let is_all = |key: &str| configs.iter().any(|one| one.name == key && is_wildcard(one));
+        let entries = LISTS.into_iter().zip(lists.remove(&*topic).unwrap_or_default());
         let entries = entries.filter(|(key, _)| !is_all(key));
         let edits = entries.map(|(key, entries)| edit(key.to_owned(), entries.join(",")));
         changes.push((topic, edits.collect()));
@@ -151,9 +129,8 @@ async fn alter_topics(
 ) -> Result<(), Failure> {
     changes.retain(|(_, changes)| !changes.is_empty());
     for some in changes.chunks(CONCURRENT_TOPICS) {
-        let requests = some
-            .iter()
-            .map(|(topic, changes)| admin.alter_topic_configs(topic, changes));
+        let requests =
+            some.iter().map(|(topic, changes)| admin.alter_topic_configs(topic, changes));
         try_join_all(requests).await?;
     }
     Ok(())
@@ -169,10 +146,7 @@ async fn alter_nodes(
         if !is_selected(node) {
             continue;
         }
-        match admin
-            .alter_configs(&ConfigResource::Broker(node), changes)
-            .await
-        {
+        match admin.alter_configs(&ConfigResource::Broker(node), changes).await {
             Err(error) if one.fenced => {
                 output::note(&format!(
                     "warning: node {node} is down and keeps its throttle rates: {error}"

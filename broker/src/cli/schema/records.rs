@@ -37,9 +37,7 @@ impl RegistryArgs {
         settings: &Settings,
     ) -> Result<Arc<RegistryClient>, Failure> {
         // The local registry may have other schemas under the ids that another cluster uses.
-        let is_local = settings
-            .address()
-            .is_none_or(|address| address == DEFAULT_BOOTSTRAP);
+        let is_local = settings.address().is_none_or(|address| address == DEFAULT_BOOTSTRAP);
         let url = self.registry.as_deref().or(settings.registry_url());
         let url = url.or(is_local.then_some(DEFAULT_URL)).ok_or_else(|| {
             Failure::usage("the address of this cluster's schema registry is not set")
@@ -58,12 +56,7 @@ impl RegistryArgs {
 #[derive(Debug, Args)]
 pub(in crate::cli) struct EncodeArgs {
     /// Read each value as JSON, and encode it with the latest schema of a subject [default: TOPIC-value].
-    #[arg(
-        long,
-        value_name = "SUBJECT",
-        require_equals = true,
-        group = "conversion"
-    )]
+    #[arg(long, value_name = "SUBJECT", require_equals = true, group = "conversion")]
     encode: Option<Option<String>>,
     /// Read each key as JSON, and encode it with the latest schema of a subject [default: TOPIC-key].
     #[arg(
@@ -116,10 +109,7 @@ impl Encoder {
     pub(in crate::cli) fn skips(&self, record: &Record) -> bool {
         self.0.iter().any(|(part, ..)| *part == Part::Value)
             && record.key.is_none()
-            && record
-                .value
-                .as_ref()
-                .is_some_and(|value| value.trim_ascii().is_empty())
+            && record.value.as_ref().is_some_and(|value| value.trim_ascii().is_empty())
     }
 
     pub(in crate::cli) fn encode(&self, record: &mut Record) -> Result<(), Failure> {
@@ -182,17 +172,11 @@ impl Decoder {
         let mut parts = Vec::new();
         if args.decode || args.decode_key {
             let client = args.source.client(cluster, settings)?;
-            let decoder = |part: Part| PartDecoder {
-                part,
-                client: Arc::clone(&client),
-            };
+            let decoder = |part: Part| PartDecoder { part, client: Arc::clone(&client) };
             parts.extend(args.decode_key.then(|| decoder(Part::Key)));
             parts.extend(args.decode.then(|| decoder(Part::Value)));
         }
-        Ok(Self {
-            parts,
-            skips: args.skip_undecodable,
-        })
+        Ok(Self { parts, skips: args.skip_undecodable })
     }
 
     /// Replaces the selected parts with JSON. Returns false if the record was reported and must be skipped.
@@ -236,9 +220,7 @@ impl PartDecoder {
             Some(resolved) => resolved,
             None => {
                 let client = Arc::clone(&self.client);
-                Blocking::Pool
-                    .run(move || client.schema(id, &subject))
-                    .await?
+                Blocking::Pool.run(move || client.schema(id, &subject)).await?
             }
         };
         *bytes = Bytes::from(resolved.schema.decode(&payload)?);

@@ -29,12 +29,7 @@ pub(in crate::cli) enum Cub {
         /// How long to wait.
         seconds: u32,
         /// Brokers to connect to first.
-        #[arg(
-            short,
-            long,
-            alias = "bootstrap_broker_list",
-            required_unless_present = "config"
-        )]
+        #[arg(short, long, alias = "bootstrap_broker_list", required_unless_present = "config")]
         bootstrap_broker_list: Option<String>,
         /// A Kafka client's properties file.
         #[arg(short, long, alias = "command-config")]
@@ -43,12 +38,7 @@ pub(in crate::cli) enum Cub {
 }
 
 pub(super) async fn await_ready(command: Cub) -> Result<(), Failure> {
-    let Cub::KafkaReady {
-        brokers,
-        seconds,
-        bootstrap_broker_list,
-        config,
-    } = command;
+    let Cub::KafkaReady { brokers, seconds, bootstrap_broker_list, config } = command;
     let mut properties = Properties::load(config.as_deref(), &[])?;
     properties.set("bootstrap.servers", bootstrap_broker_list);
     let mut config = client_config(properties, "adminclient-1")?;
@@ -112,16 +102,11 @@ fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
 fn print_versions(node: &str, supported: &[ApiVersion]) -> Result<(), Failure> {
     let known =
         ApiKey::all().filter(|key| key.is_broker_api() && key.code() <= LAST_OF_KAFKA_4_3.code());
-    let mut apis: BTreeMap<_, _> = known
-        .map(|key| (key.code(), "UNSUPPORTED".to_owned()))
-        .collect();
+    let mut apis: BTreeMap<_, _> =
+        known.map(|key| (key.code(), "UNSUPPORTED".to_owned())).collect();
     for api in supported {
         let (min, max) = (api.min_version, api.max_version);
-        let range = if min == max {
-            min.to_string()
-        } else {
-            format!("{min} to {max}")
-        };
+        let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
         let usable = match ApiKey::from_code(api.api_key).map(usable_versions) {
             None => String::new(),
             Some(own) if *own.end() < min => " [unusable: node too new]".to_owned(),

@@ -61,12 +61,7 @@ pub(in crate::cli) struct ConfigsArgs {
     #[arg(long, group = "changes", value_name = "CONFIGS")]
     add_config: Option<String>,
     /// A properties file of configs to set.
-    #[arg(
-        long,
-        group = "changes",
-        value_name = "FILE",
-        conflicts_with = "add_config"
-    )]
+    #[arg(long, group = "changes", value_name = "FILE", conflicts_with = "add_config")]
     add_config_file: Option<PathBuf>,
     /// Configs to remove.
     #[arg(long, group = "changes", value_name = "KEY,...", value_delimiter = ',')]
@@ -127,11 +122,8 @@ impl ConfigsArgs {
 
     fn entities(&self) -> Result<Vec<Entity<'_>>, Failure> {
         let mut names = self.entity_name.iter().map(String::as_str);
-        let mut entities: Vec<_> = self
-            .entity_type
-            .iter()
-            .map(|kind| (*kind, names.next()))
-            .collect();
+        let mut entities: Vec<_> =
+            self.entity_type.iter().map(|kind| (*kind, names.next())).collect();
         let short = [
             (Kind::Topics, &self.topic, false),
             (Kind::Clients, &self.client, self.client_defaults),
@@ -148,10 +140,7 @@ impl ConfigsArgs {
             }
         }
         entities.extend(
-            short
-                .iter()
-                .filter(|(.., is_default)| *is_default)
-                .map(|(kind, ..)| (*kind, Some(""))),
+            short.iter().filter(|(.., is_default)| *is_default).map(|(kind, ..)| (*kind, Some(""))),
         );
         if names.next().is_some() || self.alter && entities.iter().any(|(_, name)| name.is_none()) {
             return Err(Failure::new(
@@ -169,9 +158,7 @@ pub(super) async fn run(args: &ConfigsArgs) -> Result<(), Failure> {
         | [first @ (Kind::Users, _), (Kind::Clients, _)]
         | [first @ (Kind::Clients, _), (Kind::Users, _)] => first,
         _ => {
-            return Err(Failure::new(
-                "give one --entity-type, or both users and clients",
-            ));
+            return Err(Failure::new("give one --entity-type, or both users and clients"));
         }
     };
     let added = match (&args.add_config, &args.add_config_file) {
@@ -187,14 +174,8 @@ pub(super) async fn run(args: &ConfigsArgs) -> Result<(), Failure> {
         (true, false) => return resources::describe(&client, kind, name, args.all).await,
         (false, true) => clients::alter(&client.admin(), &entities, &added, &deleted).await?,
         (false, false) => {
-            resources::alter(
-                &client.admin(),
-                kind,
-                name.unwrap_or_default(),
-                added,
-                &deleted,
-            )
-            .await?
+            resources::alter(&client.admin(), kind, name.unwrap_or_default(), added, &deleted)
+                .await?
         }
     }
     line(&match (kind.singular(), name.unwrap_or_default()) {
@@ -209,10 +190,8 @@ pub(super) fn parse_configs(mut text: &str) -> Result<ConfigMap, Failure> {
         || Failure::new("--add-config takes KEY=VALUE or KEY=[VALUE,VALUE], separated by commas");
     let mut configs = ConfigMap::new();
     while !text.is_empty() || configs.is_empty() {
-        let (key, rest) = text
-            .split_once('=')
-            .filter(|(key, _)| !key.contains(','))
-            .ok_or_else(invalid)?;
+        let (key, rest) =
+            text.split_once('=').filter(|(key, _)| !key.contains(',')).ok_or_else(invalid)?;
         let (value, rest) = match rest.trim_start().strip_prefix('[') {
             Some(list) => list.split_once(']').ok_or_else(invalid)?,
             None => rest.split_at(rest.find([',', '=']).unwrap_or(rest.len())),

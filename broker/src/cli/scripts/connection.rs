@@ -56,19 +56,15 @@ pub(super) fn client_config(
     let servers = properties.text("bootstrap.servers", "");
     // Java's client drops a prefix such as `PLAINTEXT://`, and takes an empty host for the loopback address.
     let servers = join(
-        servers
-            .split(',')
-            .filter_map(|server| server.trim().rsplit("://").next())
-            .map(|server| match server.rsplit_once(':') {
+        servers.split(',').filter_map(|server| server.trim().rsplit("://").next()).map(|server| {
+            match server.rsplit_once(':') {
                 Some(("", port)) => format!("localhost:{port}"),
                 _ => server.to_owned(),
-            }),
+            }
+        }),
         ",",
     );
-    properties
-        .0
-        .entry("client.id".to_owned())
-        .or_insert_with(|| default_id.to_owned());
+    properties.0.entry("client.id".to_owned()).or_insert_with(|| default_id.to_owned());
     let protocol = properties.0.get("security.protocol");
     if protocol.is_some_and(|protocol| protocol.to_uppercase().contains("SASL"))
         && !properties.0.contains_key("sasl.jaas.config")
@@ -93,15 +89,11 @@ fn login_of_kafka_opts() -> Result<Option<String>, Failure> {
     let sections = jaas::parse_file(&text_file::read(Path::new(path))?);
     let sections = sections.map_err(|error| Failure::new(format!("{path}: {error}")))?;
     let text = |module: &jaas::LoginModule| {
-        let options = module
-            .options
-            .iter()
-            .map(|(key, value)| format!("{key}={}", jaas::quote(value)));
+        let options =
+            module.options.iter().map(|(key, value)| format!("{key}={}", jaas::quote(value)));
         format!("{} required {};", module.class, join(options, " "))
     };
-    Ok(sections
-        .get("KafkaClient")
-        .map(|modules| join(modules.iter().map(text), " ")))
+    Ok(sections.get("KafkaClient").map(|modules| join(modules.iter().map(text), " ")))
 }
 
 /// Connects, and retries within the API timeout until the cluster has this many live brokers. Init containers rely on
@@ -112,10 +104,9 @@ pub(super) async fn connect(config: ClientConfig, brokers: usize) -> Result<Clie
         loop {
             let reason = match Client::with_config(config.clone()).await {
                 Ok(client) if client.cluster().brokers.len() >= brokers => return Ok(client),
-                Ok(client) => format!(
-                    "{} of {brokers} brokers are live",
-                    client.cluster().brokers.len()
-                ),
+                Ok(client) => {
+                    format!("{} of {brokers} brokers are live", client.cluster().brokers.len())
+                }
                 Err(error) if error.is_retriable() => error.to_string(),
                 Err(error) => return Err(Failure::new(message(&error))),
             };
@@ -151,7 +142,5 @@ pub(super) async fn call<R: Request>(
         Some(broker) => connections.to(broker).await?,
         None => connections.any().await?,
     };
-    connection
-        .call(max_version, request, client.config().request_timeout)
-        .await
+    connection.call(max_version, request, client.config().request_timeout).await
 }

@@ -134,10 +134,7 @@ impl Reader {
         }
         let client = connect(client, 1).await?;
         if creates_topic && args.topic.is_some() {
-            let topic = MetadataRequestTopic {
-                name: args.topic.clone(),
-                ..Default::default()
-            };
+            let topic = MetadataRequestTopic { name: args.topic.clone(), ..Default::default() };
             let request = MetadataRequest {
                 topics: Some(vec![topic]),
                 allow_auto_topic_creation: true,
@@ -148,11 +145,7 @@ impl Reader {
         }
         let mut consumer = client.consumer(config);
         if let Some((topic, index)) = args.topic.as_deref().zip(args.partition) {
-            let end = if args.from_beginning {
-                OffsetSpec::Earliest
-            } else {
-                OffsetSpec::Latest
-            };
+            let end = if args.from_beginning { OffsetSpec::Earliest } else { OffsetSpec::Latest };
             consumer.assign([(
                 TopicPartition::new(topic, index),
                 args.offset.unwrap_or(Start::Find(end)),
@@ -160,13 +153,7 @@ impl Reader {
         } else {
             consumer.subscribe(group);
         }
-        Ok(Self {
-            client,
-            consumer,
-            formatter,
-            unprinted: None,
-            count: 0,
-        })
+        Ok(Self { client, consumer, formatter, unprinted: None, count: 0 })
     }
 
     /// Fails if the reason for a timeout is an outage, so that it does not pass for an empty topic.
@@ -184,19 +171,13 @@ impl Reader {
                     .map(|one| TopicPartition::new(topic.name.clone(), one.index)),
             );
         }
-        let ends = partitions
-            .into_iter()
-            .map(|one| (one, OffsetSpec::Latest))
-            .collect();
+        let ends = partitions.into_iter().map(|one| (one, OffsetSpec::Latest)).collect();
         admin.list_offsets(&ends, Isolation::default()).await?;
         Ok(())
     }
 
     async fn read(&mut self, args: &ConsumerArgs) -> Result<(), Failure> {
-        let max = args
-            .max_messages
-            .filter(|max| *max != -1)
-            .unwrap_or(i64::MAX);
+        let max = args.max_messages.filter(|max| *max != -1).unwrap_or(i64::MAX);
         let (clock, mut out) = (self.client.config().clock.clone(), Output::new());
         let mut outage = OutageCheck::new(self.client.admin(), false);
         let mut idle_since = clock.monotonic();
@@ -205,9 +186,7 @@ impl Reader {
         let mut has_joined = false;
         while self.count < max && !out.is_closed() {
             let records = self.consumer.poll(POLL).await?;
-            outage
-                .polled(|| self.consumer.assignment(), records.is_empty())
-                .await?;
+            outage.polled(|| self.consumer.assignment(), records.is_empty()).await?;
             if !has_joined {
                 has_joined = self.consumer.is_assigned() || !records.is_empty();
                 idle_since = clock.monotonic();
@@ -230,10 +209,7 @@ impl Reader {
                 continue;
             }
             self.unprinted = Some((first.partition.clone(), first.offset));
-            let label = self
-                .formatter
-                .timestamp_label(&self.client, &first.partition.topic)
-                .await;
+            let label = self.formatter.timestamp_label(&self.client, &first.partition.topic).await;
             let (mut rest, mut result) = (&records[..], Ok(()));
             while self.count < max
                 && let Some((record, later)) = rest.split_first()
@@ -252,9 +228,7 @@ impl Reader {
             }
             out.flush()?;
             if !out.is_closed() {
-                self.unprinted = rest
-                    .first()
-                    .map(|next| (next.partition.clone(), next.offset));
+                self.unprinted = rest.first().map(|next| (next.partition.clone(), next.offset));
             }
             result?;
             idle_since = clock.monotonic();
@@ -264,9 +238,7 @@ impl Reader {
 }
 
 fn idle_limit(args: &ConsumerArgs) -> Option<Duration> {
-    u32::try_from(args.timeout_ms?)
-        .ok()
-        .map(|ms| Duration::from_millis(ms.into()))
+    u32::try_from(args.timeout_ms?).ok().map(|ms| Duration::from_millis(ms.into()))
 }
 
 fn consumer_config(
@@ -289,16 +261,10 @@ fn consumer_config(
         (false, reset) => reset.unwrap_or_default(),
         (true, None | Some(OffsetReset::Earliest)) => OffsetReset::Earliest,
         (true, _) => {
-            return Err(Failure::new(
-                "--from-beginning contradicts auto.offset.reset",
-            ));
+            return Err(Failure::new("--from-beginning contradicts auto.offset.reset"));
         }
     };
-    Ok(ConsumerConfig {
-        isolation: isolation.unwrap_or_default(),
-        reset,
-        ..Default::default()
-    })
+    Ok(ConsumerConfig { isolation: isolation.unwrap_or_default(), reset, ..Default::default() })
 }
 
 fn group_config(args: &ConsumerArgs, properties: &mut Properties) -> Result<GroupConfig, Failure> {

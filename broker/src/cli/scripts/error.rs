@@ -33,11 +33,7 @@ pub(super) fn check(what: &str, code: i16, message: Option<String>) -> Result<()
     let (what, code) = (what.to_owned(), ErrorCode::from_code(code));
     match code.is_none() {
         true => Ok(()),
-        false => Err(ClientError::Refused {
-            what,
-            code,
-            message,
-        }),
+        false => Err(ClientError::Refused { what, code, message }),
     }
 }
 
@@ -50,10 +46,9 @@ fn state_error(code: ErrorCode) -> Option<(&'static str, &'static str)> {
             "GroupSubscribedToTopic",
             "Deleting offsets of a topic is forbidden while the consumer group is actively subscribed to it.",
         ),
-        ErrorCode::UnknownTopicOrPartition => (
-            "UnknownTopicOrPartition",
-            "This server does not host this topic-partition.",
-        ),
+        ErrorCode::UnknownTopicOrPartition => {
+            ("UnknownTopicOrPartition", "This server does not host this topic-partition.")
+        }
         _ => return None,
     })
 }
@@ -61,13 +56,7 @@ fn state_error(code: ErrorCode) -> Option<(&'static str, &'static str)> {
 /// Java: `Throwable.getMessage`.
 pub(super) fn message(error: &ClientError) -> String {
     match (error, error.code().and_then(state_error)) {
-        (
-            ClientError::Refused {
-                message: Some(text),
-                ..
-            },
-            _,
-        ) => text.clone(),
+        (ClientError::Refused { message: Some(text), .. }, _) => text.clone(),
         (_, Some((_, text))) => text.to_owned(),
         _ => error.to_string(),
     }
@@ -77,7 +66,5 @@ pub(super) fn message(error: &ClientError) -> String {
 pub(super) fn exception(error: ClientError) -> Result<String, ClientError> {
     let text = message(&error);
     let (class, _) = error.code().and_then(state_error).ok_or(error)?;
-    Ok(format!(
-        "org.apache.kafka.common.errors.{class}Exception: {text}"
-    ))
+    Ok(format!("org.apache.kafka.common.errors.{class}Exception: {text}"))
 }

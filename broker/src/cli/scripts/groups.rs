@@ -96,9 +96,7 @@ pub(super) async fn run(args: &GroupsArgs) -> Result<(), Failure> {
         Err(ScriptError::Client(error)) => {
             let (text, with_class) = (message(&error), exception(error)?);
             let cause = if args.reset_offsets { text } else { with_class };
-            paragraph(&format!(
-                "Error: Executing consumer group command failed due to {cause}"
-            ))
+            paragraph(&format!("Error: Executing consumer group command failed due to {cause}"))
         }
     }
 }
@@ -111,12 +109,7 @@ async fn execute(args: &GroupsArgs, config: ClientConfig) -> Result<(), ScriptEr
     }
     let mut ids = args.group.clone();
     if args.all_groups {
-        ids.extend(
-            consumer_groups(&admin)
-                .await?
-                .into_iter()
-                .map(|group| group.group_id),
-        );
+        ids.extend(consumer_groups(&admin).await?.into_iter().map(|group| group.group_id));
     }
     ids.sort();
     ids.dedup();
@@ -144,30 +137,19 @@ fn list(args: &GroupsArgs, mut groups: Vec<GroupListing>) -> Result<(), Failure>
         filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
     };
     groups.retain(|group| selects(&args.state, &group.state) && selects(&args.types, &group.kind));
-    java::sort_as_map(&mut groups, java::DEFAULT_CAPACITY, |group| {
-        java::hash(&group.group_id)
-    });
+    java::sort_as_map(&mut groups, java::DEFAULT_CAPACITY, |group| java::hash(&group.group_id));
     if args.state.is_none() && args.types.is_none() {
         return groups.iter().try_for_each(|group| line(&group.group_id));
     }
-    let longest = groups
-        .iter()
-        .map(|group| group.group_id.chars().count())
-        .fold(15, usize::max);
+    let longest = groups.iter().map(|group| group.group_id.chars().count()).fold(15, usize::max);
     let columns = [
         ("GROUP", Width::Fixed(longest + 10)),
         ("TYPE", Width::Fixed(20).only_if(args.types.is_some())),
         ("STATE", Width::Fixed(20).only_if(args.state.is_some())),
     ];
     let row = |group: GroupListing| {
-        let kind = TYPES
-            .into_iter()
-            .find(|kind| kind.eq_ignore_ascii_case(&group.kind));
-        [
-            group.group_id,
-            kind.unwrap_or("Unknown").to_owned(),
-            group.state,
-        ]
+        let kind = TYPES.into_iter().find(|kind| kind.eq_ignore_ascii_case(&group.kind));
+        [group.group_id, kind.unwrap_or("Unknown").to_owned(), group.state]
     };
     table(columns, &groups.into_iter().map(row).collect::<Vec<_>>())
 }
@@ -183,9 +165,7 @@ async fn delete(admin: &Admin, ids: &[String]) -> Result<(), ScriptError> {
                     *text = None;
                 }
                 let cause = exception(error)?;
-                failed.push(format!(
-                    "* Group '{id}' could not be deleted due to: {cause}"
-                ));
+                failed.push(format!("* Group '{id}' could not be deleted due to: {cause}"));
             }
         }
     }
@@ -198,9 +178,7 @@ async fn delete(admin: &Admin, ids: &[String]) -> Result<(), ScriptError> {
     paragraph("Error: Deletion of some consumer groups failed:")?;
     failed.iter().try_for_each(|text| line(text))?;
     if !deleted.is_empty() {
-        paragraph(&format!(
-            "These consumer groups were deleted successfully: {deleted}"
-        ))?;
+        paragraph(&format!("These consumer groups were deleted successfully: {deleted}"))?;
     }
     Ok(())
 }

@@ -22,18 +22,13 @@ pub(in crate::cli) struct InstallArgs {
 pub(in crate::cli) fn run(args: &InstallArgs) -> Result<(), Failure> {
     let binary = env::current_exe()?.canonicalize()?;
     let failed = |error: io::Error| {
-        Failure::new(format!(
-            "cannot write to {}: {error}",
-            args.directory.display()
-        ))
+        Failure::new(format!("cannot write to {}: {error}", args.directory.display()))
     };
     fs::create_dir_all(&args.directory).map_err(failed)?;
     let directory = args.directory.canonicalize()?;
     let leads_to =
         |path: &Path, target: &Path| path.canonicalize().is_ok_and(|real| real == target);
-    let names = KAFKA_SCRIPTS
-        .map(|(name, _)| [name.to_owned(), format!("{name}.sh")])
-        .concat();
+    let names = KAFKA_SCRIPTS.map(|(name, _)| [name.to_owned(), format!("{name}.sh")]).concat();
 
     let path = env::var_os("PATH").unwrap_or_default();
     let hidden = env::split_paths(&path).skip_while(|entry| !leads_to(entry, &directory));
@@ -42,10 +37,8 @@ pub(in crate::cli) fn run(args: &InstallArgs) -> Result<(), Failure> {
         if let Some(other) =
             files.find(|file| file.symlink_metadata().is_ok() && !leads_to(file, &binary))
         {
-            let message = format!(
-                "created no links, because one would replace or hide {}",
-                other.display()
-            );
+            let message =
+                format!("created no links, because one would replace or hide {}", other.display());
             return Err(
                 Failure::new(message).hint("Choose an empty directory that is not in PATH.")
             );
@@ -57,14 +50,6 @@ pub(in crate::cli) fn run(args: &InstallArgs) -> Result<(), Failure> {
         }
     }
     let directory = directory.display().to_string();
-    let text = format!(
-        "{directory} has {} links to {}",
-        names.len(),
-        binary.display()
-    );
-    output::result(
-        args.json,
-        &json!({"directory": directory, "links": names}),
-        &text,
-    )
+    let text = format!("{directory} has {} links to {}", names.len(), binary.display());
+    output::result(args.json, &json!({"directory": directory, "links": names}), &text)
 }

@@ -9,26 +9,18 @@ pub(super) const DEFAULT_CAPACITY: usize = 16;
 
 /// Java: `String.hashCode`.
 pub(super) fn hash(text: &str) -> u32 {
-    text.encode_utf16().fold(0, |hash: u32, unit| {
-        hash.wrapping_mul(31).wrapping_add(unit.into())
-    })
+    text.encode_utf16().fold(0, |hash: u32, unit| hash.wrapping_mul(31).wrapping_add(unit.into()))
 }
 
 /// Kafka: `TopicPartition.hashCode`.
 pub(super) fn partition_hash(partition: &TopicPartition) -> u32 {
     let index = partition.partition.cast_unsigned();
-    index
-        .wrapping_add(31)
-        .wrapping_mul(31)
-        .wrapping_add(hash(&partition.topic))
+    index.wrapping_add(31).wrapping_mul(31).wrapping_add(hash(&partition.topic))
 }
 
 /// Sorts items as a `HashMap` of this initial capacity iterates over them: by bucket, then in insertion order.
 pub(super) fn sort_as_map<T>(items: &mut [T], capacity: usize, hash: impl Fn(&T) -> u32) {
-    let buckets = (items.len() * 4)
-        .div_ceil(3)
-        .max(capacity)
-        .next_power_of_two();
+    let buckets = (items.len() * 4).div_ceil(3).max(capacity).next_power_of_two();
     items.sort_by_key(|item| {
         let hash = hash(item);
         (hash ^ (hash >> 16)) as usize % buckets

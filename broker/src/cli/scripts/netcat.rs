@@ -28,12 +28,7 @@ pub(in crate::cli) struct NetcatArgs {
     #[arg(short, action = ArgAction::Count)]
     verbose: u8,
     /// How long to wait for the connection, and then for each response.
-    #[arg(
-        short,
-        short_alias = 'q',
-        value_name = "SECONDS",
-        overrides_with = "wait"
-    )]
+    #[arg(short, short_alias = 'q', value_name = "SECONDS", overrides_with = "wait")]
     wait: Option<u32>,
     /// Shut down the sending side at the end of the input, which is the default.
     #[arg(short = 'N', short_alias = 'n', action = ArgAction::Count)]
@@ -48,9 +43,7 @@ pub(super) async fn run(args: &NetcatArgs) -> Result<(), Failure> {
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         .map_err(|error| Failure::new(format!("cannot connect to {host} port {port}: {error}")))?;
     if args.verbose > 0 {
-        output::note(&format!(
-            "Connection to {host} {port} port [tcp/*] succeeded!"
-        ));
+        output::note(&format!("Connection to {host} {port} port [tcp/*] succeeded!"));
     }
     if args.is_probe {
         return Ok(());

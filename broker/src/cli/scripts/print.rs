@@ -49,24 +49,16 @@ pub(super) fn table<const N: usize>(
 ) -> Result<(), Failure> {
     let widths: [Option<usize>; N] = std::array::from_fn(|index| match columns[index].1 {
         Width::Fixed(width) => Some(width),
-        Width::Fit(least) => Some(
-            rows.iter()
-                .map(|row| row[index].chars().count())
-                .fold(least, usize::max),
-        ),
+        Width::Fit(least) => {
+            Some(rows.iter().map(|row| row[index].chars().count()).fold(least, usize::max))
+        }
         Width::Hidden => None,
     });
     let pad = |cell: &String, width: usize| {
         cell.clone() + &" ".repeat(width.saturating_sub(cell.chars().count()))
     };
-    for row in [columns.map(|(head, _)| head.to_owned())]
-        .iter()
-        .chain(rows)
-    {
-        let cells = row
-            .iter()
-            .zip(widths)
-            .filter_map(|(cell, width)| Some(pad(cell, width?)));
+    for row in [columns.map(|(head, _)| head.to_owned())].iter().chain(rows) {
+        let cells = row.iter().zip(widths).filter_map(|(cell, width)| Some(pad(cell, width?)));
         line(&join(cells, " "))?;
     }
     Ok(())

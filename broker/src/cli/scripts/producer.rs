@@ -87,14 +87,10 @@ pub(super) async fn run(args: &ProducerArgs) -> Result<(), Failure> {
         |line: Vec<u8>| prompt().and_then(|()| reader.read(line.into(), empty.clone()).map(Some));
     // At a terminal, an error must show before the next line is typed.
     let mut run = Run::new(ProgressBar::hidden(), args.sync || is_interactive);
-    let cut_short = run
-        .send(&producer, &mut lines, &convert, &mut interrupts)
-        .await?;
+    let cut_short = run.send(&producer, &mut lines, &convert, &mut interrupts).await?;
     producer.close().await;
     // This replaces the hints that name flags of `odeon produce`.
-    cut_short.map_or(Ok(()), |failure| {
-        Err(failure.hint("All earlier lines were written."))
-    })
+    cut_short.map_or(Ok(()), |failure| Err(failure.hint("All earlier lines were written.")))
 }
 
 fn producer_config(

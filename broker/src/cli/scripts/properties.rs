@@ -27,8 +27,7 @@ impl Properties {
 
     /// Overrides a property with a flag, if that was given.
     pub(super) fn set(&mut self, key: &str, flag: Option<impl ToString>) {
-        self.0
-            .extend(flag.map(|value| (key.to_owned(), value.to_string())));
+        self.0.extend(flag.map(|value| (key.to_owned(), value.to_string())));
     }
 
     pub(super) fn text(&mut self, key: &str, default: &str) -> String {
@@ -43,15 +42,11 @@ impl Properties {
     ) -> Result<Option<T>, Failure> {
         let invalid = || Failure::new(format!("the value of {key} is invalid or not supported"));
         let value = self.0.remove(key);
-        value
-            .map(|value| parse(&value.trim().to_lowercase()).ok_or_else(invalid))
-            .transpose()
+        value.map(|value| parse(&value.trim().to_lowercase()).ok_or_else(invalid)).transpose()
     }
 
     pub(super) fn take<T: FromStr>(&mut self, key: &str, default: T) -> Result<T, Failure> {
-        Ok(self
-            .take_with(key, |text| text.parse().ok())?
-            .unwrap_or(default))
+        Ok(self.take_with(key, |text| text.parse().ok())?.unwrap_or(default))
     }
 
     pub(super) fn millis(&mut self, key: &str, default: Duration) -> Result<Duration, Failure> {
@@ -62,8 +57,6 @@ impl Properties {
 
 pub(super) fn warn_ignored(keys: impl IntoIterator<Item = String>) {
     for key in keys {
-        output::note(&format!(
-            "warning: ignoring the property {key:?}, which has no effect"
-        ));
+        output::note(&format!("warning: ignoring the property {key:?}, which has no effect"));
     }
 }

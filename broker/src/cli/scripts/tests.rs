@@ -20,14 +20,7 @@ fn only_the_name_of_a_script_selects_it() {
 #[test]
 fn numbers_are_printed_as_in_java() {
     let numbers = [0.0, 1024.0, 1e7, 10_485_760.0, -0.000_5, f64::INFINITY];
-    let expected = [
-        "0.0",
-        "1024.0",
-        "1.0E7",
-        "1.048576E7",
-        "-5.0E-4",
-        "Infinity",
-    ];
+    let expected = ["0.0", "1024.0", "1.0E7", "1.048576E7", "-5.0E-4", "Infinity"];
     assert_eq!(numbers.map(java::float), expected);
 }
 

@@ -113,18 +113,12 @@ async fn execute(args: &TopicsArgs, config: odeon_client::ClientConfig) -> Resul
         lines.into_iter().try_for_each(line)?;
     } else if topics.is_empty() {
         if !name.is_empty() && !args.if_exists {
-            return Err(ScriptError::new(format!(
-                "Topic '{name}' does not exist as expected"
-            )));
+            return Err(ScriptError::new(format!("Topic '{name}' does not exist as expected")));
         }
     } else if args.describe {
         Box::pin(describe::print(&client, args, topics)).await?;
     } else if args.delete {
-        admin
-            .delete_topics(&names)
-            .await?
-            .into_iter()
-            .try_for_each(|(_, result)| result)?;
+        admin.delete_topics(&names).await?.into_iter().try_for_each(|(_, result)| result)?;
     } else if let Some(count) = args.partitions {
         let mut result = Ok(());
         for name in names {
@@ -154,9 +148,7 @@ async fn create(admin: &Admin, args: &TopicsArgs, name: &str) -> Result<(), Scri
             "requirement failed: Invalid topic config: all configs to be added must be in the format \"key=val\".",
         ))?;
         topic.configs.retain(|(earlier, _)| earlier != key.trim());
-        topic
-            .configs
-            .push((key.trim().to_owned(), value.trim().to_owned()));
+        topic.configs.push((key.trim().to_owned(), value.trim().to_owned()));
     }
     if let Some(text) = &args.replica_assignment {
         let invalid = || ScriptError::new("--replica-assignment takes broker ids, as in 1:2,2:3");
@@ -191,12 +183,7 @@ async fn create(admin: &Admin, args: &TopicsArgs, name: &str) -> Result<(), Scri
 
 fn parse_assignment(text: &str) -> Option<Vec<(PartitionId, Vec<NodeId>)>> {
     let brokers = |list: &str| {
-        list.split(':')
-            .map(|id| id.trim().parse().ok())
-            .collect::<Option<Vec<NodeId>>>()
+        list.split(':').map(|id| id.trim().parse().ok()).collect::<Option<Vec<NodeId>>>()
     };
-    (0..)
-        .zip(text.split(','))
-        .map(|(index, list)| Some((index, brokers(list)?)))
-        .collect()
+    (0..).zip(text.split(',')).map(|(index, list)| Some((index, brokers(list)?))).collect()
 }

@@ -45,10 +45,8 @@ pub(super) fn run(args: &AddNodeArgs) -> Result<(), Failure> {
     };
     let existing = existing_nodes(dir)?;
     let (model_id, model) = existing.first_key_value().ok_or_else(|| {
-        Failure::new(format!(
-            "{dir} has no directory node-N to take the cluster's settings from"
-        ))
-        .hint("Copy one back from its machine.")
+        Failure::new(format!("{dir} has no directory node-N to take the cluster's settings from"))
+            .hint("Copy one back from its machine.")
     })?;
     let mut settings = derive(*model_id, model, args, address)?;
     check_ports(&settings, &existing)?;
@@ -56,22 +54,12 @@ pub(super) fn run(args: &AddNodeArgs) -> Result<(), Failure> {
     let mut text =
         format!("# Created by `odeon secure add-node` from the settings of node {model_id}.\n");
     text.extend(
-        settings
-            .iter()
-            .map(|(key, value)| format!("{key}={}\n", templates::escape(value))),
+        settings.iter().map(|(key, value)| format!("{key}={}\n", templates::escape(value))),
     );
-    let issued = authority.issue(
-        &name,
-        &names_of(&[&address.host]),
-        Usage::Node,
-        validity.clone(),
-    );
+    let issued = authority.issue(&name, &names_of(&[&address.host]), Usage::Node, validity.clone());
     let mut files = vec![
         (format!("{name}/server.properties"), text),
-        (
-            format!("{name}/keystore.pem"),
-            issued.map_err(failed)?.key_store(),
-        ),
+        (format!("{name}/keystore.pem"), issued.map_err(failed)?.key_store()),
     ];
     for file in ["truststore.pem", "cluster.secret"] {
         let text = text_file::read(Path::new(&format!("{dir}/node-{model_id}/{file}")))?;
@@ -104,28 +92,16 @@ fn existing_nodes(dir: &str) -> Result<BTreeMap<i32, ConfigMap>, Failure> {
     for entry in Path::new(dir).read_dir()? {
         let entry = entry?;
         let name = entry.file_name();
-        if let Some(id) = name
-            .to_str()
-            .and_then(|name| name.strip_prefix("node-")?.parse().ok())
-        {
-            nodes.insert(
-                id,
-                start::read_properties(&entry.path().join("server.properties"))?,
-            );
+        if let Some(id) = name.to_str().and_then(|name| name.strip_prefix("node-")?.parse().ok()) {
+            nodes.insert(id, start::read_properties(&entry.path().join("server.properties"))?);
         }
     }
     Ok(nodes)
 }
 
 fn list<'a>(settings: &'a ConfigMap, key: &str) -> Vec<&'a str> {
-    let entries = settings
-        .get(key)
-        .into_iter()
-        .flat_map(|text| text.split(','));
-    entries
-        .map(str::trim)
-        .filter(|entry| !entry.is_empty())
-        .collect()
+    let entries = settings.get(key).into_iter().flat_map(|text| text.split(','));
+    entries.map(str::trim).filter(|entry| !entry.is_empty()).collect()
 }
 
 struct Listener<'a> {
@@ -140,25 +116,16 @@ fn listeners<'a>(settings: &'a ConfigMap, keys: &[&str]) -> Result<Vec<Listener<
     let parse = |entry: &'a str| {
         let (name, address) = entry.split_once("://")?;
         let address = match address.strip_prefix(':') {
-            Some(port) => HostPort {
-                host: String::new(),
-                port: port.parse().ok()?,
-            },
+            Some(port) => HostPort { host: String::new(), port: port.parse().ok()? },
             None => parse_address(address).ok()?,
         };
         let is_controller = controllers.iter().any(|one| one.eq_ignore_ascii_case(name));
-        Some(Listener {
-            name,
-            address,
-            is_controller,
-        })
+        Some(Listener { name, address, is_controller })
     };
     let entries = keys.iter().flat_map(|key| list(settings, key));
     let invalid =
         |entry| Failure::new(format!("an existing node has the invalid listener {entry}"));
-    entries
-        .map(|entry| parse(entry).ok_or_else(|| invalid(entry)))
-        .collect()
+    entries.map(|entry| parse(entry).ok_or_else(|| invalid(entry))).collect()
 }
 
 /// Returns `model` with the new node's id, roles, paths and addresses. All ports keep their distance to the first.
@@ -198,27 +165,17 @@ fn derive(
     };
     for key in LISTENERS.into_iter().filter(|key| model.contains_key(*key)) {
         let old = listeners(model, &[key])?;
-        let new: Option<Vec<_>> = old
-            .iter()
-            .filter(|one| args.voter || !one.is_controller)
-            .map(moved)
-            .collect();
+        let new: Option<Vec<_>> =
+            old.iter().filter(|one| args.voter || !one.is_controller).map(moved).collect();
         let new =
             new.ok_or_else(|| Failure::usage("--host: the node's ports must be from 1 to 65535"))?;
         settings.insert(key.to_owned(), new.join(","));
     }
-    let roles = if args.voter {
-        "broker,controller"
-    } else {
-        "broker"
-    };
+    let roles = if args.voter { "broker,controller" } else { "broker" };
     settings.extend([
         ("node.id".to_owned(), id.to_string()),
         ("process.roles".to_owned(), roles.to_owned()),
-        (
-            "controller.quorum.auto.join.enable".to_owned(),
-            args.voter.to_string(),
-        ),
+        ("controller.quorum.auto.join.enable".to_owned(), args.voter.to_string()),
     ]);
     Ok(settings)
 }
@@ -226,17 +183,14 @@ fn derive(
 /// Rejects a new node whose first host has another node at one of its ports.
 fn check_ports(settings: &ConfigMap, existing: &BTreeMap<i32, ConfigMap>) -> Result<(), Failure> {
     let own = listeners(settings, &LISTENERS)?;
-    let host = own
-        .first()
-        .map(|first| &first.address.host)
-        .filter(|host| !is_every_interface(host));
+    let host =
+        own.first().map(|first| &first.address.host).filter(|host| !is_every_interface(host));
     for (id, other) in existing {
         for Listener { address, .. } in listeners(other, &LISTENERS)? {
             if Some(&address.host) == host && own.iter().any(|one| one.address == address) {
                 let failure = Failure::usage(format!("--host: node {id} uses {address}"));
-                return Err(failure.hint(format!(
-                    "If that node has been removed, delete node-{id} from --dir."
-                )));
+                return Err(failure
+                    .hint(format!("If that node has been removed, delete node-{id} from --dir.")));
             }
         }
     }
@@ -248,12 +202,8 @@ fn controllers(existing: &BTreeMap<i32, ConfigMap>) -> Result<String, Failure> {
     let mut addresses = BTreeSet::new();
     for settings in existing.values() {
         let known = [list(settings, VOTERS), list(settings, SERVERS)].concat();
-        addresses.extend(
-            known
-                .iter()
-                .filter_map(|entry| entry.rsplit('@').next())
-                .map(str::to_owned),
-        );
+        addresses
+            .extend(known.iter().filter_map(|entry| entry.rsplit('@').next()).map(str::to_owned));
         let mut own = listeners(settings, &LISTENERS)?.into_iter();
         let own = own.find(|one| one.is_controller && !is_every_interface(&one.address.host));
         addresses.extend(own.map(|one| one.address.to_string()));

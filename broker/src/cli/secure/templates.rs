@@ -28,10 +28,8 @@ pub(super) fn node(
     let mut properties = cluster_properties(nodes, number, &data_directory(number))?;
     let listeners = properties.get_mut("listeners")?;
     *listeners = listeners.replacen("PLAINTEXT://", "SASL_SSL://", 1);
-    let general: String = properties
-        .iter()
-        .map(|(key, value)| format!("{key}={value}\n"))
-        .collect();
+    let general: String =
+        properties.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
     let (dir, admin, connect) = (escape(dir), &passwords.admin, &passwords.connect);
     let (worker_user, worker_principal, worker) = match nodes.len() {
         1 => Default::default(),
@@ -137,11 +135,7 @@ fn java_trust(authority: &Authority) -> String {
 }
 
 fn bootstrap(nodes: &[HostPort]) -> String {
-    nodes
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(",")
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 /// Writes PEM as one property value on continued lines.
@@ -151,8 +145,5 @@ fn continued(pem: &str) -> String {
 
 /// Escapes the value of a property.
 pub(super) fn escape(value: &str) -> String {
-    value
-        .replace('\\', r"\\")
-        .replace('\n', r"\n")
-        .replace('\r', r"\r")
+    value.replace('\\', r"\\").replace('\n', r"\n").replace('\r', r"\r")
 }

@@ -21,10 +21,7 @@ const STORES: [(&str, &str); 2] = [
 const PASSWORDS: [(&str, &str); 3] = [
     ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
     ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
-    (
-        "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
-        "ssl.truststore.password",
-    ),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 /// The prefixes of settings that are not in the registry.
 const OPEN_PREFIXES: [&str; 2] = ["config.providers.", "odeon.connect."];
@@ -71,9 +68,7 @@ impl Environment {
 
     pub(super) fn new(mut variables: BTreeMap<String, String>) -> Result<Self, Failure> {
         let mut environment = Self {
-            is_image: variables
-                .remove("ODEON_IMAGE")
-                .is_some_and(|value| value == "true"),
+            is_image: variables.remove("ODEON_IMAGE").is_some_and(|value| value == "true"),
             ..Self::default()
         };
         if environment.is_image {
@@ -123,17 +118,11 @@ impl Environment {
 
     /// Rejects an open node that Bitnami's variables meant to have logins.
     pub(super) fn check_sasl(&self, config: &BrokerConfig) -> Result<(), Failure> {
-        let uses_sasl = config
-            .network
-            .listeners
-            .iter()
-            .any(|one| one.protocol.uses_sasl());
+        let uses_sasl = config.network.listeners.iter().any(|one| one.protocol.uses_sasl());
         for (key, value) in &self.settings {
             let asks = key.contains("sasl.") && !value.trim().is_empty()
                 || key.ends_with("listeners") && value.contains("SASL_");
-            let variable = self
-                .variable(key)
-                .filter(|name| name.starts_with(BITNAMI_PREFIX));
+            let variable = self.variable(key).filter(|name| name.starts_with(BITNAMI_PREFIX));
             if let Some(variable) = variable
                 && asks
                 && !uses_sasl
@@ -155,12 +144,9 @@ impl Environment {
         for (key, variable) in &self.sources {
             // A standalone node adds its controller to the listeners and to the protocol map.
             let is_used =
-                properties
-                    .get(key)
-                    .zip(self.settings.get(key))
-                    .is_some_and(|(now, set)| {
-                        now == set || now.starts_with(&format!("{set},CONTROLLER:"))
-                    });
+                properties.get(key).zip(self.settings.get(key)).is_some_and(|(now, set)| {
+                    now == set || now.starts_with(&format!("{set},CONTROLLER:"))
+                });
             match is_used {
                 true => used.push(variable.as_str()),
                 false => overridden.push(variable.as_str()),
@@ -242,10 +228,8 @@ fn derived(
     variables: &mut BTreeMap<String, String>,
 ) -> Result<Vec<(&'static str, &'static str, String)>, Failure> {
     let mut derived = Vec::new();
-    let mut options = variables
-        .get("KAFKA_OPTS")
-        .into_iter()
-        .flat_map(|text| text.split_whitespace());
+    let mut options =
+        variables.get("KAFKA_OPTS").into_iter().flat_map(|text| text.split_whitespace());
     let jaas = options.find_map(|option| option.strip_prefix(JAAS_OPTION));
     if let Some(file) = jaas
         && !variables.contains_key(&variable_of(JAAS_FILE))
@@ -255,17 +239,12 @@ fn derived(
         derived.push(("KAFKA_OPTS", JAAS_FILE, file.to_owned()));
         variables.remove("KAFKA_OPTS");
     }
-    let uses_tls = ["KAFKA_ADVERTISED_LISTENERS", "KAFKA_LISTENERS"]
-        .iter()
-        .any(|name| {
-            let listeners = variables.get(*name);
-            listeners.is_some_and(|listeners| listeners.to_uppercase().contains("SSL://"))
-        });
-    let mut take = |variable: &str| {
-        variables
-            .remove(variable)
-            .filter(|value| !value.trim().is_empty())
-    };
+    let uses_tls = ["KAFKA_ADVERTISED_LISTENERS", "KAFKA_LISTENERS"].iter().any(|name| {
+        let listeners = variables.get(*name);
+        listeners.is_some_and(|listeners| listeners.to_uppercase().contains("SSL://"))
+    });
+    let mut take =
+        |variable: &str| variables.remove(variable).filter(|value| !value.trim().is_empty());
     let ids = ["KAFKA_KRAFT_CLUSTER_ID", "CLUSTER_ID"]
         .map(|name| Some((name, take(name)?.trim().to_owned())));
     if let [Some((first, one)), Some((second, other))] = &ids
@@ -273,11 +252,7 @@ fn derived(
     {
         return Err(Failure::usage(format!("{first} and {second} differ")));
     }
-    derived.extend(
-        ids.into_iter()
-            .flatten()
-            .map(|(name, id)| (name, "odeon.cluster.id", id)),
-    );
+    derived.extend(ids.into_iter().flatten().map(|(name, id)| (name, "odeon.cluster.id", id)));
     for (variable, key) in STORES {
         if let Some(name) = take(variable) {
             let path = Path::new(SECRETS).join(name.trim());
@@ -287,11 +262,9 @@ fn derived(
     for (variable, key) in PASSWORDS {
         let Some(name) = take(variable) else { continue };
         match text_file::read(&Path::new(SECRETS).join(name.trim())) {
-            Ok(text) => derived.push((
-                variable,
-                key,
-                text.trim_end_matches(['\r', '\n']).to_owned(),
-            )),
+            Ok(text) => {
+                derived.push((variable, key, text.trim_end_matches(['\r', '\n']).to_owned()))
+            }
             Err(failure) if uses_tls => return Err(failure.prefix(variable)),
             // If a listener of another name needs the password, it fails to open its store.
             Err(failure) => tracing::warn!("ignoring {variable}: {failure}"),
@@ -352,11 +325,7 @@ pub(super) mod tests {
             ("KAFKA_CFG_LISTENERS=SASL_SSL://:9092", false),
             ("KAFKA_CFG_NUM_PARTITIONS=3", true),
         ] {
-            assert_eq!(
-                environment(line).check_sasl(&open).is_ok(),
-                is_allowed,
-                "{line}"
-            );
+            assert_eq!(environment(line).check_sasl(&open).is_ok(), is_allowed, "{line}");
         }
     }
 
@@ -373,10 +342,7 @@ pub(super) mod tests {
             let variables = [("KAFKA_CFG_LISTENERS", "SSL://:9092"), (name, "hunter2")];
             let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
             let message = Environment::new(variables.into()).unwrap_err().to_string();
-            assert!(
-                message.contains(name) && !message.contains("hunter2"),
-                "{message}"
-            );
+            assert!(message.contains(name) && !message.contains("hunter2"), "{message}");
         }
     }
 
@@ -384,10 +350,7 @@ pub(super) mod tests {
     fn a_password_is_read_from_its_file() {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(b"se\\cret\r\n").unwrap();
-        let found = environment(&format!(
-            "KAFKA_SSL_KEY_CREDENTIALS={}",
-            file.path().display()
-        ));
+        let found = environment(&format!("KAFKA_SSL_KEY_CREDENTIALS={}", file.path().display()));
         assert_eq!(found.settings["ssl.key.password"], "se\\cret");
     }
 

@@ -18,10 +18,7 @@ pub(super) struct Mount {
 /// Returns this process's mounts other than the root. Only Linux lists any.
 pub(super) fn of_process() -> Result<Vec<Mount>, Failure> {
     match cfg!(target_os = "linux") {
-        true => Ok(parse(&text_file::read_up_to(
-            Path::new(TABLE),
-            MAX_TABLE_BYTES,
-        )?)),
+        true => Ok(parse(&text_file::read_up_to(Path::new(TABLE), MAX_TABLE_BYTES)?)),
         false => Ok(Vec::new()),
     }
 }

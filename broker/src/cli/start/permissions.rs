@@ -27,10 +27,7 @@ pub(super) fn explain(
     log_dirs: &[String],
     is_image: bool,
 ) -> Option<Failure> {
-    if !matches!(
-        error,
-        NodeError::Log(_) | NodeError::Quorum(_) | NodeError::Failed(_)
-    ) {
+    if !matches!(error, NodeError::Log(_) | NodeError::Quorum(_) | NodeError::Failed(_)) {
         return None;
     }
     let explain = |dir: &str| explain_directory(&absolute(Path::new(dir)), is_image);
@@ -42,10 +39,7 @@ pub(super) fn explain(
 
 fn explain_directory(dir: &Path, is_image: bool) -> Option<Failure> {
     let (obstacle, kind) = obstacle(dir)?;
-    let problem = format!(
-        "the node cannot write to its data directory {}",
-        dir.display()
-    );
+    let problem = format!("the node cannot write to its data directory {}", dir.display());
     if kind == ErrorKind::ReadOnlyFilesystem {
         let failure = Failure::new(format!("{problem}: the file system is read-only"));
         return Some(failure.hint("Mount a writable volume there."));
@@ -90,9 +84,6 @@ fn obstacle(dir: &Path) -> Option<(PathBuf, ErrorKind)> {
         .into_iter()
         .filter_map(|(path, result)| Some((path, result.err()?.kind())))
         .find(|(_, kind)| {
-            matches!(
-                kind,
-                ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem
-            )
+            matches!(kind, ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
         })
 }

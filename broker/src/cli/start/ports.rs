@@ -87,11 +87,7 @@ mod tests {
         let expected = "the ports of --cluster overlap: port 9093 is used by node 1 (a:9092) for its controller \
                         and by node 3 (A:9093) for clients";
         assert_eq!(checked("a:9092,b:9093,A:9093"), Err(expected.to_owned()));
-        for list in [
-            "a:9092,a:9092",
-            "a:9093,a:9092",
-            "localhost:9092,127.0.0.1:9093",
-        ] {
+        for list in ["a:9092,a:9092", "a:9093,a:9092", "localhost:9092,127.0.0.1:9093"] {
             assert!(checked(list).is_err(), "{list}");
         }
     }

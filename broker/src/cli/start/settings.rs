@@ -39,9 +39,7 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         true => EPHEMERAL_LISTEN,
         false => DEFAULT_LISTEN,
     };
-    let address = listen
-        .clone()
-        .map_or_else(|| parse_address(default_listen), Ok)?;
+    let address = listen.clone().map_or_else(|| parse_address(default_listen), Ok)?;
     let is_image = (args.container || environment.is_image) && !args.ephemeral;
     let has_defaults = args.config.is_none() && args.node.is_none();
     let mut environment = environment.clone();
@@ -57,12 +55,9 @@ pub(super) fn settings(args: &StartArgs, environment: &Environment) -> Result<Se
         }
     }
     let mut wanted = environment.settings.clone();
-    let names_quorum = [
-        "controller.quorum.voters",
-        "controller.quorum.bootstrap.servers",
-    ]
-    .iter()
-    .any(|key| wanted.contains_key(*key));
+    let names_quorum = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"]
+        .iter()
+        .any(|key| wanted.contains_key(*key));
     let data = args.data.as_deref().unwrap_or(DEFAULT_DATA);
     let mut properties = match &args.config {
         Some(file) => read(file)?,
@@ -221,10 +216,7 @@ fn read_piped_secret(properties: &mut ConfigMap) -> Result<(), Failure> {
     {
         let bytes = text_file::read_bytes(path)?;
         let secret = String::from_utf8_lossy(&bytes);
-        properties.insert(
-            key.to_owned(),
-            secret.trim_end_matches(['\r', '\n']).to_owned(),
-        );
+        properties.insert(key.to_owned(), secret.trim_end_matches(['\r', '\n']).to_owned());
         properties.remove(file_key);
     }
     Ok(())
@@ -238,9 +230,7 @@ fn add_first_users(properties: &mut ConfigMap, arguments: &[String]) -> Result<(
             true => argument.clone(),
             false => text_file::read(Path::new(argument))?,
         };
-        let entries = properties
-            .entry(crate::node::FIRST_USERS.to_owned())
-            .or_default();
+        let entries = properties.entry(crate::node::FIRST_USERS.to_owned()).or_default();
         entries.push('\n');
         entries.push_str(&text);
     }
@@ -271,9 +261,8 @@ fn additional_broker(
 ) -> Result<ConfigMap, Failure> {
     let count = parse_addresses(nodes)?.len();
     if node as usize <= count {
-        let failure = Failure::usage(format!(
-            "--node must be higher than {count}, the last node of --join"
-        ));
+        let failure =
+            Failure::usage(format!("--node must be higher than {count}, the last node of --join"));
         return Err(failure.hint("The nodes of the list itself start with --cluster."));
     }
     let default_data = format!("{DEFAULT_DATA}-{node}");
@@ -286,10 +275,7 @@ fn console(text: Option<&str>, default_port: u16) -> Result<Option<HostPort>, Fa
     match text {
         Some("off") => Ok(None),
         Some(text) => Ok(Some(console_address(text)?)),
-        None => Ok(Some(HostPort {
-            port: default_port,
-            ..parse_address(DEFAULT_CONSOLE)?
-        })),
+        None => Ok(Some(HostPort { port: default_port, ..parse_address(DEFAULT_CONSOLE)? })),
     }
 }
 
@@ -319,10 +305,7 @@ pub(in crate::cli) fn read(file: &Path) -> Result<ConfigMap, Failure> {
 fn listen_at(properties: &mut ConfigMap, listen: &HostPort) -> Result<(), Failure> {
     let list = |key: &str| {
         let text = properties.get(key).cloned().unwrap_or_default();
-        let entries = text
-            .split(',')
-            .map(str::trim)
-            .filter(|entry| !entry.is_empty());
+        let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
         entries.map(str::to_owned).collect::<Vec<_>>()
     };
     let controllers = list("controller.listener.names");
@@ -332,9 +315,7 @@ fn listen_at(properties: &mut ConfigMap, listen: &HostPort) -> Result<(), Failur
     }
     let is_client = |entry: &&mut String| {
         let name = entry.split("://").next().unwrap_or_default();
-        !controllers
-            .iter()
-            .any(|controller| controller.eq_ignore_ascii_case(name))
+        !controllers.iter().any(|controller| controller.eq_ignore_ascii_case(name))
     };
     let mut clients: Vec<_> = listeners.iter_mut().filter(is_client).collect();
     let [only] = clients.as_mut_slice() else {

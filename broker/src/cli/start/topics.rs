@@ -19,9 +19,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) fn parse(text: &str, separators: &str) -> Result<Vec<NewTopic>, String> {
     let mut topics: Vec<NewTopic> = Vec::new();
     // In a list of `NAME="value"` lines, Compose leaves the quotes in the value.
-    let entries = text
-        .trim_matches(['"', '\''])
-        .split(|c: char| separators.contains(c));
+    let entries = text.trim_matches(['"', '\'']).split(|c: char| separators.contains(c));
     for entry in entries.map(str::trim).filter(|entry| !entry.is_empty()) {
         let topic = parse_entry(entry).ok_or_else(|| {
             format!(
@@ -34,10 +32,7 @@ pub(super) fn parse(text: &str, separators: &str) -> Result<Vec<NewTopic>, Strin
         match topics.iter().find(|other| other.name == topic.name) {
             Some(other) if *other == topic => {}
             Some(_) => {
-                return Err(format!(
-                    "{VARIABLE} has two different entries for {}",
-                    topic.name
-                ));
+                return Err(format!("{VARIABLE} has two different entries for {}", topic.name));
             }
             None if topics.len() == MAX_TOPICS => {
                 return Err(format!("{VARIABLE} has more than {MAX_TOPICS} topics"));
@@ -58,15 +53,10 @@ fn parse_entry(entry: &str) -> Option<NewTopic> {
         topic.replication_factor = Some(text.parse::<i16>().ok().filter(|count| *count > 0)?);
     }
     if let Some(policy) = fields.next().filter(|policy| !policy.is_empty()) {
-        if !policy
-            .split(',')
-            .all(|one| matches!(one, "compact" | "delete"))
-        {
+        if !policy.split(',').all(|one| matches!(one, "compact" | "delete")) {
             return None;
         }
-        topic
-            .configs
-            .push(("cleanup.policy".to_owned(), policy.to_owned()));
+        topic.configs.push(("cleanup.policy".to_owned(), policy.to_owned()));
     }
     Some(topic)
 }
@@ -138,14 +128,7 @@ mod tests {
         };
         let parsed = parse("a:3:2:compact,delete\r\n b\nb\n", "$'\n'");
         assert_eq!(parsed.unwrap(), [full, NewTopic::named("b")]);
-        for text in [
-            "a:0:1",
-            "a:1:x",
-            "a:1:1:keep",
-            "a:1:1 b:1:1",
-            ":1:1",
-            "a:1,a:2",
-        ] {
+        for text in ["a:0:1", "a:1:x", "a:1:1:keep", "a:1:1 b:1:1", ":1:1", "a:1,a:2"] {
             assert!(parse(text, ",").is_err(), "{text}");
         }
     }

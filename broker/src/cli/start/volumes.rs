@@ -60,18 +60,13 @@ impl Volumes {
             candidates.extend([dir, point.clone(), point.join(DEFAULT_DATA)]);
             // A volume that cannot be listed is itself a candidate, with unknown contents.
             let entries = RealDisk.read_dir(point).into_iter().flatten();
-            let dirs = entries
-                .filter(|entry| entry.is_dir)
-                .map(|entry| point.join(entry.name));
+            let dirs = entries.filter(|entry| entry.is_dir).map(|entry| point.join(entry.name));
             candidates.extend(dirs.filter(|dir| is_named_after_host(dir)));
         }
         let mut seen = BTreeSet::new();
         for dir in candidates {
             // One volume may be mounted twice.
-            if dir
-                .metadata()
-                .is_ok_and(|file| !seen.insert((file.dev(), file.ino())))
-            {
+            if dir.metadata().is_ok_and(|file| !seen.insert((file.dev(), file.ino()))) {
                 continue;
             }
             match contents(&dir) {
@@ -86,15 +81,9 @@ impl Volumes {
     fn places(&self) -> impl Iterator<Item = (PathBuf, &Mount)> {
         let fixed = PLACES.into_iter().filter_map(|(dir, outermost)| {
             let mount = mounts::containing(&self.mounts, Path::new(dir))?;
-            mount
-                .point
-                .starts_with(outermost)
-                .then(|| (PathBuf::from(dir), mount))
+            mount.point.starts_with(outermost).then(|| (PathBuf::from(dir), mount))
         });
-        let named = self
-            .mounts
-            .iter()
-            .filter(|mount| is_named_after_host(&mount.point));
+        let named = self.mounts.iter().filter(|mount| is_named_after_host(&mount.point));
         fixed.chain(named.map(|mount| (mount.point.clone(), mount)))
     }
 
@@ -180,9 +169,7 @@ impl Volumes {
 }
 
 fn is_named_after_host(dir: &Path) -> bool {
-    dir.to_string_lossy()
-        .strip_prefix(HOST_PREFIX)
-        .is_some_and(|host| !host.contains('/'))
+    dir.to_string_lossy().strip_prefix(HOST_PREFIX).is_some_and(|host| !host.contains('/'))
 }
 
 fn contents(dir: &Path) -> Contents {
@@ -192,9 +179,7 @@ fn contents(dir: &Path) -> Contents {
 
 /// Whether a node has run on any of these directories. Blocks.
 pub(super) fn has_odeon_data(log_dirs: &[String]) -> bool {
-    log_dirs
-        .iter()
-        .any(|dir| contents(Path::new(dir)) == Contents::Odeon)
+    log_dirs.iter().any(|dir| contents(Path::new(dir)) == Contents::Odeon)
 }
 
 fn holds_kafka(dir: &Path) -> Failure {
@@ -204,9 +189,8 @@ fn holds_kafka(dir: &Path) -> Failure {
         Err(error) => return error.into(),
     };
     // The import locks the directory, which belongs to the user of Kafka's image.
-    let import = quoted(&format!(
-        "odeon topic adopt {dir} --all && chown -R {user}:{group} {DEFAULT_DATA}"
-    ));
+    let import =
+        quoted(&format!("odeon topic adopt {dir} --all && chown -R {user}:{group} {DEFAULT_DATA}"));
     let message = format!(
         "{dir} is a directory of Apache Kafka, and Odeon cannot run on it. No file was changed"
     );
@@ -220,18 +204,13 @@ fn holds_kafka(dir: &Path) -> Failure {
 
 /// Describes the mounted files that one of Kafka's images would act on.
 pub(super) fn unsupported_files() -> Vec<String> {
-    let files = CONFIG_DIRS
-        .iter()
-        .map(|dir| format!("{dir}/server.properties"));
+    let files = CONFIG_DIRS.iter().map(|dir| format!("{dir}/server.properties"));
     let mut problems = Vec::from_iter(files.filter(|file| Path::new(file).is_file()).map(|file| {
         format!(
             "{file} is mounted but not read. Set the container's command to `start --config {file}`"
         )
     }));
-    let mut scripts = RealDisk
-        .read_dir(Path::new(INIT_SCRIPTS))
-        .into_iter()
-        .flatten();
+    let mut scripts = RealDisk.read_dir(Path::new(INIT_SCRIPTS)).into_iter().flatten();
     if scripts.any(|entry| entry.name.ends_with(".sh")) {
         problems.push(format!(
             "Odeon does not run the scripts in {INIT_SCRIPTS}. Move them to a service of their own"

@@ -80,20 +80,12 @@ type Found = BTreeMap<String, Vec<LogSource>>;
 pub(super) async fn run(args: AdoptArgs) -> Result<(), Failure> {
     let found = find(&args)?;
     if args.name.is_some() && found.len() != 1 {
-        return Err(Failure::usage(
-            "--as requires exactly one topic, but several were found",
-        ));
+        return Err(Failure::usage("--as requires exactly one topic, but several were found"));
     }
     let cluster = source_cluster(&args, &found)?;
-    let config = start::node_config(
-        args.server_config.clone(),
-        args.data.clone(),
-        args.set.clone(),
-    )?;
-    let options = NodeOptions {
-        serves: false,
-        ..NodeOptions::new(config)
-    };
+    let config =
+        start::node_config(args.server_config.clone(), args.data.clone(), args.set.clone())?;
+    let options = NodeOptions { serves: false, ..NodeOptions::new(config) };
     let mut interrupts = Interrupts::new()?;
     let node = tokio::select! {
         node = Box::pin(Node::start(options)) => node.map_err(start::failed_start)?,
@@ -110,28 +102,14 @@ pub(super) async fn run(args: AdoptArgs) -> Result<(), Failure> {
 /// Reads Kafka's configuration from the directories that were named and those that hold the partitions.
 fn source_cluster(args: &AdoptArgs, found: &Found) -> Result<SourceCluster, Failure> {
     let disk: SharedDisk = Arc::new(RealDisk);
-    let roots = found
-        .values()
-        .flatten()
-        .map(|source| source.root().to_owned());
-    let named = args
-        .sources
-        .iter()
-        .filter_map(|path| std::path::absolute(path).ok());
+    let roots = found.values().flatten().map(|source| source.root().to_owned());
+    let named = args.sources.iter().filter_map(|path| std::path::absolute(path).ok());
     let named = named.map(|path| match path.parent() {
         Some(parent) if path.ends_with("__cluster_metadata-0") => parent.to_owned(),
         _ => path,
     });
-    let statics = args
-        .kafka_config
-        .as_deref()
-        .map(start::read_properties)
-        .transpose()?;
-    Ok(SourceCluster::read(
-        &disk,
-        roots.chain(named).collect(),
-        statics,
-    ))
+    let statics = args.kafka_config.as_deref().map(start::read_properties).transpose()?;
+    Ok(SourceCluster::read(&disk, roots.chain(named).collect(), statics))
 }
 
 /// The partitions that are meant, by topic.
@@ -159,9 +137,7 @@ fn find(args: &AdoptArgs) -> Result<Found, Failure> {
         }
     }
     if let Some(missing) = args.topic.iter().find(|name| !found.contains_key(*name)) {
-        return Err(Failure::new(format!(
-            "{missing} was not found in these directories"
-        )));
+        return Err(Failure::new(format!("{missing} was not found in these directories")));
     }
     if found.is_empty() {
         let failure = Failure::usage("no matching partition was found in these directories");
@@ -222,11 +198,8 @@ async fn adopt_all(
             }
         };
         bar.finish_and_clear();
-        with_default_retention += usize::from(
-            adopted
-                .as_ref()
-                .is_ok_and(|(_, one)| one.uses_default_retention),
-        );
+        with_default_retention +=
+            usize::from(adopted.as_ref().is_ok_and(|(_, one)| one.uses_default_retention));
         match adopted {
             Ok((adopted, settings)) if args.json => {
                 results.push(to_json(&name, &adopted, &settings, bytes))
@@ -249,11 +222,7 @@ async fn adopt_all(
 
 /// Settings are for the people's topics: the cluster's own have theirs.
 fn configs(args: &AdoptArgs, topic: &str) -> Vec<(String, String)> {
-    if topic == OFFSETS_TOPIC {
-        Vec::new()
-    } else {
-        args.configs.clone()
-    }
+    if topic == OFFSETS_TOPIC { Vec::new() } else { args.configs.clone() }
 }
 
 fn to_json(
@@ -262,18 +231,16 @@ fn to_json(
     settings: &TopicSettings,
     bytes: u64,
 ) -> serde_json::Value {
-    let partitions = (0..)
-        .zip(&adopted.partitions)
-        .map(|(index, report): (i32, _)| {
-            json!({
-                "partition": index,
-                "start": report.log_start,
-                "end": report.log_end,
-                "batches": report.batches,
-                "torn_bytes": report.torn_bytes,
-                "latest_epoch": report.latest_epoch,
-            })
-        });
+    let partitions = (0..).zip(&adopted.partitions).map(|(index, report): (i32, _)| {
+        json!({
+            "partition": index,
+            "start": report.log_start,
+            "end": report.log_end,
+            "batches": report.batches,
+            "torn_bytes": report.torn_bytes,
+            "latest_epoch": report.latest_epoch,
+        })
+    });
     json!({
         "topic": name,
         "id": adopted.topic_id.to_string(),
@@ -294,33 +261,20 @@ fn print(
 ) -> Result<(), Failure> {
     let size = indicatif::HumanBytes(bytes);
     let partitions = output::count(adopted.partitions.len(), "partition");
-    let verb = if args.validate_only {
-        "could be adopted"
-    } else {
-        "adopted"
-    };
-    output::line(&format!(
-        "{name}: {verb}, {partitions}, {size}, id {}",
-        adopted.topic_id
-    ))?;
+    let verb = if args.validate_only { "could be adopted" } else { "adopted" };
+    output::line(&format!("{name}: {verb}, {partitions}, {size}, id {}", adopted.topic_id))?;
     for (index, report) in adopted.partitions.iter().enumerate() {
         if report.batches == 0 && report.torn_bytes == 0 {
             continue;
         }
-        let noun = if report.batches == 1 {
-            "batch"
-        } else {
-            "batches"
-        };
+        let noun = if report.batches == 1 { "batch" } else { "batches" };
         let mut text = format!(
             "  {index}: offsets {} to {}, {} valid {noun}",
             report.log_start, report.log_end, report.batches
         );
         if report.torn_bytes > 0 {
             let torn = report.torn_bytes;
-            text.push_str(&format!(
-                ", dropped {torn} bytes of an incomplete batch at the end"
-            ));
+            text.push_str(&format!(", dropped {torn} bytes of an incomplete batch at the end"));
         }
         output::line(&text)?;
     }

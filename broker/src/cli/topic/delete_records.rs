@@ -35,16 +35,9 @@ pub(in crate::cli) struct DeleteRecordsArgs {
 
 pub(super) async fn run(args: DeleteRecordsArgs) -> Result<(), Failure> {
     let client = args.cluster.connect().await?;
-    let (admin, partitions) = (
-        client.admin(),
-        selection::named(&client, &args.partitions).await?,
-    );
-    let old = admin
-        .resolve_offsets(&partitions, OffsetTarget::Earliest)
-        .await?;
-    let mut new = admin
-        .resolve_offsets(&partitions, args.before.target())
-        .await?;
+    let (admin, partitions) = (client.admin(), selection::named(&client, &args.partitions).await?);
+    let old = admin.resolve_offsets(&partitions, OffsetTarget::Earliest).await?;
+    let mut new = admin.resolve_offsets(&partitions, args.before.target()).await?;
     // A mistyped offset must not empty a partition.
     if let Place::Offset(offset) = args.before
         && let Some((partition, end)) = new.iter().find(|(_, found)| **found < offset)
@@ -66,13 +59,7 @@ pub(super) async fn run(args: DeleteRecordsArgs) -> Result<(), Failure> {
             "executed": args.execute,
         })
     });
-    let columns = [
-        "topic",
-        "partition",
-        "old_start",
-        "new_start",
-        "deleted_offsets",
-    ];
+    let columns = ["topic", "partition", "old_start", "new_start", "deleted_offsets"];
     output::objects(args.json, &columns, rows.collect())?;
     if !args.execute {
         output::note("Nothing was changed. Add --execute to delete these records.");

@@ -38,9 +38,7 @@ pub(super) async fn run(args: DescribeArgs) -> Result<(), Failure> {
     let results = admin.describe_topics(&names).await?;
     let topics = results.iter().filter_map(|(_, topic)| topic.as_ref().ok());
     let partitions: Vec<_> = topics.flat_map(|topic| selection::all_of(topic)).collect();
-    let stats = admin
-        .partition_stats(&partitions, args.cluster.node_timeout())
-        .await?;
+    let stats = admin.partition_stats(&partitions, args.cluster.node_timeout()).await?;
     let (mut failure, mut described) = (None, Vec::new());
     for (_, result) in results {
         match result {
@@ -66,9 +64,7 @@ pub(super) async fn run(args: DescribeArgs) -> Result<(), Failure> {
 /// The stats of each partition, in the order of the topic's partitions.
 fn stats_of(topic: &Topic, stats: &Stats) -> Vec<PartitionStats> {
     let partitions = selection::all_of(topic);
-    partitions
-        .map(|one| stats.get(&one).cloned().unwrap_or_default())
-        .collect()
+    partitions.map(|one| stats.get(&one).cloned().unwrap_or_default()).collect()
 }
 
 /// The size of one replica of each partition, if all are known.
@@ -93,9 +89,7 @@ fn to_json(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Value {
             "tiered": stats.tiered,
         })
     });
-    let configs = configs
-        .iter()
-        .map(|one| (one.name.clone(), json!(one.value)));
+    let configs = configs.iter().map(|one| (one.name.clone(), json!(one.value)));
     json!({
         "topic": &*topic.name,
         "id": topic.id.to_string(),
@@ -113,10 +107,7 @@ fn print(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Result<(), Fa
         i16::try_from(replication_factor(topic)).unwrap_or(i16::MAX),
     );
     let size = size_bytes(&stats).map(|bytes| format!(", {}", HumanBytes(bytes)));
-    let remote: Option<u64> = stats
-        .iter()
-        .map(|one| one.tiered.as_ref()?.remote_bytes)
-        .sum();
+    let remote: Option<u64> = stats.iter().map(|one| one.tiered.as_ref()?.remote_bytes).sum();
     let remote = remote.map(|bytes| format!(" local, {} remote", HumanBytes(bytes)));
     let heading = format!(
         "{} ({}): {}{}{}",
@@ -135,12 +126,7 @@ fn print(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Result<(), Fa
         };
         output::line(&printable(&format!("  {} = {value}", config.name)))?;
     }
-    let list = |ids: &[i32]| {
-        ids.iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join(",")
-    };
+    let list = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let offset = |offset: Option<i64>| offset.map_or("-".to_owned(), |offset| offset.to_string());
     let rows = topic.partitions.iter().zip(&stats).map(|(one, stats)| {
         vec![
@@ -151,21 +137,10 @@ fn print(topic: &Topic, configs: &[ConfigEntry], stats: &Stats) -> Result<(), Fa
             list(&one.isr),
             offset(stats.start_offset),
             offset(stats.end_offset),
-            stats
-                .size_bytes
-                .map_or("-".to_owned(), |bytes| HumanBytes(bytes).to_string()),
+            stats.size_bytes.map_or("-".to_owned(), |bytes| HumanBytes(bytes).to_string()),
         ]
     });
-    let heads = [
-        "  PARTITION",
-        "LEADER",
-        "EPOCH",
-        "REPLICAS",
-        "IN SYNC",
-        "START",
-        "END",
-        "SIZE",
-    ];
+    let heads = ["  PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN SYNC", "START", "END", "SIZE"];
     output::table(&heads, &rows.collect::<Vec<_>>())?;
     print_tiered(topic, &stats)
 }
@@ -183,17 +158,12 @@ fn print_tiered(topic: &Topic, stats: &[PartitionStats]) -> Result<(), Failure> 
             format!("  {index}"),
             tiered.local_start_offset.to_string(),
             size(stats.size_bytes),
-            tiered
-                .remote_end_offset
-                .map_or("-".to_owned(), |end| end.to_string()),
+            tiered.remote_end_offset.map_or("-".to_owned(), |end| end.to_string()),
             size(tiered.remote_bytes),
             size(Some(tiered.upload_lag_bytes)),
         ]);
         errors.extend(
-            tiered
-                .error
-                .iter()
-                .map(|error| format!("  warning: partition {index}: {error}")),
+            tiered.error.iter().map(|error| format!("  warning: partition {index}: {error}")),
         );
     }
     if !rows.is_empty() {
@@ -210,7 +180,5 @@ fn print_tiered(topic: &Topic, stats: &[PartitionStats]) -> Result<(), Failure> 
             &rows,
         )?;
     }
-    errors
-        .iter()
-        .try_for_each(|error| output::line(&printable(error)))
+    errors.iter().try_for_each(|error| output::line(&printable(error)))
 }

@@ -42,13 +42,7 @@ pub(in crate::cli) struct RedriveArgs {
     #[arg(long, allow_negative_numbers = true)]
     key: Option<String>,
     /// The type of --key.
-    #[arg(
-        long,
-        value_enum,
-        default_value = "text",
-        value_name = "TYPE",
-        requires = "key"
-    )]
+    #[arg(long, value_enum, default_value = "text", value_name = "TYPE", requires = "key")]
     key_type: KeyType,
     /// Only the letters at this offset of the dead letter topic. Can be repeated.
     #[arg(long = "offset", value_name = "OFFSET")]
@@ -91,16 +85,7 @@ fn partitions(topic: &Topic) -> Vec<TopicPartition> {
 async fn read(client: &Client, topic: &Topic) -> Result<(StateReader, Ends), ClientError> {
     let ends = ends(client, &partitions(topic)).await?;
     let wait = Duration::from_millis(10);
-    Ok((
-        StateReader::new(
-            client,
-            topic.id,
-            ends.clone(),
-            Isolation::ReadCommitted,
-            wait,
-        ),
-        ends,
-    ))
+    Ok((StateReader::new(client, topic.id, ends.clone(), Isolation::ReadCommitted, wait), ends))
 }
 
 /// Creates the topic of the marks, and fences another run for the same letters.
@@ -117,15 +102,9 @@ async fn open_producer(client: &Client, marks: &str) -> Result<TransactionalProd
         }
     }
     let defaults = ProducerConfig::default();
-    let producer = ProducerConfig {
-        max_request_bytes: defaults.buffer_bytes,
-        ..defaults
-    };
+    let producer = ProducerConfig { max_request_bytes: defaults.buffer_bytes, ..defaults };
     client
-        .transactional_producer(TransactionalConfig {
-            producer,
-            ..TransactionalConfig::new(marks)
-        })
+        .transactional_producer(TransactionalConfig { producer, ..TransactionalConfig::new(marks) })
         .await
 }
 
@@ -183,11 +162,7 @@ struct Redrive {
 }
 
 pub(super) async fn run(args: RedriveArgs) -> Result<(), Failure> {
-    let key = args
-        .key
-        .as_ref()
-        .map(|key| args.key_type.encode(key))
-        .transpose()?;
+    let key = args.key.as_ref().map(|key| args.key_type.encode(key)).transpose()?;
     let client = args.cluster.connect().await?;
     let topic = client.topic(&args.name, false).await?;
     let marks = format!("{}-redriven", args.name);
@@ -226,10 +201,7 @@ impl Redrive {
     /// Returns `None` for a letter that is not selected. One that fails again is written after `ends`, so it is not
     /// sent in a loop.
     fn select(&self, letter: &ConsumedRecord, ends: &Ends) -> Option<Result<Record, &'static str>> {
-        let is_selected = self
-            .key
-            .as_deref()
-            .is_none_or(|key| letter.key.as_deref() == Some(key))
+        let is_selected = self.key.as_deref().is_none_or(|key| letter.key.as_deref() == Some(key))
             && (self.args.offsets.is_empty() || self.args.offsets.contains(&letter.offset))
             && letter.offset < ends[&letter.partition];
         is_selected.then(|| match self.marks.target_of(letter) {
@@ -282,10 +254,9 @@ impl Redrive {
                     target.note_sent(&letter);
                 }
                 match self.select(&letter, ends) {
-                    Some(Ok(record)) => by_target
-                        .entry(record.topic.clone())
-                        .or_default()
-                        .push((letter, record)),
+                    Some(Ok(record)) => {
+                        by_target.entry(record.topic.clone()).or_default().push((letter, record))
+                    }
                     Some(Err(reason)) => self.leave_out(reason),
                     None => {}
                 }
@@ -361,8 +332,7 @@ impl Redrive {
         }
         self.count += letters.len();
         let listed = letters.iter().take(MAX_LISTED - self.listed.len());
-        self.listed
-            .extend(listed.map(|(letter, record)| describe(letter, record)));
+        self.listed.extend(listed.map(|(letter, record)| describe(letter, record)));
         Ok(())
     }
 
@@ -409,11 +379,7 @@ fn report(
         );
     }
     if !listed.is_empty() {
-        output::objects(
-            false,
-            &["partition", "offset", "key", "to", "error"],
-            listed,
-        )?;
+        output::objects(false, &["partition", "offset", "key", "to", "error"], listed)?;
     }
     for (reason, count) in left {
         output::line(&format!("left out, {reason}: {count}"))?;

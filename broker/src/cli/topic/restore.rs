@@ -108,11 +108,7 @@ pub(super) async fn run(args: RestoreArgs) -> Result<(), Failure> {
     let reclaimed = Box::pin(take_over::prepare(&admin, &args, &selected)).await?;
     for (number, ((name, id), reclaim)) in (1..).zip(selected.iter().zip(reclaimed)) {
         let bar = output::spinner();
-        bar.set_message(format!(
-            "{} ({number} of {})",
-            printable(name),
-            selected.len()
-        ));
+        bar.set_message(format!("{} ({number} of {})", printable(name), selected.len()));
         let result = match reclaim {
             Ok(reclaim) => restore(&admin, &args, id, reclaim, &bar).await,
             Err(failure) => Err(failure),
@@ -171,10 +167,8 @@ fn select<'a>(
         let hint = "The brokers need the old cluster's bucket or directory, and its rsm.config.key.prefix.";
         return Err(Failure::new("the store has no topics").hint(hint));
     }
-    let mut topics: Vec<_> = listing
-        .iter()
-        .map(|(id, name)| (name.as_ref().unwrap_or(id), id))
-        .collect();
+    let mut topics: Vec<_> =
+        listing.iter().map(|(id, name)| (name.as_ref().unwrap_or(id), id)).collect();
     for one in requested {
         if !topics.iter().any(|&(name, id)| name == one || id == one) {
             let failure = Failure::new(format!("the store has no readable topic {one}"));
@@ -187,9 +181,8 @@ fn select<'a>(
     topics.sort();
     match topics.windows(2).find(|pair| pair[0].0 == pair[1].0) {
         Some([(name, first), (_, second)]) if take_over => {
-            let failure = Failure::usage(format!(
-                "the topics {first} and {second} are both named {name}"
-            ));
+            let failure =
+                Failure::usage(format!("the topics {first} and {second} are both named {name}"));
             Err(failure.hint("Compare them without --take-over, and select one by its id."))
         }
         _ => Ok(topics),
@@ -204,11 +197,7 @@ async fn restore(
     reclaim: bool,
     bar: &indicatif::ProgressBar,
 ) -> Result<(StoredTopic, Vec<Failure>), Failure> {
-    let options = RestoreOptions {
-        take_over: args.take_over,
-        reclaim,
-        ..args.dry_run_of(id)
-    };
+    let options = RestoreOptions { take_over: args.take_over, reclaim, ..args.dry_run_of(id) };
     let mut topic: StoredTopic = request(admin, &RestoreRequest::Restore(options)).await?;
     let mut failures = Vec::new();
     if args.take_over && topic.needs_take_over {
@@ -216,19 +205,13 @@ async fn restore(
     } else if topic.needs_take_over {
         Box::pin(take_over::preview(admin, args, &mut topic)).await?;
     } else if args.take_over {
-        Box::pin(until_served(
-            admin,
-            &topic,
-            args.cluster.node_timeout(),
-            bar,
-        ))
-        .await?;
+        Box::pin(until_served(admin, &topic, args.cluster.node_timeout(), bar)).await?;
         for (group, offsets) in &topic.groups {
             match Box::pin(commit(admin, &topic.topic, group, offsets)).await {
                 Ok(true) => {}
-                Ok(false) => topic.notes.push(format!(
-                    "group {group} keeps the offsets that it has in this cluster"
-                )),
+                Ok(false) => topic
+                    .notes
+                    .push(format!("group {group} keeps the offsets that it has in this cluster")),
                 Err(error) => {
                     let failure = Failure::new(format!(
                         "the offsets of group {group} were not restored: {error}"
@@ -249,12 +232,8 @@ async fn until_served(
     limit: Duration,
     bar: &indicatif::ProgressBar,
 ) -> Result<(), Failure> {
-    let end = |one: &StoredPartition| {
-        (
-            TopicPartition::new(&*topic.topic, one.partition),
-            one.end_offset,
-        )
-    };
+    let end =
+        |one: &StoredPartition| (TopicPartition::new(&*topic.topic, one.partition), one.end_offset);
     let mut pending: BTreeMap<_, _> = topic.partitions.iter().map(end).collect();
     let clock = SystemClock::new();
     let mut progressed = clock.monotonic();
@@ -317,27 +296,11 @@ fn print(topic: &StoredTopic, take_over: bool) -> Result<(), Failure> {
     let counts = shown((topic.partitions.len() as i32, topic.replication_factor));
     let size = HumanBytes(topic.partitions.iter().map(|one| one.size_bytes).sum());
     let line = |text: String| output::line(&printable(&text));
-    line(format!(
-        "{} ({}): {state}, {counts}, {size}",
-        topic.topic, topic.id
-    ))?;
+    line(format!("{} ({}): {state}, {counts}, {size}", topic.topic, topic.id))?;
     let rows: Vec<_> = topic.partitions.iter().map(row).collect();
-    output::table(
-        &[
-            "  PARTITION",
-            "START",
-            "END",
-            "SEGMENTS",
-            "SIZE",
-            "NEWEST RECORD",
-        ],
-        &rows,
-    )?;
+    output::table(&["  PARTITION", "START", "END", "SEGMENTS", "SIZE", "NEWEST RECORD"], &rows)?;
     for (group, offsets) in &topic.groups {
-        line(format!(
-            "  group {group}: offsets in {}",
-            output::count(offsets.len(), "partition")
-        ))?;
+        line(format!("  group {group}: offsets in {}", output::count(offsets.len(), "partition")))?;
     }
     for note in &topic.notes {
         line(format!("  note: {note}"))?;

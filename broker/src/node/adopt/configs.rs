@@ -76,10 +76,7 @@ impl SourceCluster {
         dirs: BTreeSet<PathBuf>,
         statics: Option<ConfigMap>,
     ) -> Self {
-        let mut cluster = Self {
-            statics,
-            ..Self::default()
-        };
+        let mut cluster = Self { statics, ..Self::default() };
         for dir in dirs {
             match KafkaMetadata::read(disk, &dir.join(METADATA_LOG)) {
                 Ok(log) => cluster.logs.extend(log),
@@ -89,9 +86,7 @@ impl SourceCluster {
                 cluster.brokers.insert(dir, meta.node_id);
             }
         }
-        cluster
-            .logs
-            .sort_by_key(|log| std::cmp::Reverse(log.end_offset));
+        cluster.logs.sort_by_key(|log| std::cmp::Reverse(log.end_offset));
         cluster
     }
 
@@ -155,10 +150,8 @@ impl SourceCluster {
     ) -> ConfigMap {
         let empty = ConfigMap::new();
         let dynamic = |name: &str| log.broker_configs.get(name).unwrap_or(&empty);
-        let ids: BTreeSet<_> = sources
-            .iter()
-            .map(|source| self.brokers.get(source.root()))
-            .collect();
+        let ids: BTreeSet<_> =
+            sources.iter().map(|source| self.brokers.get(source.root())).collect();
         let own = describe_topic(&empty, node);
         let mut inherited = ConfigMap::new();
         for id in ids {
@@ -201,8 +194,7 @@ impl TopicSettings {
             Ok(()) => return true,
         };
         self.configs.remove(key);
-        self.notes
-            .push(format!("{key}={value} is not carried over: {why}"));
+        self.notes.push(format!("{key}={value} is not carried over: {why}"));
         false
     }
 
@@ -225,10 +217,7 @@ impl TopicSettings {
 
     fn keep_everything(&mut self, why: &str, node: BrokerLayers<'_>) {
         let mut settings = vec![(RETENTION_MS, "-1"), (RETENTION_BYTES, "-1")];
-        if TopicConfig::resolve(&self.configs, node)
-            .cleanup_policy
-            .compact
-        {
+        if TopicConfig::resolve(&self.configs, node).cleanup_policy.compact {
             settings.push((CLEANUP_POLICY, "delete"));
         }
         self.add(
@@ -242,12 +231,7 @@ impl TopicSettings {
     fn keep_what_kafka_kept(&mut self, topic: Candidate<'_>, node: BrokerLayers<'_>) {
         let config = TopicConfig::resolve(&self.configs, node);
         let may_be_compacted = topic.has_gaps && !self.configs.contains_key(CLEANUP_POLICY);
-        let largest = topic
-            .sources
-            .iter()
-            .map(|source| source.size_bytes)
-            .max()
-            .unwrap_or(0);
+        let largest = topic.sources.iter().map(|source| source.size_bytes).max().unwrap_or(0);
         let mut settings = Vec::new();
         if config.cleanup_policy.compact && !topic.has_gaps {
             settings.push((CLEANUP_POLICY, "delete"));

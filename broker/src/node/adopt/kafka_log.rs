@@ -59,16 +59,11 @@ impl KafkaMetadata {
         if !disk.exists(dir) {
             return Ok(None);
         }
-        let files = disk
-            .read_dir(dir)
-            .map_err(|error| format!("{}: {error}", dir.display()))?;
+        let files = disk.read_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let with_suffix = |suffix: &'static str| {
             let named = files.iter().filter(move |file| file.name.ends_with(suffix));
             named.filter_map(|file| {
-                Some((
-                    file.name.get(..20)?.parse::<Offset>().ok()?,
-                    dir.join(&file.name),
-                ))
+                Some((file.name.get(..20)?.parse::<Offset>().ok()?, dir.join(&file.name)))
             })
         };
         let segments: Vec<_> = with_suffix(".log").collect();
@@ -77,9 +72,7 @@ impl KafkaMetadata {
         }
         let mut metadata = Self::default();
         let mut read = |path: &Path, kind| {
-            let file = disk
-                .open(path, OpenMode::Read)
-                .map_err(|error| error.to_string());
+            let file = disk.open(path, OpenMode::Read).map_err(|error| error.to_string());
             let read = file.and_then(|file| metadata.read_file(&*file, kind));
             read.map_err(|error| format!("{}: {error}", path.display()))
         };
@@ -91,13 +84,7 @@ impl KafkaMetadata {
         for (index, (base, path)) in segments.iter().enumerate() {
             let next = segments.get(index + 1).map(|(next, _)| *next);
             if next.is_none_or(|next| next > start) {
-                read(
-                    path,
-                    File::Segment {
-                        base: *base,
-                        is_last: next.is_none(),
-                    },
-                )?;
+                read(path, File::Segment { base: *base, is_last: next.is_none() })?;
             }
         }
         Ok(Some(metadata))
@@ -106,10 +93,7 @@ impl KafkaMetadata {
     fn read_file(&mut self, file: &dyn DiskFile, kind: File) -> Result<(), String> {
         let len = file.len().map_err(|error| error.to_string())?;
         if matches!(kind, File::Segment { base, .. } if base > self.end_offset) {
-            return Err(format!(
-                "the records from offset {} on are missing",
-                self.end_offset
-            ));
+            return Err(format!("the records from offset {} on are missing", self.end_offset));
         }
         let may_be_torn = matches!(kind, File::Segment { is_last: true, .. });
         let (mut position, mut ends_with_control) = (0, false);
@@ -249,9 +233,7 @@ pub(super) fn read_batch(
     let batch = read(size)?;
     check_crc(&batch).map_err(|error| BadBatch::Corrupt(error.to_string()))?;
     if !(0..Offset::MAX - Offset::from(i32::MAX)).contains(&header.base_offset) {
-        return Err(BadBatch::Corrupt(
-            "the base offset is out of range".to_owned(),
-        ));
+        return Err(BadBatch::Corrupt("the base offset is out of range".to_owned()));
     }
     Ok((header, batch.into()))
 }

@@ -40,10 +40,7 @@ impl Node {
         validate_only: bool,
     ) -> Result<(AdoptedTopic, TopicSettings), AdoptError> {
         let adopted = AdoptedTopic {
-            topic_id: checked
-                .iter()
-                .find_map(|(source, _)| source.topic_id)
-                .unwrap_or_default(),
+            topic_id: checked.iter().find_map(|(source, _)| source.topic_id).unwrap_or_default(),
             partitions: checked.iter().map(|(_, report)| report.clone()).collect(),
             was_compacted: false,
             expired_segments: 0,
@@ -68,9 +65,7 @@ impl Node {
             match import_group(handle, &group, states).await {
                 Ok(note) => {
                     settings.notes.push(note);
-                    settings
-                        .notes
-                        .extend(import_settings(handle, cluster, &group).await?);
+                    settings.notes.extend(import_settings(handle, cluster, &group).await?);
                 }
                 Err(ErrorCode::GroupIdNotFound) => {
                     failures.push(format!("{group:?} (another kind of group has this id)"))
@@ -103,10 +98,7 @@ fn read(
     }
     let mut groups = BTreeMap::<Arc<str>, GroupStates>::new();
     for (key, state) in replayed.0 {
-        groups
-            .entry(key.group.clone())
-            .or_default()
-            .push((key, state));
+        groups.entry(key.group.clone()).or_default().push((key, state));
     }
     Ok(groups)
 }
@@ -118,10 +110,7 @@ fn replay(
     report: &SourceReport,
     state: &mut KafkaShareState,
 ) -> Result<(), Box<dyn Error>> {
-    let names = disk
-        .read_dir(&source.folder)?
-        .into_iter()
-        .map(|file| file.name);
+    let names = disk.read_dir(&source.folder)?.into_iter().map(|file| file.name);
     let segments: BTreeSet<String> = names.filter(|name| name.ends_with(".log")).collect();
     let mut next_offset = report.log_start;
     for name in segments {
@@ -135,10 +124,7 @@ fn replay(
             };
             for record in records(&batch, Limits::default()) {
                 let record = record?;
-                state.apply(
-                    &record.key.ok_or("a record has no key")?,
-                    record.value.as_ref(),
-                )?;
+                state.apply(&record.key.ok_or("a record has no key")?, record.value.as_ref())?;
             }
             position += batch.len() as u64;
             next_offset = header.next_offset();
@@ -177,9 +163,7 @@ async fn import_group(
     let (image, total) = (handle.image.get(), states.len());
     states.retain(|(key, _)| image.partition_by_id(key.topic_id, key.partition).is_some());
     let (present, mut stored) = (states.len(), 0);
-    let imports = states
-        .into_iter()
-        .map(|(key, state)| coordinator.import_share_state(key, state));
+    let imports = states.into_iter().map(|(key, state)| coordinator.import_share_state(key, state));
     for result in join_all(imports).await {
         stored += usize::from(result?);
     }
@@ -188,10 +172,7 @@ async fn import_group(
         note += &format!("; {} already had a start offset", present - stored);
     }
     if present < total {
-        note += &format!(
-            "; {} belong to topics that must be imported first",
-            total - present
-        );
+        note += &format!("; {} belong to topics that must be imported first", total - present);
     }
     Ok(note)
 }
@@ -215,17 +196,10 @@ async fn import_settings(
         let mut note = format!("share group {group}: {key}={value}");
         let alteration = ConfigAlteration {
             resource: resource.clone(),
-            operations: vec![ConfigOperation {
-                op: AlterOp::Set,
-                name: key,
-                value: Some(value),
-            }],
+            operations: vec![ConfigOperation { op: AlterOp::Set, name: key, value: Some(value) }],
         };
-        let request = AlterConfigs {
-            resources: vec![alteration],
-            replace_all: false,
-            validate_only: false,
-        };
+        let request =
+            AlterConfigs { resources: vec![alteration], replace_all: false, validate_only: false };
         for result in handle.controller.alter_configs(request).await? {
             if result.error.is_error() {
                 note += &format!(

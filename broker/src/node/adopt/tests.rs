@@ -22,12 +22,7 @@ const DAY_MS: i64 = 86_400_000;
 
 fn topic(topic_id: Uuid) -> MetadataRecord {
     let name = "orders".to_owned();
-    TopicRecord {
-        name,
-        topic_id,
-        ..Default::default()
-    }
-    .into()
+    TopicRecord { name, topic_id, ..Default::default() }.into()
 }
 
 /// A setting of the topic `orders`, of a broker, or of all brokers. A key alone deletes it.
@@ -51,8 +46,7 @@ fn batch(offset: i64, value: &[u8], is_control: bool) -> Vec<u8> {
 
 fn batches(base: i64, records: &[MetadataRecord]) -> Vec<u8> {
     let each = (base..).zip(records);
-    each.flat_map(|(offset, record)| batch(offset, &record.encode().unwrap(), false))
-        .collect()
+    each.flat_map(|(offset, record)| batch(offset, &record.encode().unwrap(), false)).collect()
 }
 
 fn map(text: &str) -> ConfigMap {
@@ -74,14 +68,10 @@ impl Import<'_> {
         let disk: SharedDisk = Arc::new(MemoryDisk::new(Seams::real().clock, 1 << 20));
         let common = [
             ("/k/meta.properties", b"version=1\nnode.id=1\n".to_vec()),
-            (
-                "/k/orders-0/partition.metadata",
-                format!("version: 0\ntopic_id: {ID}").into_bytes(),
-            ),
+            ("/k/orders-0/partition.metadata", format!("version: 0\ntopic_id: {ID}").into_bytes()),
         ];
         for (path, bytes) in files.iter().chain(&common) {
-            disk.create_dir_all(Path::new(path).parent().unwrap())
-                .unwrap();
+            disk.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
             disk.write_atomic(path.as_ref(), bytes).unwrap();
         }
         let cluster = SourceCluster::read(&disk, ["/k".into()].into(), self.kafka_config.map(map));
@@ -95,9 +85,7 @@ impl Import<'_> {
     }
 
     fn of_log(&self, configs: &[(&str, &str)]) -> TopicSettings {
-        let configs = configs
-            .iter()
-            .map(|(resource, setting)| config(resource, setting));
+        let configs = configs.iter().map(|(resource, setting)| config(resource, setting));
         let records: Vec<_> = [topic(ID)].into_iter().chain(configs).collect();
         self.of_files(&[(LOG, batches(0, &records))])
     }
@@ -109,11 +97,7 @@ fn the_log_is_replayed_with_deletions_transactions_and_unknown_records() {
     let records = [
         topic(topic_id),
         config("orders", "segment.ms=1"),
-        RemoveTopicRecord {
-            topic_id,
-            ..Default::default()
-        }
-        .into(),
+        RemoveTopicRecord { topic_id, ..Default::default() }.into(),
         topic(ID),
         config("orders", "flush.ms=2"),
         config("orders", "flush.ms"),
@@ -129,10 +113,7 @@ fn the_log_is_replayed_with_deletions_transactions_and_unknown_records() {
     let (unknown, torn) = (batch(14, &[1, 99, 7, 0], false), batch(15, &[0; 40], false));
     let log = [&batches(0, &records), &unknown, &torn[..70]].concat();
     let settings = Import::default().of_files(&[(LOG, log)]);
-    assert_eq!(
-        (settings.configs, settings.notes),
-        (map("retention.ms=4"), Vec::new())
-    );
+    assert_eq!((settings.configs, settings.notes), (map("retention.ms=4"), Vec::new()));
 }
 
 #[test]
@@ -149,25 +130,13 @@ fn the_newest_snapshot_replaces_the_records_before_its_offset() {
     );
     let segment = ("/k/__cluster_metadata-0/00000000000000000008.log", log);
     let files = [
-        (
-            "/k/__cluster_metadata-0/00000000000000000005-0000000001.checkpoint",
-            vec![1; 99],
-        ),
-        (
-            "/k/__cluster_metadata-0/00000000000000000010-0000000001.checkpoint",
-            snapshot,
-        ),
+        ("/k/__cluster_metadata-0/00000000000000000005-0000000001.checkpoint", vec![1; 99]),
+        ("/k/__cluster_metadata-0/00000000000000000010-0000000001.checkpoint", snapshot),
         segment.clone(),
     ];
-    assert_eq!(
-        Import::default().of_files(&files).configs,
-        map("retention.ms=1 segment.ms=2")
-    );
+    assert_eq!(Import::default().of_files(&files).configs, map("retention.ms=1 segment.ms=2"));
     let without = Import::default().of_files(&[segment]);
-    assert!(
-        without.notes[0].contains("from offset 0 on are missing"),
-        "{without:?}"
-    );
+    assert!(without.notes[0].contains("from offset 0 on are missing"), "{without:?}");
 }
 
 #[test]
@@ -202,11 +171,7 @@ fn a_setting_that_cannot_be_used_is_named_and_the_others_survive() {
     configs.push(("orders", "retention.ms=1"));
     let settings = Import::default().of_log(&configs);
     assert_eq!(settings.configs, map("retention.ms=1"));
-    let named: Vec<_> = settings
-        .notes
-        .iter()
-        .map(|note| note.split(' ').next().unwrap())
-        .collect();
+    let named: Vec<_> = settings.notes.iter().map(|note| note.split(' ').next().unwrap()).collect();
     assert_eq!(named, dropped);
 }
 
@@ -216,21 +181,10 @@ fn the_defaults_of_this_node_never_delete_what_kafka_kept() {
         (DAY_MS, false, "", ""),
         (30 * DAY_MS, false, "", "retention.ms=-1"),
         (DAY_MS, true, "", "retention.ms=-1"),
-        (
-            DAY_MS,
-            false,
-            "log.cleanup.policy=compact",
-            "cleanup.policy=delete",
-        ),
+        (DAY_MS, false, "log.cleanup.policy=compact", "cleanup.policy=delete"),
     ];
     for (age_ms, has_gaps, node_config, expected) in cases {
-        let settings = Import {
-            age_ms,
-            has_gaps,
-            node_config,
-            ..Import::default()
-        }
-        .of_log(&[]);
+        let settings = Import { age_ms, has_gaps, node_config, ..Import::default() }.of_log(&[]);
         assert_eq!(settings.configs, map(expected));
         assert_eq!(settings.notes.is_empty(), expected.is_empty());
     }
@@ -241,18 +195,10 @@ fn a_missing_or_mutated_log_gives_the_right_settings_or_keeps_everything() {
     let everything = map("retention.bytes=-1 retention.ms=-1");
     let import = Import::default();
     assert_eq!(import.of_files(&[]).configs, everything);
-    assert_eq!(
-        import
-            .of_files(&[(LOG, batches(0, &[topic(Uuid([2; 16]))]))])
-            .configs,
-        everything
-    );
+    assert_eq!(import.of_files(&[(LOG, batches(0, &[topic(Uuid([2; 16]))]))]).configs, everything);
     let log = batches(0, &[topic(ID), config("orders", "retention.ms=1")]);
     // An empty last segment, so that nothing before it can be a torn tail.
-    let last = (
-        "/k/__cluster_metadata-0/00000000000000000002.log",
-        Vec::new(),
-    );
+    let last = ("/k/__cluster_metadata-0/00000000000000000002.log", Vec::new());
     let rng = Rng::from_seed(1);
     for _ in 0..500 {
         let mut mutated = log.clone();
@@ -263,9 +209,6 @@ fn a_missing_or_mutated_log_gives_the_right_settings_or_keeps_everything() {
         }
         let settings = import.of_files(&[(LOG, mutated), last.clone()]);
         let is_safe = settings.configs == everything && !settings.notes.is_empty();
-        assert!(
-            is_safe || settings.configs == map("retention.ms=1"),
-            "byte {at}: {settings:?}"
-        );
+        assert!(is_safe || settings.configs == map("retention.ms=1"), "byte {at}: {settings:?}");
     }
 }

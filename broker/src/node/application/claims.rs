@@ -41,10 +41,7 @@ pub(super) struct Holder {
 
 impl Holder {
     pub(super) fn of(node: &NodeHandle) -> Self {
-        Self {
-            node: node.node_id,
-            incarnation: incarnation_of(node.incarnation_id),
-        }
+        Self { node: node.node_id, incarnation: incarnation_of(node.incarnation_id) }
     }
 
     /// Whether this incarnation is a broker that is neither fenced nor shutting down.
@@ -171,9 +168,7 @@ async fn create_topic(node: &NodeHandle, client: &Client) -> Result<(), ActorPro
     let topic = NewTopic {
         partitions: Some(1),
         replication_factor: Some(settings.log_replication_factor),
-        configs: configs
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into(),
+        configs: configs.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
         ..NewTopic::named(TOPIC)
     };
     if let Some((_, Err(error))) = client.admin().create_topics(&[topic], false).await?.pop()
@@ -181,7 +176,7 @@ async fn create_topic(node: &NodeHandle, client: &Client) -> Result<(), ActorPro
     {
         let key = "transaction.state.log.replication.factor";
         return Err(
-            format!("cannot create the topic {TOPIC} with {key}={replicas}: {error}").into(),
+            format!("cannot create the topic {TOPIC} with {key}={replicas}: {error}").into()
         );
     }
     image.wait_for(exists).await?;

@@ -40,16 +40,10 @@ impl Body {
                     odeon_mesh::encode(value, MAX_BODY_BYTES)?;
                     check_readable(&bytes)?;
                 }
-                return Ok(Self {
-                    form: Form::Readable,
-                    bytes: bytes.into(),
-                });
+                return Ok(Self { form: Form::Readable, bytes: bytes.into() });
             }
         }
-        Ok(Self {
-            form: Form::Compact,
-            bytes: odeon_mesh::encode(value, MAX_BODY_BYTES)?,
-        })
+        Ok(Self { form: Form::Compact, bytes: odeon_mesh::encode(value, MAX_BODY_BYTES)? })
     }
 
     pub(super) fn decode<T: DeserializeOwned>(&self) -> Result<T, CodecError> {
@@ -71,7 +65,5 @@ impl Body {
 
 fn check_readable(bytes: &[u8]) -> Result<(), CodecError> {
     let max_bytes = MAX_READABLE_BYTES;
-    (bytes.len() <= max_bytes)
-        .then_some(())
-        .ok_or(CodecError::TooLarge { max_bytes })
+    (bytes.len() <= max_bytes).then_some(()).ok_or(CodecError::TooLarge { max_bytes })
 }

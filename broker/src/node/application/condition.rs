@@ -78,8 +78,7 @@ impl Condition {
         } else if self.phase == Phase::Starting && elapsed > start_limit {
             Some(format!("has been starting for {} s", elapsed.as_secs()))
         } else {
-            self.is_failing(now)
-                .then(|| format!("has failed {count} starts in a row: {error}"))
+            self.is_failing(now).then(|| format!("has failed {count} starts in a row: {error}"))
         }
     }
 
@@ -147,10 +146,7 @@ mod tests {
         let mut condition = Condition::default();
         condition.enter(Phase::Starting, Duration::ZERO);
         assert_eq!(problem_at(&condition, 60), None);
-        assert_eq!(
-            problem_at(&condition, 61).unwrap(),
-            "has been starting for 61 s"
-        );
+        assert_eq!(problem_at(&condition, 61).unwrap(), "has been starting for 61 s");
         assert!(!condition.is_failing(Duration::from_secs(61)));
     }
 }

@@ -73,11 +73,7 @@ impl Entry {
     }
 
     pub(super) fn note_failure(&self, error: &ActorProcessingErr) {
-        let next = if error.is::<Fatal>() {
-            Phase::Abandoned
-        } else {
-            Phase::Down
-        };
+        let next = if error.is::<Fatal>() { Phase::Abandoned } else { Phase::Down };
         lock(&self.condition).fail(next, error.to_string(), self.router.clock.monotonic());
     }
 
@@ -183,9 +179,7 @@ pub(super) struct Host {
 impl Host {
     async fn run(&self) -> Result<(), ActorProcessingErr> {
         let (mut image, own) = (self.node.image.clone(), Holder::of(&self.node));
-        let Some(ready) = self
-            .unless_stopped(image.wait_for(|image| own.is_active(image)))
-            .await
+        let Some(ready) = self.unless_stopped(image.wait_for(|image| own.is_active(image))).await
         else {
             return Ok(());
         };
@@ -305,10 +299,7 @@ impl Host {
                     "actor is active on this node"
                 );
             }
-            progress
-                .changed()
-                .await
-                .map_err(|_| "the actor's thread ended")?;
+            progress.changed().await.map_err(|_| "the actor's thread ended")?;
         }
     }
 
@@ -317,10 +308,7 @@ impl Host {
     async fn stalled(&self, ticks: &AtomicU64) {
         let (mut last, mut unchanged) = (None, 0);
         while unchanged <= TICKS {
-            self.node
-                .clock
-                .sleep(self.entry.definition.stall_timeout / TICKS)
-                .await;
+            self.node.clock.sleep(self.entry.definition.stall_timeout / TICKS).await;
             let now = Some((ticks.load(Ordering::Relaxed), self.counter.messages()));
             unchanged = if now == last { unchanged + 1 } else { 0 };
             last = now;
@@ -329,10 +317,7 @@ impl Host {
 
     /// Waits briefly for the threads of ended instances, and abandons and counts those that keep running.
     async fn stuck_threads(&self) -> usize {
-        let exits: Vec<_> = lock(&self.entry.threads)
-            .iter()
-            .map(Isolated::finished)
-            .collect();
+        let exits: Vec<_> = lock(&self.entry.threads).iter().map(Isolated::finished).collect();
         let limit = THREAD_EXIT_TIMEOUT.min(self.entry.definition.stall_timeout);
         let _ = timeout(&*self.node.clock, limit, join_all(exits)).await;
         let mut threads = lock(&self.entry.threads);

@@ -72,10 +72,7 @@ impl Router {
     }
 
     pub(super) fn reference<Q, R>(&self, name: &str) -> NamedRef<Q, R> {
-        NamedRef {
-            route: self.route(name, None),
-            types: PhantomData,
-        }
+        NamedRef { route: self.route(name, None), types: PhantomData }
     }
 
     fn route(&self, name: &str, fixed: Option<NodeId>) -> Route {
@@ -90,13 +87,7 @@ impl Router {
             all.insert(destination, Arc::downgrade(&turns));
             turns
         });
-        Route {
-            router: self.clone(),
-            name: name.to_owned(),
-            fixed,
-            turns,
-            last: Arc::default(),
-        }
+        Route { router: self.clone(), name: name.to_owned(), fixed, turns, last: Arc::default() }
     }
 }
 
@@ -112,10 +103,7 @@ pub struct NamedRef<Q, R> {
 
 impl<Q, R> Clone for NamedRef<Q, R> {
     fn clone(&self) -> Self {
-        Self {
-            route: self.route.clone(),
-            types: PhantomData,
-        }
+        Self { route: self.route.clone(), types: PhantomData }
     }
 }
 
@@ -129,10 +117,7 @@ impl<Q: Serialize, R: DeserializeOwned> NamedRef<Q, R> {
     /// Returns a reference that reaches only the instance on this node.
     #[must_use]
     pub fn on(&self, node_id: i32) -> Self {
-        Self {
-            route: self.route.router.route(&self.route.name, Some(node_id)),
-            types: PhantomData,
-        }
+        Self { route: self.route.router.route(&self.route.name, Some(node_id)), types: PhantomData }
     }
 
     /// Delivers a request at most once, and returns the reply. Each can be up to 256 KiB when encoded. `timeout`, at
@@ -211,9 +196,7 @@ impl Route {
 
     async fn wait_for_turn(&self, timeout: Duration) -> Result<Turn<'_>, AskError> {
         if timeout > MAX_TIMEOUT {
-            return Err(AskError::Rejected(
-                self.explain("the timeout is longer than an hour"),
-            ));
+            return Err(AskError::Rejected(self.explain("the timeout is longer than an hour")));
         }
         let time = &*self.router.clock;
         let deadline = time.monotonic() + timeout;

@@ -196,10 +196,7 @@ impl Inbox {
         let (response, responded) = oneshot::channel();
         drop(self.calls.send(Call {
             kind: request.kind,
-            body: Body {
-                form,
-                bytes: request.body,
-            },
+            body: Body { form, bytes: request.body },
             is_taken: is_taken.clone(),
             response,
             _permit,
@@ -222,19 +219,14 @@ impl Inbox {
 
 pub(super) fn serve(node: &NodeHandle, entries: &Arc<BTreeMap<String, Arc<Entry>>>) {
     let known = entries.clone();
-    odeon_mesh::serve(
-        &*node.mesh,
-        STATUS,
-        MAX_MESSAGE_BYTES,
-        move |_, name: String| {
-            let status = known.get(&name).map(|entry| Status {
-                is_running: lock(&entry.inbox).is_some(),
-                is_per_node: !entry.definition.is_singleton,
-                is_claiming: entry.is_claiming.load(Ordering::SeqCst),
-            });
-            std::future::ready(Ok(status.unwrap_or_default()))
-        },
-    );
+    odeon_mesh::serve(&*node.mesh, STATUS, MAX_MESSAGE_BYTES, move |_, name: String| {
+        let status = known.get(&name).map(|entry| Status {
+            is_running: lock(&entry.inbox).is_some(),
+            is_per_node: !entry.definition.is_singleton,
+            is_claiming: entry.is_claiming.load(Ordering::SeqCst),
+        });
+        std::future::ready(Ok(status.unwrap_or_default()))
+    });
     let limits = Arc::new(NodeLimits {
         permits: Semaphore::new(MAX_NODE_REQUESTS),
         queue: Semaphore::new(2 * MAX_WAITING_REQUESTS),
@@ -262,14 +254,7 @@ pub(super) fn serve(node: &NodeHandle, entries: &Arc<BTreeMap<String, Arc<Entry>
 
 /// Returns an actor's state on a node. A node that does not respond counts as one without the actor.
 pub(super) async fn status(mesh: Arc<dyn Mesh>, node: NodeId, name: String) -> (NodeId, Status) {
-    let status = odeon_mesh::call(
-        &*mesh,
-        node,
-        STATUS,
-        &name,
-        STATUS_TIMEOUT,
-        MAX_MESSAGE_BYTES,
-    );
+    let status = odeon_mesh::call(&*mesh, node, STATUS, &name, STATUS_TIMEOUT, MAX_MESSAGE_BYTES);
     (node, status.await.unwrap_or_default())
 }
 
@@ -279,10 +264,6 @@ pub(super) fn survey(
     name: &str,
 ) -> FuturesUnordered<impl Future<Output = (NodeId, Status)> + use<>> {
     let image = node.image.get();
-    let others = image
-        .brokers()
-        .filter(|broker| broker.is_active() && broker.id != node.node_id);
-    others
-        .map(|broker| status(node.mesh.clone(), broker.id, name.to_owned()))
-        .collect()
+    let others = image.brokers().filter(|broker| broker.is_active() && broker.id != node.node_id);
+    others.map(|broker| status(node.mesh.clone(), broker.id, name.to_owned())).collect()
 }

@@ -30,11 +30,7 @@ const HANDICAP: Duration = Duration::from_secs(1);
 /// Alternates between standby and running the actor, until the host must stop or something fails.
 pub(super) async fn run(host: &Host) -> Result<(), ActorProcessingErr> {
     let (publisher, latest) = watch::channel(None);
-    let candidate = Candidate {
-        host,
-        own: Holder::of(&host.node),
-        latest,
-    };
+    let candidate = Candidate { host, own: Holder::of(&host.node), latest };
     let mut running = Box::pin(candidate.run());
     let Err(error) = tokio::select! {
         biased;
@@ -79,12 +75,7 @@ impl Candidate<'_> {
 
     /// Waits until this node may claim the singleton.
     async fn stand_by(&self) -> Mark<'_> {
-        let Host {
-            node,
-            entry,
-            counter,
-            ..
-        } = self.host;
+        let Host { node, entry, counter, .. } = self.host;
         counter.set_role(Some("standby"), None);
         entry.enter(Phase::Standby);
         let backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
@@ -104,30 +95,20 @@ impl Candidate<'_> {
             entry.is_claiming.store(true, Ordering::SeqCst);
             let mark = Mark(&entry.is_claiming);
             let others = service::survey(node, &entry.definition.name);
-            if !others
-                .any(|(_, status)| std::future::ready(status.is_claiming))
-                .await
-            {
+            if !others.any(|(_, status)| std::future::ready(status.is_claiming)).await {
                 return mark;
             }
             drop(mark);
             attempt = attempt.saturating_add(1);
             // Rivals need more than the usual jitter to stop colliding.
-            node.clock
-                .sleep(
-                    backoff
-                        .delay(attempt)
-                        .mul_f64(rng.below(100) as f64 / 100.0),
-                )
-                .await;
+            node.clock.sleep(backoff.delay(attempt).mul_f64(rng.below(100) as f64 / 100.0)).await;
         }
     }
 
     /// Completes when the running instance must stop.
     async fn replaced(&self, progress: watch::Receiver<Progress>) {
         let is_later = |claim: Claim| progress.borrow().epoch.is_some_and(|own| claim.epoch > own);
-        self.until(|claim| is_later(claim) || !self.is_eligible())
-            .await;
+        self.until(|claim| is_later(claim) || !self.is_eligible()).await;
         tracing::warn!(
             actor = self.host.entry.definition.name,
             "stopping a singleton: it was replaced, or this broker is fenced or cut off from the controllers"
@@ -137,10 +118,7 @@ impl Candidate<'_> {
     /// Lets another node take over from this one, whose broker stays active.
     async fn release(&self) {
         let (actor, clock) = (&self.host.entry.definition.name, &self.host.node.clock);
-        while self
-            .latest()
-            .is_some_and(|claim| claim.holder == Some(self.own))
-        {
+        while self.latest().is_some_and(|claim| claim.holder == Some(self.own)) {
             let writing = async {
                 let client = Client::with_config(self.host.client_config()?).await?;
                 claims::write(&client, clock, actor, None).await

@@ -89,9 +89,7 @@ pub(in crate::node) struct Definition {
 
 impl fmt::Debug for Definition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Definition")
-            .field("name", &self.name)
-            .finish_non_exhaustive()
+        f.debug_struct("Definition").field("name", &self.name).finish_non_exhaustive()
     }
 }
 
@@ -116,10 +114,7 @@ impl<Address: 'static> ActorSpec<Address> {
             start,
             handlers: Vec::new(),
         };
-        Self {
-            definition,
-            address: PhantomData,
-        }
+        Self { definition, address: PhantomData }
     }
 
     /// Runs the actor on only one of the nodes that add it, and moves it when that node fails. A paused instance can
@@ -251,9 +246,8 @@ fn start_actix<A: actix::Actor<Context = actix::Context<A>>>(actor: A) -> Instan
     let mut context = actix::Context::<A>::new();
     let (stop, stopping) = oneshot::channel::<()>();
     let stopping = actix::fut::wrap_future::<_, A>(stopping);
-    context.spawn(ActorFutureExt::map(stopping, |_, _, context| {
-        actix::ActorContext::stop(context)
-    }));
+    context
+        .spawn(ActorFutureExt::map(stopping, |_, _, context| actix::ActorContext::stop(context)));
     let address = Box::new(context.address());
     let mut running = JoinSet::new();
     running.spawn_local(catch_panic(context.into_future(actor)));

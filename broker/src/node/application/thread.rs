@@ -105,8 +105,7 @@ impl Work {
                 let (epoch, producer) =
                     claims::write(&context.client, &self.router.clock, name, holder).await?;
                 (context.epoch, context.producer) = (Some(epoch), Some(producer));
-                self.progress
-                    .send_modify(|progress| progress.epoch = Some(epoch));
+                self.progress.send_modify(|progress| progress.epoch = Some(epoch));
             }
             (self.definition.start)(context, self.host.clone()).await
         };
@@ -115,8 +114,7 @@ impl Work {
             _ = &mut self.stop => return Ok(()),
             instance = starting => instance.map_err(|error| format!("failed to start: {error}"))?,
         };
-        self.progress
-            .send_modify(|progress| progress.is_started = true);
+        self.progress.send_modify(|progress| progress.is_started = true);
         self.serve(instance).await
     }
 
@@ -134,12 +132,7 @@ impl Work {
                 continue;
             }
             let kind = &call.kind;
-            let reply = match self
-                .definition
-                .handlers
-                .iter()
-                .find(|(other, _)| other == kind)
-            {
+            let reply = match self.definition.handlers.iter().find(|(other, _)| other == kind) {
                 Some((_, send)) => send(&*instance.address, &call.body),
                 None => Err(format!("it does not accept requests of type {kind}")),
             };

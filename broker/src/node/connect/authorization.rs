@@ -57,9 +57,7 @@ impl Authorization for NodeAuthorization {
         let known = self.gateway.upgrade().zip(translate(operation, kind, name));
         known.is_some_and(|(gateway, (operation, resource))| {
             let requester = origin(user).requester();
-            gateway
-                .authorizer
-                .allows_unnamed(requester, operation, resource)
+            gateway.authorizer.allows_unnamed(requester, operation, resource)
                 || gateway.acls.as_ref().is_some_and(|acls| acls.only_logs())
         })
     }

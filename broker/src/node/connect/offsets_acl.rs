@@ -58,12 +58,7 @@ pub(super) fn maintain(
 impl Guard {
     async fn run(&self) {
         let (mut image, topic) = (self.node.image.clone(), &self.offsets_topic);
-        let acl = Acl::allow(
-            LOCAL_SUPER_USER,
-            AclOperation::All,
-            AclResourceType::Topic,
-            topic,
-        );
+        let acl = Acl::allow(LOCAL_SUPER_USER, AclOperation::All, AclResourceType::Topic, topic);
         let mut stall = self.node.stalls.track(&CLOSING);
         while image
             .wait_for(|image| {
@@ -99,7 +94,6 @@ impl Guard {
             listener: "",
             client_id: "connect",
         };
-        self.audit
-            .record(AuditEvent::new("acl_created", origin).with("acl", acl));
+        self.audit.record(AuditEvent::new("acl_created", origin).with("acl", acl));
     }
 }

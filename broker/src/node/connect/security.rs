@@ -17,18 +17,12 @@ const PROTOCOL: &str = "odeon.connect.security.protocol";
 /// Whether a node's key is a Kafka client's security property with the worker's prefix.
 pub(super) fn is_client_key(key: &str) -> bool {
     let key = key.strip_prefix(NODE_KEY_PREFIX).unwrap_or_default();
-    ["security.", "ssl.", "sasl."]
-        .iter()
-        .any(|prefix| key.starts_with(prefix))
+    ["security.", "ssl.", "sasl."].iter().any(|prefix| key.starts_with(prefix))
 }
 
 fn client_properties(config: &BrokerConfig) -> Properties {
-    let own = config
-        .properties
-        .iter()
-        .filter(|(key, _)| is_client_key(key));
-    own.map(|(key, value)| (key[NODE_KEY_PREFIX.len()..].to_owned(), value.clone()))
-        .collect()
+    let own = config.properties.iter().filter(|(key, _)| is_client_key(key));
+    own.map(|(key, value)| (key[NODE_KEY_PREFIX.len()..].to_owned(), value.clone())).collect()
 }
 
 /// The worker's key store and trust store.
@@ -61,9 +55,8 @@ pub(super) async fn client(
         };
     }
     let Some(Listener { protocol, .. }) = listener(config) else {
-        let offered: Vec<_> = open::client_listeners(config)
-            .map(|one| one.protocol.name())
-            .collect();
+        let offered: Vec<_> =
+            open::client_listeners(config).map(|one| one.protocol.name()).collect();
         return Err(NodeError::Unsupported(format!(
             "{PROTOCOL} must be {}: a node's worker reaches other nodes at a client listener",
             offered.join(" or ")

@@ -130,10 +130,7 @@ fn check_owner(dir: &Directory, node_id: NodeId, survey: &Survey) -> Result<(), 
 fn one_cluster(configured: Option<&str>, survey: &Survey) -> Result<Option<String>, String> {
     let mut first = configured.map(|id| (id, format!("{CLUSTER_ID} (or CLUSTER_ID) is")));
     for dir in survey.configured() {
-        let in_meta = dir
-            .meta
-            .as_ref()
-            .and_then(|meta| meta.cluster_id.as_deref());
+        let in_meta = dir.meta.as_ref().and_then(|meta| meta.cluster_id.as_deref());
         for found in [dir.cluster_id(), in_meta].into_iter().flatten() {
             let path = dir.path.display();
             match &first {
@@ -166,22 +163,13 @@ fn check_metadata_not_elsewhere(survey: &Survey) -> Result<(), String> {
 
 /// Without a directory that the node has used, its partitions would be recreated empty.
 fn check_none_missing(survey: &Survey) -> Result<(), String> {
-    for entry in survey
-        .recorded_logs()
-        .filter(|entry| !survey.has_directory(entry.id))
-    {
+    for entry in survey.recorded_logs().filter(|entry| !survey.has_directory(entry.id)) {
         let path = entry.path.display();
         let is_at = |dir: &&Directory| dir.path == entry.path;
-        if survey
-            .logs
-            .iter()
-            .find(is_at)
-            .is_some_and(|dir| dir.meta.is_none())
-        {
+        if survey.logs.iter().find(is_at).is_some_and(|dir| dir.meta.is_none()) {
             let holders = survey.configured().filter(|dir| dir.roster.is_some());
-            let mut files: Vec<_> = holders
-                .map(|dir| dir.path.join(roster::FILE).display().to_string())
-                .collect();
+            let mut files: Vec<_> =
+                holders.map(|dir| dir.path.join(roster::FILE).display().to_string()).collect();
             files.sort_unstable();
             files.dedup();
             return Err(format!(
@@ -192,11 +180,8 @@ fn check_none_missing(survey: &Survey) -> Result<(), String> {
                 files.join(" and ")
             ));
         }
-        if let Some(partition) = survey
-            .former
-            .iter()
-            .find(is_at)
-            .and_then(|dir| dir.partition.as_ref())
+        if let Some(partition) =
+            survey.former.iter().find(is_at).and_then(|dir| dir.partition.as_ref())
         {
             return Err(format!(
                 "{path} is no longer in log.dirs, but still holds partitions of this node, such as {partition}. \
@@ -212,17 +197,11 @@ fn check_none_missing(survey: &Survey) -> Result<(), String> {
 fn sign_of_membership(survey: &Survey) -> Option<String> {
     let has_partition = |dir: &Directory| {
         let partition = dir.partition.as_ref()?;
-        Some(format!(
-            "{} holds partitions such as {partition}",
-            dir.path.display()
-        ))
+        Some(format!("{} holds partitions such as {partition}", dir.path.display()))
     };
     let has_served = |dir: &Directory| {
         let cluster_id = dir.roster.as_ref().and(dir.cluster_id())?;
-        Some(format!(
-            "{} has been used in cluster {cluster_id}",
-            dir.path.display()
-        ))
+        Some(format!("{} has been used in cluster {cluster_id}", dir.path.display()))
     };
     let partition = survey.configured().find_map(has_partition);
     partition.or_else(|| survey.configured().find_map(has_served))

@@ -13,10 +13,7 @@ use super::survey::{Directory, MetadataLog, Survey};
 
 /// Corrects the damaged files in `survey`, and returns their directories and correct contents.
 pub(super) fn correct(node_id: NodeId, survey: &mut Survey) -> Vec<(PathBuf, MetaProperties)> {
-    let others = survey
-        .logs
-        .iter()
-        .filter(|dir| dir.path != survey.metadata.path);
+    let others = survey.logs.iter().filter(|dir| dir.path != survey.metadata.path);
     let corrections: Vec<_> = others
         .chain([&survey.metadata])
         .filter_map(|dir| Some((dir.path.clone(), correction(node_id, survey, dir)?)))
@@ -49,11 +46,7 @@ fn correction(node_id: NodeId, survey: &Survey, dir: &Directory) -> Option<MetaP
     });
     let mut all = survey.configured().chain(&survey.former);
     let is_taken = all.any(|other| other.path != dir.path && other.id() == Some(directory_id));
-    let correct = MetaProperties {
-        cluster_id,
-        node_id,
-        directory_id,
-    };
+    let correct = MetaProperties { cluster_id, node_id, directory_id };
     (!is_foreign && !is_taken && dir.meta.as_ref() != Some(&correct)).then_some(correct)
 }
 
@@ -61,9 +54,7 @@ fn correction(node_id: NodeId, survey: &Survey, dir: &Directory) -> Option<MetaP
 fn recorded_id(survey: &Survey, dir: &Directory) -> Option<Uuid> {
     let listed = &survey.metadata.roster.as_ref()?.logs;
     let entry = listed.iter().find(|entry| entry.path == dir.path)?;
-    let has_moved = listed
-        .iter()
-        .any(|other| other != entry && Some(other.id) == dir.id());
+    let has_moved = listed.iter().any(|other| other != entry && Some(other.id) == dir.id());
     (!has_moved && dir.roster.as_ref()?.logs.contains(entry)).then_some(entry.id)
 }
 
@@ -77,7 +68,5 @@ pub(super) fn is_damaged_version(version: &str) -> bool {
     };
     // A corrupt line break joins the next line to the version.
     version.contains('=')
-        || ["1", "1-tiered", "1-with-journal", "1-with-journal-tiered"]
-            .into_iter()
-            .any(resembles)
+        || ["1", "1-tiered", "1-with-journal", "1-with-journal-tiered"].into_iter().any(resembles)
 }

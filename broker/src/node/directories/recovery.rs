@@ -122,11 +122,8 @@ impl<'a> Survivor<'a> {
         let (dir, mut newest) = (metadata_log(self.config), 0);
         for file in self.disk.read_dir(&dir)? {
             if file.name.ends_with(".raft") || file.name.ends_with(".snapshot") {
-                newest = newest.max(
-                    self.disk
-                        .open(&dir.join(file.name), OpenMode::Read)?
-                        .modified_ms()?,
-                );
+                newest = newest
+                    .max(self.disk.open(&dir.join(file.name), OpenMode::Read)?.modified_ms()?);
             }
         }
         Ok(newest)
@@ -168,10 +165,7 @@ impl<'a> Survivor<'a> {
                 let mut image = recovered_image(stale, &id, rng).ok_or_else(|| {
                     io::Error::other("the leader epochs or the producer ids are exhausted")
                 })?;
-                image.set_position(Position {
-                    index: index + 1,
-                    term: term + 1,
-                });
+                image.set_position(Position { index: index + 1, term: term + 1 });
                 return Ok(image);
             }
         };

@@ -81,10 +81,7 @@ pub(in crate::node) fn record(config: &BrokerConfig, disk: &SharedDisk) {
     if !dirs.contains(&&config.metadata_log_dir) {
         dirs.push(&config.metadata_log_dir);
     }
-    let before: Vec<_> = dirs
-        .iter()
-        .map(|dir| Roster::read(disk, dir.as_ref()))
-        .collect();
+    let before: Vec<_> = dirs.iter().map(|dir| Roster::read(disk, dir.as_ref())).collect();
     let entry = |dir: &String| {
         let path = absolute(dir);
         if let Ok(Some(meta)) = MetaProperties::read(disk, dir.as_ref()) {

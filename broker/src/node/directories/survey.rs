@@ -75,46 +75,32 @@ pub(super) fn all(config: &BrokerConfig, disk: &SharedDisk) -> Result<Survey, No
             Err(error) => return Err(error),
         }
     }
-    let rosters = logs
-        .iter()
-        .chain([&metadata])
-        .filter_map(|dir| dir.roster.as_ref());
+    let rosters = logs.iter().chain([&metadata]).filter_map(|dir| dir.roster.as_ref());
     let mut former = Vec::new();
     for entry in rosters.flat_map(|roster| roster.logs.iter().chain(&roster.metadata)) {
         if !configured.contains(&entry.path) {
             configured.push(entry.path.clone());
             let found = directory(disk, &entry.path).ok();
             let is_same = |dir: &Directory| {
-                dir.meta
-                    .as_ref()
-                    .is_some_and(|meta| meta.directory_id == entry.id)
+                dir.meta.as_ref().is_some_and(|meta| meta.directory_id == entry.id)
             };
             former.extend(found.filter(is_same));
         }
     }
-    Ok(Survey {
-        metadata,
-        logs,
-        former,
-    })
+    Ok(Survey { metadata, logs, former })
 }
 
 pub(super) fn directory(disk: &SharedDisk, path: &Path) -> Result<Directory, NodeError> {
-    let mut found = Directory {
-        path: absolute(path),
-        ..Directory::default()
-    };
+    let mut found = Directory { path: absolute(path), ..Directory::default() };
     let entries = list(disk, path).map_err(|error| unreadable(path, &error))?;
     if entries.is_empty() {
         return Ok(found);
     }
     match MetaProperties::read(disk, path) {
         Ok(meta) => found.meta = meta,
-        Err(LogError::WrongOwner {
-            key: "version",
-            found: version,
-            ..
-        }) if version == "0" && !entries.iter().any(|entry| entry.name == roster::FILE) => {
+        Err(LogError::WrongOwner { key: "version", found: version, .. })
+            if version == "0" && !entries.iter().any(|entry| entry.name == roster::FILE) =>
+        {
             found.is_zookeeper = true;
         }
         Err(LogError::WrongOwner { found: version, .. }) if is_damaged_version(&version) => {
@@ -123,9 +109,7 @@ pub(super) fn directory(disk: &SharedDisk, path: &Path) -> Result<Directory, Nod
         Err(LogError::Corrupt { detail, .. }) => found.meta_error = Some(detail),
         Err(error) => return Err(error.into()),
     }
-    found.formatted_by_kafka = entries
-        .iter()
-        .any(|entry| entry.name == "bootstrap.checkpoint");
+    found.formatted_by_kafka = entries.iter().any(|entry| entry.name == "bootstrap.checkpoint");
     let partition = entries.iter().find(|entry| is_partition(disk, path, entry));
     found.partition = partition.map(|entry| entry.name.clone());
     found.roster = Roster::read(disk, path);
@@ -163,10 +147,7 @@ fn is_segment(name: &str) -> bool {
 }
 
 pub(super) fn is_partition(disk: &SharedDisk, dir: &Path, entry: &DirEntry) -> bool {
-    let is_named = entry
-        .name
-        .rsplit_once('-')
-        .is_some_and(|(_, index)| is_number(index));
+    let is_named = entry.name.rsplit_once('-').is_some_and(|(_, index)| is_number(index));
     let is_data = |file: &DirEntry| file.name == "partition.metadata" || is_segment(&file.name);
     is_named
         && entry.name != METADATA_LOG

@@ -22,10 +22,7 @@ fn config(settings: &str) -> BrokerConfig {
 
 /// Starts a node with these `KEY=VALUE` settings.
 async fn start(disk: &SharedDisk, settings: &str) -> Result<Node, NodeError> {
-    let seams = Seams {
-        disk: disk.clone(),
-        ..Seams::real()
-    };
+    let seams = Seams { disk: disk.clone(), ..Seams::real() };
     Box::pin(Node::start_on(seams, NodeOptions::new(config(settings)))).await
 }
 
@@ -35,12 +32,7 @@ async fn used(settings: &str) -> SharedDisk {
     let settings = format!("log.dirs=/a,/b odeon.cluster.id=first {settings}");
     let node = start(&disk, &settings).await.unwrap();
     for topic in ["one", "two"] {
-        node.client()
-            .await
-            .unwrap()
-            .topic(topic, true)
-            .await
-            .unwrap();
+        node.client().await.unwrap().topic(topic, true).await.unwrap();
     }
     node.stop().await;
     assert!(disk.exists("/a/one-0".as_ref()) && disk.exists("/b/two-0".as_ref()));
@@ -60,8 +52,7 @@ fn files(disk: &SharedDisk, dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 fn write(disk: &SharedDisk, path: &str, text: &str) {
-    disk.create_dir_all(Path::new(path).parent().unwrap())
-        .unwrap();
+    disk.create_dir_all(Path::new(path).parent().unwrap()).unwrap();
     disk.write_atomic(path.as_ref(), text.as_bytes()).unwrap();
 }
 
@@ -73,10 +64,7 @@ async fn assert_refused(disk: &SharedDisk, settings: &str, expected: &str) -> St
         other => panic!("{settings}: {:?}", other.map(drop)),
     };
     assert!(text.contains(expected), "{settings}: {text}");
-    assert!(
-        files(disk, "/".as_ref()) == before,
-        "{settings} changed files"
-    );
+    assert!(files(disk, "/".as_ref()) == before, "{settings} changed files");
     text
 }
 
@@ -94,20 +82,11 @@ async fn a_configuration_that_hides_data_is_refused_and_an_added_directory_is_no
     for (settings, expected) in [
         ("log.dirs=/b,/a", "Set metadata.log.dir=/a"),
         ("log.dirs=/new,/a,/b", "Set metadata.log.dir=/a"),
-        (
-            "log.dirs=/a,/b metadata.log.dir=/new",
-            "Set metadata.log.dir=/a",
-        ),
+        ("log.dirs=/a,/b metadata.log.dir=/new", "Set metadata.log.dir=/a"),
         ("log.dirs=/b", "Set metadata.log.dir=/a"),
         ("log.dirs=/a", "/b is no longer in log.dirs"),
-        (
-            "log.dirs=/a,/b odeon.cluster.id=second",
-            "/a has cluster.id=first",
-        ),
-        (
-            "log.dirs=/a,/b node.id=2 controller.quorum.voters=2@a:1",
-            "node.id=1",
-        ),
+        ("log.dirs=/a,/b odeon.cluster.id=second", "/a has cluster.id=first"),
+        ("log.dirs=/a,/b node.id=2 controller.quorum.voters=2@a:1", "node.id=1"),
     ] {
         assert_refused(&disk, settings, expected).await;
     }
@@ -137,8 +116,7 @@ async fn an_unmounted_disk_is_refused_until_it_is_back_or_given_up() {
 async fn a_sole_voter_without_its_metadata_log_is_refused() {
     let settings = "log.dirs=/a,/b metadata.log.dir=/meta";
     let disk = used(settings).await;
-    disk.remove_file("/meta/__cluster_metadata-0/raft-state".as_ref())
-        .unwrap();
+    disk.remove_file("/meta/__cluster_metadata-0/raft-state".as_ref()).unwrap();
     assert_refused(&disk, settings, "is corrupt or incomplete").await;
     disk.remove_dir_all("/meta".as_ref()).unwrap();
     assert_refused(&disk, settings, "/a holds partitions such as one-0").await;
@@ -152,14 +130,8 @@ async fn a_sole_voter_without_its_metadata_log_is_refused() {
 async fn a_sole_voter_with_a_corrupt_file_is_refused_with_the_cause() {
     let disk = used("").await;
     for (file, expected) in [
-        (
-            "/a/__cluster_metadata-0/00000000000000000000.raft",
-            "had been synced to disk",
-        ),
-        (
-            "/a/__cluster_metadata-0/raft-state",
-            "raft-state is corrupt",
-        ),
+        ("/a/__cluster_metadata-0/00000000000000000000.raft", "had been synced to disk"),
+        ("/a/__cluster_metadata-0/raft-state", "raft-state is corrupt"),
         ("/a/meta.properties", "/a/meta.properties is corrupt"),
     ] {
         let intact = disk.read(file.as_ref()).unwrap();
@@ -187,12 +159,9 @@ async fn a_node_with_peers_knows_its_ids_after_any_flipped_bit_or_truncation_but
         Ok::<Vec<_>, String>(found.logs.into_iter().map(|dir| dir.meta).collect())
     };
     let expected = Ok(ids().unwrap());
-    for file in [
-        "/a/meta.properties",
-        "/b/meta.properties",
-        "/a/odeon-directories",
-        "/b/odeon-directories",
-    ] {
+    for file in
+        ["/a/meta.properties", "/b/meta.properties", "/a/odeon-directories", "/b/odeon-directories"]
+    {
         let mut intact = String::from_utf8(disk.read(file.as_ref()).unwrap()).unwrap();
         if file == "/b/meta.properties" {
             intact = intact.replace("version=1\n", "version=1-with-journal\n");
@@ -204,12 +173,7 @@ async fn a_node_with_peers_knows_its_ids_after_any_flipped_bit_or_truncation_but
                 _ => bytes[position] ^= 1 << bit,
             }
             disk.write_atomic(file.as_ref(), &bytes).unwrap();
-            assert_eq!(
-                ids(),
-                expected,
-                "{file}: {:?}",
-                String::from_utf8_lossy(&bytes)
-            );
+            assert_eq!(ids(), expected, "{file}: {:?}", String::from_utf8_lossy(&bytes));
         }
         if file.ends_with("meta.properties") {
             for (version, cluster, node) in [(2, "first", 1), (1, "second", 1), (1, "first", 2)] {
@@ -243,11 +207,7 @@ async fn a_directory_that_kafka_has_used_is_refused_and_one_that_it_formatted_is
     let formatted = "version=1\nnode.id=1\ncluster.id=kafka\n";
     for (meta, file, expected) in [
         ("version=0\nbroker.id=1\n", "/k/.lock", "ZooKeeper mode"),
-        (
-            formatted,
-            "/k/__cluster_metadata-0/quorum-state",
-            "KRaft mode",
-        ),
+        (formatted, "/k/__cluster_metadata-0/quorum-state", "KRaft mode"),
         (formatted, "/k/orders-0/partition.metadata", "KRaft mode"),
     ] {
         let disk = disk();
@@ -275,12 +235,6 @@ fn the_stored_list_of_directories_keeps_its_format_and_survives_any_truncation()
     assert_eq!(Roster::parse(&text.replace('\n', "\r\n")), roster);
     for end in 0..text.len() {
         let truncated = Roster::parse(&text[..end]);
-        assert!(
-            truncated
-                .logs
-                .iter()
-                .zip(&roster.logs)
-                .all(|(a, b)| a.id == b.id)
-        );
+        assert!(truncated.logs.iter().zip(&roster.logs).all(|(a, b)| a.id == b.id));
     }
 }

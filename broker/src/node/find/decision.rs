@@ -57,16 +57,10 @@ pub(super) fn decide(round: &Round<'_>) -> Decision {
     if let Some(decision) = existing_cluster(round) {
         return decision;
     }
-    let others = round
-        .servers
-        .iter()
-        .filter(|server| server.node != Some(round.own));
+    let others = round.servers.iter().filter(|server| server.node != Some(round.own));
     let (mut responded, mut silent) = (Vec::new(), Vec::new());
     for server in others {
-        match server
-            .node
-            .and_then(|node| Some((node, round.presences.get(&node)?)))
-        {
+        match server.node.and_then(|node| Some((node, round.presences.get(&node)?))) {
             Some((node, presence)) => responded.push((node, server, presence)),
             None => {
                 let problem = server.problem.as_deref().unwrap_or("no response");
@@ -109,12 +103,10 @@ pub(super) fn decide(round: &Round<'_>) -> Decision {
         return wait("waiting for the controllers to bootstrap the cluster".to_owned());
     }
     let ids: Vec<NodeId> = voters.keys().copied().collect();
-    let dissenter = responded
-        .iter()
-        .find_map(|(node, _, presence)| match presence {
-            Presence::NewController { voters } if *voters != ids => Some((node, voters)),
-            _ => None,
-        });
+    let dissenter = responded.iter().find_map(|(node, _, presence)| match presence {
+        Presence::NewController { voters } if *voters != ids => Some((node, voters)),
+        _ => None,
+    });
     let reason = match dissenter {
         None if ids.len() > 1 || round.has_listened => {
             return Decision::Bootstrap(voters.into_iter().collect());
@@ -126,10 +118,7 @@ pub(super) fn decide(round: &Round<'_>) -> Decision {
              {ids:?}. Give all controllers the same controller.quorum.bootstrap.servers"
         ),
     };
-    Decision::Wait {
-        voters: ids,
-        reason,
-    }
+    Decision::Wait { voters: ids, reason }
 }
 
 fn wait(reason: String) -> Decision {
@@ -145,25 +134,13 @@ fn existing_cluster(round: &Round<'_>) -> Option<Decision> {
             return None;
         };
         // A node that connected by itself may belong to another cluster that once used this address.
-        let is_related = round
-            .servers
-            .iter()
-            .any(|server| server.node == Some(*node))
+        let is_related = round.servers.iter().any(|server| server.node == Some(*node))
             || round.known_voters.iter().any(|(id, _)| id == node)
             || voters.iter().any(is_own);
-        let voters = if voters.is_empty() {
-            round.known_voters
-        } else {
-            voters
-        };
+        let voters = if voters.is_empty() { round.known_voters } else { voters };
         (is_related && !voters.is_empty()).then_some((node, cluster_id, voters))
     })?;
-    if let Some(expected) = round
-        .stored
-        .cluster_id
-        .as_ref()
-        .filter(|id| *id != cluster_id)
-    {
+    if let Some(expected) = round.stored.cluster_id.as_ref().filter(|id| *id != cluster_id) {
         return Some(Decision::Refuse(format!(
             "node {node} belongs to cluster {cluster_id}, but this node's directories or odeon.cluster.id name \
              cluster {expected}. Correct the addresses of the controllers, the directories or the cluster id"
@@ -204,10 +181,7 @@ fn existing_cluster(round: &Round<'_>) -> Option<Decision> {
 /// Whether the other voters can form a majority. A voter that this node has no address for is assumed to work.
 fn has_majority(round: &Round<'_>, voters: &[(NodeId, String)]) -> bool {
     let responded = |node| node == round.own || round.presences.contains_key(&node);
-    let all_responded = round
-        .servers
-        .iter()
-        .all(|server| server.node.is_some_and(responded));
+    let all_responded = round.servers.iter().all(|server| server.node.is_some_and(responded));
     let ids: BTreeSet<NodeId> = voters.iter().map(|(id, _)| *id).collect();
     let working = ids.iter().filter(|id| match round.presences.get(id) {
         Some(presence) => matches!(presence, Presence::Member { .. }),

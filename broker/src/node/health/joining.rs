@@ -32,9 +32,7 @@ pub(in crate::node) async fn monitor(quorum: Quorum, stalls: Stalls, clock: Shar
         }
         failing.retain(|node, _| failures.contains_key(node));
         for (node, cause) in failures {
-            let stall = failing
-                .entry(node)
-                .or_insert_with(|| stalls.track(&JOINING));
+            let stall = failing.entry(node).or_insert_with(|| stalls.track(&JOINING));
             stall.fail(format_args!("node {node}"), cause);
         }
     }

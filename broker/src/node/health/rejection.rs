@@ -48,13 +48,11 @@ pub(super) fn is_vote_needed(
     links: &BTreeMap<NodeId, Incarnation>,
 ) -> bool {
     let stays = |id: &&NodeId| {
-        links
-            .get(id)
-            .is_some_and(|linked| match image.broker(**id) {
-                Some(broker) if broker.fenced || broker.in_controlled_shutdown => false,
-                Some(broker) => incarnation_of(broker.incarnation_id) == *linked,
-                None => image.controllers().any(|one| one.id == **id),
-            })
+        links.get(id).is_some_and(|linked| match image.broker(**id) {
+            Some(broker) if broker.fenced || broker.in_controlled_shutdown => false,
+            Some(broker) => incarnation_of(broker.incarnation_id) == *linked,
+            None => image.controllers().any(|one| one.id == **id),
+        })
     };
     let others = voters.iter().filter(|id| **id != own);
     let is_alone = voters == [own] && image.brokers().all(|broker| broker.id == own);
@@ -80,10 +78,7 @@ mod tests {
 
     #[test]
     fn only_a_voter_with_other_nodes_is_needed() {
-        let (image, links) = (
-            MetadataImage::new("cluster"),
-            BTreeMap::from([(2, 7), (3, 8)]),
-        );
+        let (image, links) = (MetadataImage::new("cluster"), BTreeMap::from([(2, 7), (3, 8)]));
         assert!(!is_vote_needed(1, &[1], &image, &links));
         assert!(!is_vote_needed(4, &[1, 2, 3], &image, &links));
         assert!(is_vote_needed(1, &[1, 2, 3], &image, &links));

@@ -87,15 +87,13 @@ impl Authorization {
         incarnation_id: Uuid,
     ) -> Option<ImageObserver> {
         let acls = self.acls.clone()?;
-        Some(Box::new(
-            move |before: &MetadataImage, image: &MetadataImage| {
-                acls.apply(image.acls_since(before));
-                let own = image.broker(node_id);
-                if own.is_some_and(|own| own.incarnation_id == incarnation_id) {
-                    acls.set_loaded();
-                }
-            },
-        ))
+        Some(Box::new(move |before: &MetadataImage, image: &MetadataImage| {
+            acls.apply(image.acls_since(before));
+            let own = image.broker(node_id);
+            if own.is_some_and(|own| own.incarnation_id == incarnation_id) {
+                acls.set_loaded();
+            }
+        }))
     }
 }
 
@@ -165,10 +163,7 @@ fn built_in(options: &NodeOptions) -> Result<Option<AclAuthorizer>, NodeError> {
         }
         let mut keys = ["odeon.acl.mode", LOCAL_PRINCIPAL_KEY].into_iter();
         if let Some(key) = keys.find(|key| text(config, key).is_some()) {
-            return reject(
-                key,
-                &format!("this needs {class_key}={STANDARD_AUTHORIZER}"),
-            );
+            return reject(key, &format!("this needs {class_key}={STANDARD_AUTHORIZER}"));
         }
         if text(config, "super.users").is_some() {
             tracing::warn!(
@@ -178,10 +173,7 @@ fn built_in(options: &NodeOptions) -> Result<Option<AclAuthorizer>, NodeError> {
         return Ok(None);
     }
     if !options.authorizer.is_allow_all() {
-        return reject(
-            class_key,
-            "the node also has a custom authorizer; use one of the two",
-        );
+        return reject(class_key, "the node also has a custom authorizer; use one of the two");
     }
     if !local_principal(config).contains(':') {
         return reject(LOCAL_PRINCIPAL_KEY, "a principal has the form User:NAME");
@@ -192,10 +184,7 @@ fn built_in(options: &NodeOptions) -> Result<Option<AclAuthorizer>, NodeError> {
     if super_users.iter().any(|user| !user.contains(':')) {
         return reject("super.users", "each principal must have the form User:NAME");
     }
-    if super_users
-        .iter()
-        .any(|user| user.replace(' ', "").contains(",User:"))
-    {
+    if super_users.iter().any(|user| user.replace(' ', "").contains(",User:")) {
         tracing::warn!("super.users has a comma between principals; the separator is a semicolon");
     }
     super_users.push(LOCAL_SUPER_USER.to_owned());
@@ -216,10 +205,6 @@ fn audit_file(config: &BrokerConfig, path: &str) -> Result<AuditFile, NodeError>
     let max_bytes = config.layers().value("odeon.audit.log.max.bytes");
     let max_bytes = max_bytes.and_then(|value| value.as_i64()?.try_into().ok());
     AuditFile::create(path.into(), max_bytes.unwrap_or(u64::MAX)).map_err(|error| {
-        rejected(
-            config,
-            AUDIT_FILE_KEY,
-            &format!("cannot open the file: {error}"),
-        )
+        rejected(config, AUDIT_FILE_KEY, &format!("cannot open the file: {error}"))
     })
 }

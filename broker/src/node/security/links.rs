@@ -64,24 +64,15 @@ impl Links {
     pub(in crate::node) fn new(entry: &crate::node::mesh::Entry<'_>) -> Result<Self, NodeError> {
         let (config, tls) = (entry.config, entry.tls);
         let network = &config.network;
-        let mut addresses = entry
-            .bound
-            .iter()
-            .map(|bound| bound.listening.address().ip());
+        let mut addresses = entry.bound.iter().map(|bound| bound.listening.address().ip());
         let is_local = addresses.all(|address| address.to_canonical().is_loopback());
         let rules = Rules::read(config, entry.disk, is_local).map_err(NodeError::Unsupported)?;
         let route = |name: &str| {
-            route(config, tls, &rules, name)
-                .map(Arc::new)
-                .map_err(NodeError::Unsupported)
+            route(config, tls, &rules, name).map(Arc::new).map_err(NodeError::Unsupported)
         };
         let inter_broker = &network.inter_broker_listener_name;
-        let to_controllers = route(
-            network
-                .controller_listener_names
-                .first()
-                .unwrap_or(inter_broker),
-        )?;
+        let to_controllers =
+            route(network.controller_listener_names.first().unwrap_or(inter_broker))?;
         let to_brokers = match route(inter_broker) {
             // Such a node may lack the brokers' settings. It needs none, since the brokers connect to it.
             Err(_) if !config.roles.broker => to_controllers.clone(),
@@ -122,19 +113,12 @@ impl Links {
         mesh: &ClusterMesh,
         bound: &mut [Bound],
     ) -> Result<(), NodeError> {
-        for Bound {
-            listener,
-            listening,
-        } in bound
-        {
+        for Bound { listener, listening } in bound {
             let Some(route) = self.accepting.get(&listener.name) else {
                 continue;
             };
-            let acceptor = Acceptor {
-                mesh: mesh.clone(),
-                route: route.clone(),
-                tls: self.tls.clone(),
-            };
+            let acceptor =
+                Acceptor { mesh: mesh.clone(), route: route.clone(), tls: self.tls.clone() };
             let shared = listening.share(Arc::new(acceptor), self.clock.clone());
             shared.map_err(|error| {
                 NodeError::Failed(format!("listener {}: {error}", listener.name))
@@ -154,8 +138,7 @@ impl Links {
                 Ok(Ok(link)) => return route.encrypted(link),
                 // The peer speaks TLS, so a certificate needs attention.
                 Ok(Err(error)) if is_explained(&error) => {
-                    self.tls
-                        .report_failure(&route.listener, host, &error.to_string())
+                    self.tls.report_failure(&route.listener, host, &error.to_string())
                 }
                 _ => {}
             }
@@ -187,18 +170,13 @@ fn route(
     name: &str,
 ) -> Result<Route, String> {
     let (network, roles) = (&config.network, &config.roles);
-    let is_controller_listener = network
-        .controller_listener_names
-        .iter()
-        .any(|one| one == name);
+    let is_controller_listener = network.controller_listener_names.iter().any(|one| one == name);
     let (other, has_other_role) = match is_controller_listener {
         true => (Some(&network.inter_broker_listener_name), roles.broker),
         false => (network.controller_listener_names.first(), roles.controller),
     };
-    let (own, other) = (
-        listeners.listener(name),
-        other.and_then(|other| listeners.listener(other)),
-    );
+    let (own, other) =
+        (listeners.listener(name), other.and_then(|other| listeners.listener(other)));
     let needs_tls = own.is_some() || has_other_role && other.is_some();
     let is_transition = allows_plaintext(config);
     Ok(Route {
@@ -248,11 +226,7 @@ impl LinkSecurity for Links {
 
 fn report(tls: &TlsListeners, route: &Route, host: &str, error: &io::Error) {
     if is_explained(error) {
-        tls.report_failure(
-            &route.listener,
-            host,
-            &format!("link between nodes: {error}"),
-        );
+        tls.report_failure(&route.listener, host, &format!("link between nodes: {error}"));
     }
 }
 
@@ -302,9 +276,7 @@ async fn accept(
         (None, true) => return Err(io::ErrorKind::Unsupported.into()),
         (Some(stores), true) => stores,
     };
-    let link = tls
-        .accept_link(stores, stream, route.credentials.wants_certificate())
-        .await?;
+    let link = tls.accept_link(stores, stream, route.credentials.wants_certificate()).await?;
     let mut channel = route.encrypted(link)?;
     let mut preamble = [0; PREAMBLE.len()];
     channel.wire.read_exact(&mut preamble).await?;

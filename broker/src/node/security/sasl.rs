@@ -50,11 +50,7 @@ pub(in crate::node) async fn prepare(
         || text(config, FIRST_USERS).is_some();
     let config = config.clone();
     let read = move || read(&config, password_check.as_ref());
-    let prepared = if has_work {
-        blocking.run(read).await
-    } else {
-        read()
-    };
+    let prepared = if has_work { blocking.run(read).await } else { read() };
     let prepared = prepared.map_err(|error| NodeError::Unsupported(error.message))?;
     for refresher in prepared.refreshers.clone() {
         blocking.run(move || refresher.fetch_first()).await?;
@@ -66,11 +62,7 @@ fn read(
     config: &BrokerConfig,
     password_check: Option<&PasswordCheck>,
 ) -> Result<Prepared, ConfigError> {
-    let secured = config
-        .network
-        .listeners
-        .iter()
-        .filter(|one| one.protocol.uses_sasl());
+    let secured = config.network.listeners.iter().filter(|one| one.protocol.uses_sasl());
     let secured: Vec<&Listener> = secured.collect();
     let (mut listeners, mut refreshers) = (BTreeMap::new(), Vec::new());
     let mut file = JaasFile::new();
@@ -89,26 +81,18 @@ fn read(
         };
         let settings = SaslSettings::read(sources)?;
         warn_of_weak_settings(listener, &settings);
-        let issuer = settings
-            .tokens
-            .as_ref()
-            .and_then(|rules| rules.issuer.clone());
-        let endpoint = issuer
-            .as_ref()
-            .map(|issuer| fetch::Endpoint::new(issuer, sources))
-            .transpose()?;
+        let issuer = settings.tokens.as_ref().and_then(|rules| rules.issuer.clone());
+        let endpoint =
+            issuer.as_ref().map(|issuer| fetch::Endpoint::new(issuer, sources)).transpose()?;
         #[cfg(not(feature = "gssapi"))]
         let kerberos = None;
         #[cfg(feature = "gssapi")]
-        let kerberos = (settings
-            .kerberos
-            .as_ref()
-            .map(kerberos::acceptor)
-            .transpose())
-        .map_err(|problem| {
-            let message = format!("GSSAPI on listener {}: {problem}", listener.name);
-            ConfigError::new("sasl.jaas.config", message)
-        })?;
+        let kerberos = (settings.kerberos.as_ref().map(kerberos::acceptor).transpose()).map_err(
+            |problem| {
+                let message = format!("GSSAPI on listener {}: {problem}", listener.name);
+                ConfigError::new("sasl.jaas.config", message)
+            },
+        )?;
         let sasl = Arc::new(ListenerSasl {
             kerberos,
             name: listener.name.as_str().into(),
@@ -123,18 +107,13 @@ fn read(
         );
         listeners.insert(listener.name.clone(), sasl);
     }
-    if password_check.is_some()
-        && !listeners
-            .values()
-            .any(|one| one.settings.has(Mechanism::Plain))
+    if password_check.is_some() && !listeners.values().any(|one| one.settings.has(Mechanism::Plain))
     {
         let message =
             "sasl.enabled.mechanisms: a password check is set, but no SASL listener enables PLAIN";
         return Err(ConfigError::new("sasl.enabled.mechanisms", message));
     }
-    let max_pending = config
-        .layers()
-        .value("odeon.connections.max.unauthenticated");
+    let max_pending = config.layers().value("odeon.connections.max.unauthenticated");
     let max_pending = max_pending.and_then(|value| usize::try_from(value.as_i64()?).ok());
     let first_users =
         first_users::parse(text(config, FIRST_USERS).unwrap_or_default(), unpredictable);
@@ -179,10 +158,9 @@ pub(in crate::node) fn report_first_users(
             Some(stored) if **stored == *record => {
                 tracing::info!(?user, "the SCRAM user of --add-scram is in place")
             }
-            Some(_) => tracing::info!(
-                ?user,
-                "--add-scram is ignored: the cluster already has this user"
-            ),
+            Some(_) => {
+                tracing::info!(?user, "--add-scram is ignored: the cluster already has this user")
+            }
             None => tracing::warn!(
                 ?user,
                 "--add-scram is ignored: it applies only when a cluster is created; use `odeon user add`"
@@ -200,9 +178,7 @@ fn warn_of_unprefixed_jaas(config: &BrokerConfig, listeners: &[&Listener]) {
     let own = listeners
         .iter()
         .map(|one| format!("listener.name.{}.sasl.jaas.config", one.name.to_lowercase()));
-    for key in own
-        .chain(["sasl.jaas.config".to_owned()])
-        .filter(|key| text(config, key).is_some())
+    for key in own.chain(["sasl.jaas.config".to_owned()]).filter(|key| text(config, key).is_some())
     {
         tracing::warn!(
             "{key} is ignored, as in Kafka: a listener reads only listener.name.LISTENER.MECHANISM.sasl.jaas.config"
@@ -212,11 +188,7 @@ fn warn_of_unprefixed_jaas(config: &BrokerConfig, listeners: &[&Listener]) {
 
 fn warn_of_weak_settings(listener: &Listener, settings: &SaslSettings) {
     let name = &listener.name;
-    if settings
-        .tokens
-        .as_ref()
-        .is_some_and(|rules| rules.issuer.is_none())
-    {
+    if settings.tokens.as_ref().is_some_and(|rules| rules.issuer.is_none()) {
         tracing::warn!(
             listener = name,
             "odeon.sasl.oauthbearer.allow.unsigned is on: any client can log in as any user"

@@ -20,19 +20,12 @@ pub(in crate::node) async fn load(
     audit: &Arc<AuditLog>,
     blocking: Blocking,
 ) -> Result<Arc<TlsListeners>, NodeError> {
-    let uses_tls = SecurityInUse::of(config.layers())
-        .listeners()
-        .any(|(_, protocol)| protocol.uses_tls())
-        || config
-            .properties
-            .contains_key("odeon.http.ssl.keystore.location");
+    let uses_tls =
+        SecurityInUse::of(config.layers()).listeners().any(|(_, protocol)| protocol.uses_tls())
+            || config.properties.contains_key("odeon.http.ssl.keystore.location");
     let (config, clock, audit) = (config.clone(), clock.clone(), audit.clone());
     let load = move || TlsListeners::load(&config, &clock, audit);
-    let loaded = if uses_tls {
-        blocking.run(load).await
-    } else {
-        load()
-    };
+    let loaded = if uses_tls { blocking.run(load).await } else { load() };
     loaded.map(Arc::new).map_err(NodeError::Unsupported)
 }
 
@@ -40,9 +33,7 @@ pub(in crate::node) async fn load(
 pub(in crate::node) async fn apply_stored(gateway: &GatewayState) -> Result<(), NodeError> {
     let applied = gateway.tls.refresh(&gateway.node).await;
     applied.map_err(|error| {
-        NodeError::Unsupported(format!(
-            "{error} (with the settings that were changed at run time)"
-        ))
+        NodeError::Unsupported(format!("{error} (with the settings that were changed at run time)"))
     })
 }
 
@@ -52,11 +43,6 @@ pub(in crate::node) fn reloader(gateway: &Arc<GatewayState>) -> Option<ChildSpec
         return None;
     }
     let gateway = gateway.clone();
-    let spec = ChildSpec::task("TlsReloader", move || {
-        reload_listeners(gateway.clone()).map(Ok)
-    });
-    Some(spec.backoff(Backoff::new(
-        Duration::from_millis(100),
-        Duration::from_secs(5),
-    )))
+    let spec = ChildSpec::task("TlsReloader", move || reload_listeners(gateway.clone()).map(Ok));
+    Some(spec.backoff(Backoff::new(Duration::from_millis(100), Duration::from_secs(5))))
 }

@@ -70,10 +70,7 @@ impl Backend {
                 Box::new(files.with_fsync(true).with_automatic_cleanup(true))
             }
         };
-        Ok((
-            client,
-            self.prefix.parts().chain(relative.parts()).collect(),
-        ))
+        Ok((client, self.prefix.parts().chain(relative.parts()).collect()))
     }
 
     /// `action` is the permission that the request needs.
@@ -89,10 +86,9 @@ impl Backend {
             (Error::AlreadyExists { source, .. }, _) if is_directory || source.is::<Error>() => {
                 StoreError::AlreadyExists(key.to_owned())
             }
-            (_, Location::Bucket(bucket)) => failed(
-                key,
-                settings::describe(&bucket.explain(action, path, error)),
-            ),
+            (_, Location::Bucket(bucket)) => {
+                failed(key, settings::describe(&bucket.explain(action, path, error)))
+            }
             (_, Location::Directory(_)) => failed(key, error),
         }
     }
@@ -186,12 +182,8 @@ impl Backend {
         let listing = listing.map_err(|error| self.error("s3:ListBucket", key, &path, &error))?;
         let objects = listing.objects.into_iter().map(|object| object.location);
         // Some tools create an empty object with a directory's own name.
-        let children = objects
-            .chain(listing.common_prefixes)
-            .filter(|child| *child != path);
-        Ok(children
-            .filter_map(|child| child.filename().map(str::to_owned))
-            .collect())
+        let children = objects.chain(listing.common_prefixes).filter(|child| *child != path);
+        Ok(children.filter_map(|child| child.filename().map(str::to_owned)).collect())
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), StoreError> {
@@ -216,16 +208,10 @@ fn list_files(directory: &std::path::Path) -> std::io::Result<Vec<String>> {
     if !directory.try_exists()? {
         return Ok(Vec::new());
     }
-    let names = RealDisk
-        .read_dir(directory)?
-        .into_iter()
-        .filter_map(|entry| {
-            let segment = entry
-                .name
-                .strip_suffix(UNFINISHED)
-                .filter(|name| is_segment(name));
-            let name = segment.unwrap_or(&entry.name);
-            (!name.contains('#')).then(|| name.to_owned())
-        });
+    let names = RealDisk.read_dir(directory)?.into_iter().filter_map(|entry| {
+        let segment = entry.name.strip_suffix(UNFINISHED).filter(|name| is_segment(name));
+        let name = segment.unwrap_or(&entry.name);
+        (!name.contains('#')).then(|| name.to_owned())
+    });
     Ok(names.collect())
 }

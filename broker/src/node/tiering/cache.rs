@@ -46,11 +46,7 @@ mod tests {
         for (settings, bytes, warns) in [
             ("", 64 << 20, false),
             ("size=1000", 1_000, false),
-            (
-                "size=1000 class=a.MemoryChunkCache path=/cache",
-                1_000,
-                false,
-            ),
+            ("size=1000 class=a.MemoryChunkCache path=/cache", 1_000, false),
             ("size=1000 class=a.DiskChunkCache", 64 << 20, true),
             ("size=1000 path=/cache", 64 << 20, true),
             ("size=17179869184", 512 << 20, true),
@@ -58,19 +54,12 @@ mod tests {
             let listen = odeon_client::parse_address("127.0.0.1:0").unwrap();
             let mut properties = crate::default_properties(&listen, "data");
             for (key, value) in settings.split(' ').filter_map(|pair| pair.split_once('=')) {
-                properties.insert(
-                    format!("rsm.config.fetch.chunk.cache.{key}"),
-                    value.to_owned(),
-                );
+                properties.insert(format!("rsm.config.fetch.chunk.cache.{key}"), value.to_owned());
             }
             let (config, _) = BrokerConfig::from_properties(&properties).unwrap();
             let (used, warning) = size_bytes(&config, 1 << 30);
             assert_eq!(used, bytes, "{settings}");
-            assert_eq!(
-                warning.is_some_and(|text| text.contains(SIZE)),
-                warns,
-                "{settings}"
-            );
+            assert_eq!(warning.is_some_and(|text| text.contains(SIZE)), warns, "{settings}");
         }
     }
 }

@@ -34,9 +34,7 @@ fn bucket_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// Returns one of the sink's errors with the broker's names of the settings.
 pub(super) fn describe(error: &ConfigError) -> String {
     let keys = bucket_keys().chain([(PREFIX, "topics.dir")]);
-    keys.fold(error.to_string(), |text, (own, sinks)| {
-        text.replace(sinks, own)
-    })
+    keys.fold(error.to_string(), |text, (own, sinks)| text.replace(sinks, own))
 }
 
 fn text<'a>(config: &'a BrokerConfig, key: &str) -> Option<&'a str> {

@@ -34,18 +34,12 @@ impl ObjectStorage {
             .thread_name("odeon-tiering")
             .enable_all()
             .build()?;
-        Ok(Self {
-            backend: Arc::new(backend),
-            runtime: runtime.into(),
-        })
+        Ok(Self { backend: Arc::new(backend), runtime: runtime.into() })
     }
 
     /// See [`Backend::rejection`].
     pub(super) async fn rejection(&self) -> Option<String> {
-        let probe = self.run(
-            "",
-            |backend, _| async move { Ok(backend.rejection().await) },
-        );
+        let probe = self.run("", |backend, _| async move { Ok(backend.rejection().await) });
         probe.await.unwrap_or_else(|error| Some(error.to_string()))
     }
 
@@ -63,27 +57,19 @@ impl ObjectStorage {
             let _runtime = self.runtime.handle.enter();
             TaskGuard::spawn(request(self.backend.clone(), key.to_owned()))
         };
-        task.join()
-            .await
-            .unwrap_or_else(|| Err(failed(key, STOPPED)))
+        task.join().await.unwrap_or_else(|| Err(failed(key, STOPPED)))
     }
 
     async fn write(&self, key: &str, bytes: Bytes, mode: PutMode) -> Result<(), StoreError> {
-        self.run(key, |backend, key| async move {
-            backend.put(&key, bytes.into(), mode).await
-        })
-        .await
+        self.run(key, |backend, key| async move { backend.put(&key, bytes.into(), mode).await })
+            .await
     }
 }
 
 #[ractor::async_trait]
 impl Store for ObjectStorage {
     async fn get(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
-        self.run(
-            key,
-            |backend, key| async move { backend.get(&key, range).await },
-        )
-        .await
+        self.run(key, |backend, key| async move { backend.get(&key, range).await }).await
     }
 
     async fn put(&self, key: &str, bytes: Bytes) -> Result<(), StoreError> {
@@ -107,19 +93,11 @@ impl Store for ObjectStorage {
     }
 
     async fn list(&self, directory: &str) -> Result<Vec<String>, StoreError> {
-        self.run(
-            directory,
-            |backend, key| async move { backend.list(&key).await },
-        )
-        .await
+        self.run(directory, |backend, key| async move { backend.list(&key).await }).await
     }
 
     async fn delete(&self, key: &str) -> Result<(), StoreError> {
-        self.run(
-            key,
-            |backend, key| async move { backend.delete(&key).await },
-        )
-        .await
+        self.run(key, |backend, key| async move { backend.delete(&key).await }).await
     }
 }
 

@@ -14,19 +14,13 @@ fn backend(settings: &str) -> Result<Backend, String> {
         let (key, value) = setting.split_once('=').unwrap();
         properties.insert(format!("rsm.config.{key}"), value.to_owned());
     }
-    super::settings::backend(
-        &BrokerConfig::from_properties(&properties).unwrap().0,
-        false,
-    )
+    super::settings::backend(&BrokerConfig::from_properties(&properties).unwrap().0, false)
 }
 
 fn directory() -> (tempfile::TempDir, ObjectStorage) {
     let root = tempfile::tempdir().unwrap();
     let settings = format!("storage.root={} key.prefix=/a/b/", root.path().display());
-    (
-        root,
-        ObjectStorage::new(backend(&settings).unwrap()).unwrap(),
-    )
+    (root, ObjectStorage::new(backend(&settings).unwrap()).unwrap())
 }
 
 #[test]
@@ -47,16 +41,9 @@ fn an_invalid_setting_is_named_with_its_broker_key() {
     ] {
         let error = backend(&format!("{bucket} {wrong}")).unwrap_err();
         let key = format!("rsm.config.{}", wrong.split_once('=').unwrap().0);
-        assert!(
-            error.contains(&key) && !error.contains("hunter2"),
-            "{wrong}: {error}"
-        );
+        assert!(error.contains(&key) && !error.contains("hunter2"), "{wrong}: {error}");
     }
-    assert!(
-        backend("storage.root=data/remote")
-            .unwrap_err()
-            .contains("outside")
-    );
+    assert!(backend("storage.root=data/remote").unwrap_err().contains("outside"));
 }
 
 #[test]
@@ -81,10 +68,7 @@ async fn a_missing_root_is_a_failure_and_not_a_missing_object() {
         Err(StoreError::AlreadyExists("t/x".into()))
     );
     assert_eq!(store.get("t/x", 1..100).await.unwrap(), "ne");
-    assert_eq!(
-        store.get("t/y", 0..1).await,
-        Err(StoreError::NotFound("t/y".into()))
-    );
+    assert_eq!(store.get("t/y", 0..1).await, Err(StoreError::NotFound("t/y".into())));
     assert_eq!(store.list("").await.unwrap(), ["t"]);
     assert!(store.list("u").await.unwrap().is_empty());
     drop(root);
@@ -94,10 +78,7 @@ async fn a_missing_root_is_a_failure_and_not_a_missing_object() {
         store.put("t/x", "one".into()).await,
         store.delete("t/x").await,
     ] {
-        assert!(
-            matches!(result, Err(StoreError::Failed { .. })),
-            "{result:?}"
-        );
+        assert!(matches!(result, Err(StoreError::Failed { .. })), "{result:?}");
     }
 }
 
@@ -119,9 +100,7 @@ async fn the_unfinished_segment_of_a_killed_node_can_be_listed_and_deleted() {
     let partition = root.path().join("a/b/t");
     RealDisk.create_dir_all(&partition).unwrap();
     for name in ["x.log#1", "7#1"] {
-        RealDisk
-            .write_atomic(&partition.join(name), b"half")
-            .unwrap();
+        RealDisk.write_atomic(&partition.join(name), b"half").unwrap();
     }
     assert_eq!(store.list("t").await.unwrap(), ["x.log"]);
     store.delete("t/x.log").await.unwrap();

@@ -56,10 +56,7 @@ pub(super) fn coordinators(
         parts.clock.clone(),
     ));
     transactions.serve();
-    Coordinators {
-        groups,
-        transactions,
-    }
+    Coordinators { groups, transactions }
 }
 
 /// What the broker's settings say about groups.
@@ -77,10 +74,7 @@ fn group_config(config: &BrokerConfig, limits: &Limits) -> GroupConfig {
         offsets_retention_check_interval_ms: offsets.retention_check_interval_ms,
         commit_timeout: millis(offsets.commit_timeout_ms),
         share_max_size: size(groups.share_max_size),
-        streams_enabled: groups
-            .rebalance_protocols
-            .iter()
-            .any(|name| name == "streams"),
+        streams_enabled: groups.rebalance_protocols.iter().any(|name| name == "streams"),
         streams_max_size: size(groups.streams_max_size),
         consumer: consumer_group_config(config),
         limit: limits.groups.clone(),

@@ -57,22 +57,16 @@ pub(super) fn ground(
                 (Cleaner, arguments.clone())
             })
         });
-        let mesh = mesh
-            .clone()
-            .map(|guard| ChildSpec::task("Mesh", move || guard.clone().run()));
+        let mesh = mesh.clone().map(|guard| ChildSpec::task("Mesh", move || guard.clone().run()));
         let backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
-        let storage = ChildSpec::actor(
-            "Storage",
-            Restart::Permanent,
-            &Slot::new(clock.clone()),
-            move || (Storage, storage.clone()),
-        );
-        let mover = ChildSpec::actor(
-            "Mover",
-            Restart::Permanent,
-            &Slot::new(clock.clone()),
-            move || (Mover, mover.clone()),
-        );
+        let storage =
+            ChildSpec::actor("Storage", Restart::Permanent, &Slot::new(clock.clone()), move || {
+                (Storage, storage.clone())
+            });
+        let mover =
+            ChildSpec::actor("Mover", Restart::Permanent, &Slot::new(clock.clone()), move || {
+                (Mover, mover.clone())
+            });
         let quorum = ChildSpec::task("Quorum", move || quorum_guard::run(quorum.clone()));
         // Storage and the quorum fail for good: without pauses, the node soon ends.
         let others = [storage, mover.backoff(backoff), quorum];

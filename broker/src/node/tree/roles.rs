@@ -71,13 +71,7 @@ impl Roles {
             let (system, arguments) = (self.system.clone(), self.controller.clone());
             let slot = self.node.controller.slot().clone();
             ChildSpec::new("ClusterController", Restart::Permanent, move |parent| {
-                on(
-                    system.clone(),
-                    ClusterController,
-                    arguments.clone(),
-                    slot.clone(),
-                    parent,
-                )
+                on(system.clone(), ClusterController, arguments.clone(), slot.clone(), parent)
             })
         };
         let (system, arguments) = (self.system.clone(), self.broker.clone());
@@ -85,13 +79,7 @@ impl Roles {
         let broker = move || {
             let (system, arguments, slot) = (system.clone(), arguments.clone(), slot.clone());
             ChildSpec::new("BrokerActor", Restart::Permanent, move |parent| {
-                on(
-                    system.clone(),
-                    BrokerActor,
-                    arguments.clone(),
-                    slot.clone(),
-                    parent,
-                )
+                on(system.clone(), BrokerActor, arguments.clone(), slot.clone(), parent)
             })
         };
         // The broker actor knows its replicas and coordinators: it starts over when they do.
@@ -121,11 +109,7 @@ impl Roles {
         let broker = Supervisor::child(&handle, hosts, Restart::Permanent, hosted);
         let broker = self.node.config.roles.broker.then_some(broker);
         let balancer = [Balancer::child_spec(&self.node)];
-        [controller]
-            .into_iter()
-            .chain(broker)
-            .chain(balancer)
-            .collect()
+        [controller].into_iter().chain(broker).chain(balancer).collect()
     }
 }
 
@@ -140,12 +124,7 @@ fn tiering(node: &NodeHandle) -> Option<ChildSpec> {
         children.push(OffsetArchiver::child_spec(&context, storage.store()));
         children
     };
-    Some(Supervisor::child(
-        &handle,
-        options,
-        Restart::Permanent,
-        children,
-    ))
+    Some(Supervisor::child(&handle, options, Restart::Permanent, children))
 }
 
 /// Starts an actor on another runtime than its supervisor's.
@@ -159,9 +138,7 @@ async fn on<A>(
 where
     A: ractor::Actor,
 {
-    let started = runtime
-        .spawn(spawn_counted(actor, arguments, parent))
-        .await??;
+    let started = runtime.spawn(spawn_counted(actor, arguments, parent)).await??;
     slot.publish(started.0.clone());
     Ok(started.into())
 }
@@ -173,28 +150,16 @@ pub(super) fn endpoints(parts: &TreeArguments) -> Vec<Endpoint> {
     advertised
         .filter(|listener| !network.controller_listener_names.contains(&listener.name))
         .map(|listener| {
-            let bound = parts
-                .bound
-                .iter()
-                .find(|bound| bound.listener.name == listener.name);
+            let bound = parts.bound.iter().find(|bound| bound.listener.name == listener.name);
             let bound_port = bound.map_or(0, |bound| bound.listening.address().port());
-            let port = if listener.port == 0 {
-                bound_port
-            } else {
-                listener.port
-            };
+            let port = if listener.port == 0 { bound_port } else { listener.port };
             let host = if listener.host.is_empty() {
                 odeon_kernel::system::host_name()
             } else {
                 listener.host.clone()
             };
             let security_protocol = listener.protocol.code();
-            Endpoint {
-                name: listener.name.clone(),
-                host,
-                port,
-                security_protocol,
-            }
+            Endpoint { name: listener.name.clone(), host, port, security_protocol }
         })
         .collect()
 }

@@ -22,10 +22,7 @@ impl Source for Counter {
 
     async fn open(mut counter: Self, task: &TaskContext) -> Result<Self> {
         if let Some(position) = task.position(&json!({})) {
-            counter.next = position["next"]
-                .as_u64()
-                .unwrap()
-                .saturating_add_signed(counter.error);
+            counter.next = position["next"].as_u64().unwrap().saturating_add_signed(counter.error);
         }
         Ok(counter)
     }
@@ -87,11 +84,7 @@ impl Sink for Buffer {
     }
 
     async fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
-        self.buffer.extend(
-            records
-                .iter()
-                .map(|record| (self.flushes, record.value.to_string())),
-        );
+        self.buffer.extend(records.iter().map(|record| (self.flushes, record.value.to_string())));
         if self.buffer.len() >= 7 {
             STORED.lock().unwrap().append(&mut self.buffer);
         }
@@ -113,17 +106,10 @@ impl Sink for Buffer {
 
 fn buffer(flushes: bool) -> ConnectorReport {
     let stored = || {
-        STORED
-            .lock()
-            .unwrap()
-            .clone()
-            .into_iter()
-            .filter(|one| one.0 == flushes)
-            .map(|one| one.1)
+        STORED.lock().unwrap().clone().into_iter().filter(|one| one.0 == flushes).map(|one| one.1)
     };
-    let test = ConnectorTest::new(Plugin::sink::<Buffer>())
-        .seed(1)
-        .set("flushes", flushes.to_string());
+    let test =
+        ConnectorTest::new(Plugin::sink::<Buffer>()).seed(1).set("flushes", flushes.to_string());
     test.assert_sink_keeps(numbers(), stored)
 }
 

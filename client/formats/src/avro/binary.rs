@@ -43,15 +43,8 @@ pub fn write_items<T, E>(
 /// If the number does not fit, or the size exceeds 1,024.
 pub fn write_padded(out: &mut Vec<u8>, unscaled: &[u8], size: usize) -> Result<(), Error> {
     let fits = (unscaled.len()..=1024).contains(&size);
-    super::ensure(
-        fits,
-        format_args!("the decimal cannot be written in {size} bytes"),
-    )?;
-    let sign = if unscaled.first() >= Some(&0x80) {
-        0xff
-    } else {
-        0
-    };
+    super::ensure(fits, format_args!("the decimal cannot be written in {size} bytes"))?;
+    let sign = if unscaled.first() >= Some(&0x80) { 0xff } else { 0 };
     out.resize(out.len() + size - unscaled.len(), sign);
     out.extend_from_slice(unscaled);
     Ok(())
@@ -69,11 +62,7 @@ impl<'a> Reader<'a> {
     /// Starts at the first byte.
     pub fn new(bytes: &'a [u8]) -> Self {
         let max_values = crate::max_values(bytes);
-        Self {
-            rest: bytes,
-            values: 0,
-            max_values,
-        }
+        Self { rest: bytes, values: 0, max_values }
     }
 
     /// Counts values against a limit that grows with the record's size, because nulls and records take no bytes.

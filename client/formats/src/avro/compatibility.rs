@@ -12,12 +12,7 @@ type Problems = Result<Vec<String>, Error>;
 
 impl Schema {
     pub(crate) fn incompatibilities(&self, writer: &Self) -> Problems {
-        let mut check = Check {
-            reader: self,
-            writer,
-            known: HashMap::new(),
-            steps: 0,
-        };
+        let mut check = Check { reader: self, writer, known: HashMap::new(), steps: 0 };
         check.types(self.root, writer.root, 0)
     }
 }
@@ -34,10 +29,7 @@ impl Check<'_> {
     /// Counts one step that handles a text.
     fn spend(&mut self, text: &str) -> Result<(), Error> {
         self.steps += 1 + text.len() / 64;
-        ensure(
-            self.steps <= MAX_STEPS,
-            format_args!("the schemas are too complex to compare"),
-        )
+        ensure(self.steps <= MAX_STEPS, format_args!("the schemas are too complex to compare"))
     }
 
     /// Compares every branch of the writer's type with the reader's branches.
@@ -47,11 +39,9 @@ impl Check<'_> {
             let (node, mut found) = (&self.writer[written], None);
             self.spend("")?;
             for &read in branches(self.reader, &reader) {
-                self.spend(std::cmp::max_by_key(
-                    &node.name,
-                    &self.reader[read].name,
-                    |name| name.len(),
-                ))?;
+                self.spend(std::cmp::max_by_key(&node.name, &self.reader[read].name, |name| {
+                    name.len()
+                }))?;
                 if can_read(&self.reader[read], node)
                     && found.insert(self.parts(read, written, depth)?).is_empty()
                 {
@@ -60,9 +50,7 @@ impl Check<'_> {
             }
             problems.extend(found.unwrap_or_else(|| {
                 let (read, written) = (describe(&self.reader[reader]), describe(node));
-                vec![format!(
-                    "the reader's {read} cannot read the writer's {written}"
-                )]
+                vec![format!("the reader's {read} cannot read the writer's {written}")]
             }));
             problems.truncate(MAX_PROBLEMS);
         }
@@ -75,9 +63,7 @@ impl Check<'_> {
             Some(problems) => problems.clone(),
             None => self.new_parts(reader, writer, self.reader[reader].descend(depth)?)?,
         };
-        problems
-            .iter()
-            .try_for_each(|problem| self.spend(problem))?;
+        problems.iter().try_for_each(|problem| self.spend(problem))?;
         Ok(problems)
     }
 
@@ -96,10 +82,7 @@ impl Check<'_> {
                 let missing = written.difference(read).take(MAX_PROBLEMS);
                 missing
                     .map(|name| {
-                        format!(
-                            "the reader's enum lacks {}, and has no default",
-                            quoted(name)
-                        )
+                        format!("the reader's enum lacks {}, and has no default", quoted(name))
                     })
                     .collect()
             }
@@ -116,11 +99,7 @@ impl Check<'_> {
     fn fields(&mut self, reader: &Fields, writer: &Fields, depth: usize) -> Problems {
         let mut problems = Vec::new();
         for (name, read) in reader {
-            let names = read
-                .aliases
-                .iter()
-                .filter(|alias| *alias != name)
-                .chain([name]);
+            let names = read.aliases.iter().filter(|alias| *alias != name).chain([name]);
             names.clone().try_for_each(|name| self.spend(name))?;
             let mut written = names.filter_map(|name| writer.get(name));
             let found = match (written.next(), written.next()) {

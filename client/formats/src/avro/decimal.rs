@@ -51,10 +51,7 @@ pub(super) fn parse(node: &Node, number: &str) -> Option<Vec<u8>> {
     if length < digits.len() || length > precision.unwrap_or(MAX_DIGITS).min(MAX_DIGITS) {
         return None;
     }
-    let digits = digits
-        .bytes()
-        .map(|digit| digit - b'0')
-        .chain(std::iter::repeat(0));
+    let digits = digits.bytes().map(|digit| digit - b'0').chain(std::iter::repeat(0));
     let mut bytes = vec![0];
     for group in rebase(digits.take(length), 10, 1 << 56) {
         bytes.extend(&group.to_be_bytes()[1..]);

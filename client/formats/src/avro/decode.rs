@@ -78,9 +78,8 @@ impl Schema {
                 let branch = branches[input.index(branches.len())?];
                 let (start, label) = (out.len(), self[branch].label());
                 self.read(branch, input, depth, out)?;
-                let after_label = out[start..]
-                    .strip_prefix("{\"")
-                    .and_then(|rest| rest.strip_prefix(label));
+                let after_label =
+                    out[start..].strip_prefix("{\"").and_then(|rest| rest.strip_prefix(label));
                 let looks_wrapped = after_label.is_some_and(|rest| rest.starts_with('"'));
                 if label == "null" || !looks_wrapped && self.only_branch(branches).is_some() {
                     return Ok(());
@@ -115,8 +114,6 @@ fn enclose<T>(
 fn bytes(node: &Node, bytes: &[u8]) -> Result<Json, Error> {
     match node.scale() {
         Some(scale) => decimal::print(bytes, scale).map(Json::Number),
-        None => Ok(Json::String(
-            bytes.iter().copied().map(char::from).collect(),
-        )),
+        None => Ok(Json::String(bytes.iter().copied().map(char::from).collect())),
     }
 }

@@ -13,17 +13,10 @@ use crate::{Error, MAX_STEPS};
 impl Schema {
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, Error> {
         let mut out = Vec::new();
-        let mut encoder = Encoder {
-            schema: self,
-            steps_left: MAX_STEPS + json.len(),
-            in_default: false,
-        };
+        let mut encoder =
+            Encoder { schema: self, steps_left: MAX_STEPS + json.len(), in_default: false };
         encoder.value(self.root, &Json::parse(json)?, 0, &mut out)?;
-        Ok(if self.is_raw() {
-            Reader::new(&out).bytes()?.to_vec()
-        } else {
-            out
-        })
+        Ok(if self.is_raw() { Reader::new(&out).bytes()?.to_vec() } else { out })
     }
 
     /// The binary encoding of a default of the type `id`.
@@ -32,12 +25,8 @@ impl Schema {
     /// If the default does not have the type.
     pub fn encode_default(&self, id: NodeId, default: &Json) -> Result<Vec<u8>, Error> {
         let mut out = Vec::new();
-        Encoder {
-            schema: self,
-            steps_left: MAX_STEPS / 100,
-            in_default: true,
-        }
-        .value(id, default, 0, &mut out)?;
+        Encoder { schema: self, steps_left: MAX_STEPS / 100, in_default: true }
+            .value(id, default, 0, &mut out)?;
         Ok(out)
     }
 }
@@ -53,10 +42,7 @@ struct Encoder<'a> {
 impl Encoder<'_> {
     fn spend(&mut self, text: &str) -> Result<(), Error> {
         self.steps_left = self.steps_left.saturating_sub(1 + text.len() / 64);
-        ensure(
-            self.steps_left > 0,
-            format_args!("the value is too complex to encode"),
-        )
+        ensure(self.steps_left > 0, format_args!("the value is too complex to encode"))
     }
 
     fn value(
@@ -66,11 +52,7 @@ impl Encoder<'_> {
         depth: usize,
         out: &mut Vec<u8>,
     ) -> Result<(), Error> {
-        let text = if let Json::Number(text) | Json::String(text) = json {
-            text
-        } else {
-            ""
-        };
+        let text = if let Json::Number(text) | Json::String(text) = json { text } else { "" };
         self.spend(text)?;
         ensure(
             out.len() <= MAX_OUTPUT_BYTES,
@@ -78,12 +60,8 @@ impl Encoder<'_> {
         )?;
         let node = &self.schema[id];
         let depth = node.descend(depth)?;
-        let mismatch = || {
-            Error(format!(
-                "the value does not fit the type {}",
-                quoted(node.label())
-            ))
-        };
+        let mismatch =
+            || Error(format!("the value does not fit the type {}", quoted(node.label())));
         let is_float = |is_finite| match json {
             Json::Number(_) if self.in_default => is_finite,
             Json::Number(_) if matches!(node.kind, Kind::Float) => json.as_float::<f32>().is_some(),
@@ -96,17 +74,11 @@ impl Encoder<'_> {
             (Kind::Int, _) => write_long(out, json.as_number::<i32>().ok_or_else(mismatch)?.into()),
             (Kind::Long, _) => write_long(out, json.as_number().ok_or_else(mismatch)?),
             (Kind::Float, _) => {
-                let number = text
-                    .parse::<f32>()
-                    .ok()
-                    .filter(|number| is_float(number.is_finite()));
+                let number = text.parse::<f32>().ok().filter(|number| is_float(number.is_finite()));
                 out.extend(number.ok_or_else(mismatch)?.to_le_bytes());
             }
             (Kind::Double, _) => {
-                let number = text
-                    .parse::<f64>()
-                    .ok()
-                    .filter(|number| is_float(number.is_finite()));
+                let number = text.parse::<f64>().ok().filter(|number| is_float(number.is_finite()));
                 out.extend(number.ok_or_else(mismatch)?.to_le_bytes());
             }
             (Kind::String, Json::String(_)) => write_bytes(out, text.as_bytes()),
@@ -115,9 +87,7 @@ impl Encoder<'_> {
             }
             (Kind::Bytes | Kind::Fixed(_), _) => self.bytes(node, json, out)?,
             (Kind::Array(id), Json::Array(items)) => {
-                write_items(out, items.iter(), |out, item| {
-                    self.value(*id, item, depth, out)
-                })?;
+                write_items(out, items.iter(), |out, item| self.value(*id, item, depth, out))?;
             }
             (Kind::Map(id), Json::Object(members)) => {
                 write_items(out, members.iter(), |out, (key, value)| {
@@ -200,16 +170,9 @@ impl Encoder<'_> {
     ) -> Result<(), Error> {
         let schema = self.schema;
         self.steps_left = self.steps_left.saturating_sub(branches.len() / 16);
-        let wrapper = json
-            .as_object()
-            .filter(|members| members.len() == 1 && !self.in_default);
+        let wrapper = json.as_object().filter(|members| members.len() == 1 && !self.in_default);
         let wrapped = wrapper.and_then(Object::first).and_then(|(label, value)| {
-            Some((
-                branches
-                    .iter()
-                    .position(|id| schema[*id].label() == label)?,
-                value,
-            ))
+            Some((branches.iter().position(|id| schema[*id].label() == label)?, value))
         });
         let mut write = |encoder: &mut Self, at: usize, json| {
             let start = out.len();

@@ -9,18 +9,8 @@ use super::{
 use crate::ordered::{Json, Object};
 use crate::{Error, Import, MAX_STEPS};
 
-const TYPE_ATTRIBUTES: [&str; 10] = [
-    "type",
-    "name",
-    "namespace",
-    "doc",
-    "aliases",
-    "fields",
-    "items",
-    "values",
-    "symbols",
-    "size",
-];
+const TYPE_ATTRIBUTES: [&str; 10] =
+    ["type", "name", "namespace", "doc", "aliases", "fields", "items", "values", "symbols", "size"];
 const FIELD_ATTRIBUTES: [&str; 6] = ["type", "name", "doc", "aliases", "default", "order"];
 
 /// Every full name repeats its namespace, so the text's size does not bound their total size.
@@ -42,11 +32,7 @@ impl Schema {
         let imported = parser.nodes.len();
         parser.strict = strict;
         let root = parser.document(text)?;
-        let schema = Self {
-            nodes: parser.nodes,
-            root,
-            imported,
-        };
+        let schema = Self { nodes: parser.nodes, root, imported };
         schema.validate(strict)?;
         Ok(schema)
     }
@@ -88,9 +74,7 @@ impl Parser {
             Json::Array(branches) => {
                 let is_flat = branches.iter().all(|branch| branch.as_array().is_none());
                 ensure(is_flat, format_args!("a union contains a union"))?;
-                let branches = branches
-                    .iter()
-                    .map(|branch| self.node(branch, space, depth));
+                let branches = branches.iter().map(|branch| self.node(branch, space, depth));
                 Kind::Union(branches.collect::<Result<_, _>>()?)
             }
             _ => match text(json, "type")? {
@@ -104,20 +88,13 @@ impl Parser {
                     // Java accepted a name here before version 1.12.
                     None if !self.strict => return self.reference(other, space),
                     None => {
-                        return Err(Error(format!(
-                            "{} is not one of Avro's types",
-                            quoted(other)
-                        )));
+                        return Err(Error(format!("{} is not one of Avro's types", quoted(other))));
                     }
                 },
             },
         };
         let properties = properties(json, &TYPE_ATTRIBUTES);
-        Ok(self.add(Node {
-            kind,
-            properties,
-            ..Node::default()
-        }))
+        Ok(self.add(Node { kind, properties, ..Node::default() }))
     }
 
     fn full_name(&mut self, name: &str, space: &str) -> Result<String, Error> {
@@ -129,41 +106,26 @@ impl Parser {
             fits,
             format_args!("the full names have more than {MAX_NAMES_BYTES} bytes together"),
         )?;
-        Ok(if space.is_empty() {
-            name.to_owned()
-        } else {
-            format!("{space}.{name}")
-        })
+        Ok(if space.is_empty() { name.to_owned() } else { format!("{space}.{name}") })
     }
 
     /// Finds a name in the enclosing namespace or in the null namespace, or else reserves a node for it.
     fn reference(&mut self, written: &str, space: &str) -> Result<NodeId, Error> {
         let name = self.full_name(written, space)?;
         // From another namespace, Java 1.12 does not find an enclosing record in the null namespace.
-        let unqualified = self
-            .named
-            .get(written)
-            .filter(|id| !(self.strict && self.open.contains(id)));
+        let unqualified =
+            self.named.get(written).filter(|id| !(self.strict && self.open.contains(id)));
         if let Some(id) = self.named.get(&name).or(unqualified) {
             return Ok(*id);
         }
         self.named.insert(name.clone(), NodeId(self.nodes.len()));
-        Ok(self.add(Node {
-            name,
-            ..Node::default()
-        }))
+        Ok(self.add(Node { name, ..Node::default() }))
     }
 
     fn definition(&mut self, json: &Json, space: &str, depth: usize) -> Result<NodeId, Error> {
-        let space = json
-            .get("namespace")
-            .and_then(Json::as_str)
-            .unwrap_or(space);
+        let space = json.get("namespace").and_then(Json::as_str).unwrap_or(space);
         let name = self.full_name(text(json, "name")?, space)?;
-        ensure(
-            Kind::primitive(&name).is_none(),
-            format_args!("a type cannot be named {name}"),
-        )?;
+        ensure(Kind::primitive(&name).is_none(), format_args!("a type cannot be named {name}"))?;
         let (space, keyword) = (split_name(&name).0, text(json, "type")?);
         let mut properties = properties(json, &TYPE_ATTRIBUTES);
         let kind = match keyword {
@@ -172,9 +134,8 @@ impl Parser {
                 enumeration(json)?
             }
             "fixed" => {
-                let size = member(json, "size")?
-                    .as_number::<i32>()
-                    .and_then(|size| size.try_into().ok());
+                let size =
+                    member(json, "size")?.as_number::<i32>().and_then(|size| size.try_into().ok());
                 Kind::Fixed(
                     size.ok_or_else(|| Error(format!("{} has an invalid size", quoted(&name))))?,
                 )
@@ -191,21 +152,11 @@ impl Parser {
             (Kind::Enum(old, _), Kind::Enum(new, _), true) if old.iter().eq(new) => return Ok(id),
             (Kind::Fixed(old), Kind::Fixed(new), true) if old == new => return Ok(id),
             _ => {
-                return Err(Error(format!(
-                    "the type {} is defined twice",
-                    quoted(&name)
-                )));
+                return Err(Error(format!("the type {} is defined twice", quoted(&name))));
             }
         }
         let (doc, is_error) = (optional_text(json, "doc"), keyword == "error");
-        *node = Node {
-            kind,
-            name: name.clone(),
-            doc,
-            properties,
-            aliases,
-            is_error,
-        };
+        *node = Node { kind, name: name.clone(), doc, properties, aliases, is_error };
         if matches!(node.kind, Kind::Record(_)) {
             self.open.push(id);
             self.nodes[id.0].kind = Kind::Record(self.fields(json, space, deeper(depth)?)?);
@@ -220,30 +171,20 @@ impl Parser {
             let name = text(json, "name")?;
             let field = self.field(json, space, depth).map_err(in_field(name))?;
             let is_new = fields.insert(name.to_owned(), field).is_none();
-            ensure(
-                is_new,
-                format_args!("the field {} is defined twice", quoted(name)),
-            )?;
+            ensure(is_new, format_args!("the field {} is defined twice", quoted(name)))?;
         }
         Ok(fields)
     }
 
     fn field(&mut self, json: &Json, space: &str, depth: usize) -> Result<Field, Error> {
         let node = self.node(member(json, "type")?, space, depth)?;
-        let order = json
-            .get("order")
-            .map_or(Ok("ascending"), |_| text(json, "order"))?
-            .to_lowercase();
+        let order =
+            json.get("order").map_or(Ok("ascending"), |_| text(json, "order"))?.to_lowercase();
         let is_known = ["ascending", "descending", "ignore"].contains(&&*order);
-        ensure(
-            is_known,
-            format_args!("the order must be ascending, descending or ignore"),
-        )?;
+        ensure(is_known, format_args!("the order must be ascending, descending or ignore"))?;
         let default = match (json.get("default"), &self.nodes[node.0].kind) {
             (Some(Json::String(text)), Kind::Float | Kind::Double) => Some(double(
-                text.trim()
-                    .parse()
-                    .map_err(|_| Error::new("the default is not a number"))?,
+                text.trim().parse().map_err(|_| Error::new("the default is not a number"))?,
             )),
             (default, _) => default.cloned(),
         };
@@ -264,31 +205,21 @@ fn enumeration(json: &Json) -> Result<Kind, Error> {
         symbols.len() == list(json, "symbols")?.len(),
         format_args!("an enum has a symbol twice"),
     )?;
-    let is_symbol = default
-        .as_ref()
-        .is_none_or(|default| symbols.contains(default));
-    ensure(
-        is_symbol,
-        format_args!("the default of an enum is not one of its symbols"),
-    )?;
+    let is_symbol = default.as_ref().is_none_or(|default| symbols.contains(default));
+    ensure(is_symbol, format_args!("the default of an enum is not one of its symbols"))?;
     Ok(Kind::Enum(symbols, default))
 }
 
 fn member<'a>(json: &'a Json, key: &str) -> Result<&'a Json, Error> {
-    json.get(key)
-        .ok_or_else(|| Error(format!("{key:?} is missing in {:.80}", json.to_string())))
+    json.get(key).ok_or_else(|| Error(format!("{key:?} is missing in {:.80}", json.to_string())))
 }
 
 fn text<'a>(json: &'a Json, key: &str) -> Result<&'a str, Error> {
-    member(json, key)?
-        .as_str()
-        .ok_or_else(|| Error(format!("{key:?} must be a string")))
+    member(json, key)?.as_str().ok_or_else(|| Error(format!("{key:?} must be a string")))
 }
 
 fn list<'a>(json: &'a Json, key: &str) -> Result<&'a [Json], Error> {
-    member(json, key)?
-        .as_array()
-        .ok_or_else(|| Error(format!("{key:?} must be an array")))
+    member(json, key)?.as_array().ok_or_else(|| Error(format!("{key:?} must be an array")))
 }
 
 fn optional_text(json: &Json, key: &str) -> Option<String> {
@@ -296,24 +227,15 @@ fn optional_text(json: &Json, key: &str) -> Option<String> {
 }
 
 fn names(json: &Json, key: &str) -> Result<Names, Error> {
-    let items = if json.get(key).is_some() {
-        list(json, key)?
-    } else {
-        &[]
-    };
-    let names: Option<_> = items
-        .iter()
-        .map(|item| item.as_str().map(str::to_owned))
-        .collect();
+    let items = if json.get(key).is_some() { list(json, key)? } else { &[] };
+    let names: Option<_> = items.iter().map(|item| item.as_str().map(str::to_owned)).collect();
     names.ok_or_else(|| Error(format!("{key:?} must contain only strings")))
 }
 
 fn properties(json: &Json, reserved: &[&str]) -> Object {
     let members = json.as_object().into_iter().flatten();
     let others = members.filter(|(key, _)| !reserved.contains(&key.as_str()));
-    others
-        .map(|(key, value)| (key.clone(), value.clone()))
-        .collect()
+    others.map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 fn without_comments(mut text: &str) -> String {
@@ -361,9 +283,5 @@ pub(super) fn double(number: f64) -> Json {
         return Json::Number(format!("{number:?}"));
     }
     let text = format!("{number:E}");
-    Json::Number(if text.contains('.') {
-        text
-    } else {
-        format!("{number:.1E}")
-    })
+    Json::Number(if text.contains('.') { text } else { format!("{number:.1E}") })
 }

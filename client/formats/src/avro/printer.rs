@@ -24,13 +24,7 @@ impl Schema {
 
     fn print(&self, known: usize, sorts: bool) -> String {
         let defined = (0..self.nodes.len()).map(|at| at < known).collect();
-        Printer {
-            schema: self,
-            defined,
-            sorts,
-        }
-        .node(self.root, "")
-        .to_string()
+        Printer { schema: self, defined, sorts }.node(self.root, "").to_string()
     }
 }
 
@@ -45,11 +39,7 @@ impl Printer<'_> {
     fn node(&mut self, id: NodeId, outer: &str) -> Json {
         let node = &self.schema[id];
         let (space, name) = split_name(&node.name);
-        let keyword = if node.is_error {
-            "error"
-        } else {
-            node.kind.keyword()
-        };
+        let keyword = if node.is_error { "error" } else { node.kind.keyword() };
         let mut out = Object::default();
         set(&mut out, "type", Some(keyword));
         if !name.is_empty() {
@@ -71,16 +61,12 @@ impl Printer<'_> {
                 set(
                     &mut out,
                     "symbols",
-                    Some(Json::Array(
-                        symbols.iter().cloned().map(Json::String).collect(),
-                    )),
+                    Some(Json::Array(symbols.iter().cloned().map(Json::String).collect())),
                 );
                 set(&mut out, "default", default.as_deref());
             }
             Kind::Record(fields) => {
-                let fields = fields
-                    .iter()
-                    .map(|(name, field)| self.field(name, field, space));
+                let fields = fields.iter().map(|(name, field)| self.field(name, field, space));
                 set(&mut out, "fields", Some(Json::Array(fields.collect())));
             }
             _ if node.properties.is_empty() => return keyword.into(),
@@ -98,17 +84,10 @@ impl Printer<'_> {
         set(&mut out, "type", Some(self.node(field.node, space)));
         set(&mut out, "doc", field.doc.as_deref());
         let mut default = field.default.clone();
-        default
-            .iter_mut()
-            .filter(|_| self.sorts)
-            .for_each(Json::sort_keys);
+        default.iter_mut().filter(|_| self.sorts).for_each(Json::sort_keys);
         set(&mut out, "default", default);
         set(&mut out, "order", field.order.as_deref());
-        set(
-            &mut out,
-            "aliases",
-            self.aliases(field.aliases.iter().map(String::as_str).collect()),
-        );
+        set(&mut out, "aliases", self.aliases(field.aliases.iter().map(String::as_str).collect()));
         out.extend(self.properties(&field.properties));
         Json::Object(out)
     }
@@ -139,9 +118,5 @@ fn relative<'a>(full: &'a str, outer: &str) -> &'a str {
     let (space, name) = split_name(full);
     let is_keyword = Kind::primitive(name).is_some()
         || ["record", "enum", "fixed", "array", "map", "union"].contains(&name);
-    if space == outer && !is_keyword {
-        name
-    } else {
-        full
-    }
+    if space == outer && !is_keyword { name } else { full }
 }

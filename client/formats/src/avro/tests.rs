@@ -17,18 +17,14 @@ fn record(name: &str, kind: Value) -> Value {
 #[test]
 fn texts_verdicts_and_records_equal_javas() {
     let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/avro.jsonl");
-    let cases = std::fs::read_to_string(
-        std::env::var("ODEON_AVRO_CASES")
-            .as_deref()
-            .unwrap_or(fixture),
-    )
-    .unwrap();
+    let cases =
+        std::fs::read_to_string(std::env::var("ODEON_AVRO_CASES").as_deref().unwrap_or(fixture))
+            .unwrap();
     let mut differences = Vec::new();
     for line in cases.lines() {
         let pair: [Value; 2] = serde_json::from_str(line).unwrap();
-        let schemas = pair
-            .each_ref()
-            .map(|side| Schema::parse(side["input"].as_str().unwrap(), &[], true));
+        let schemas =
+            pair.each_ref().map(|side| Schema::parse(side["input"].as_str().unwrap(), &[], true));
         for (at, side) in pair.iter().enumerate() {
             let mut compare = |key: &str, ours: Result<Value, Error>| {
                 if ours.as_ref().unwrap_or(&Value::Null) != &side[key] {
@@ -37,10 +33,7 @@ fn texts_verdicts_and_records_equal_javas() {
             };
             compare(
                 "text",
-                schemas[at]
-                    .as_ref()
-                    .map(|schema| schema.text().into())
-                    .map_err(Clone::clone),
+                schemas[at].as_ref().map(|schema| schema.text().into()).map_err(Clone::clone),
             );
             let (Ok(schema), Ok(other), true) =
                 (&schemas[at], &schemas[1 - at], side["reads"].is_boolean())
@@ -49,23 +42,14 @@ fn texts_verdicts_and_records_equal_javas() {
             };
             compare(
                 "reads",
-                schema
-                    .incompatibilities(other)
-                    .map(|problems| problems.is_empty().into()),
+                schema.incompatibilities(other).map(|problems| problems.is_empty().into()),
             );
             if !schema.is_raw() {
                 let encode = |json: &str| {
-                    schema
-                        .encode(json)
-                        .map(|bytes| BASE64_STANDARD.encode(bytes).into())
+                    schema.encode(json).map(|bytes| BASE64_STANDARD.encode(bytes).into())
                 };
-                let binary = BASE64_STANDARD
-                    .decode(side["binary"].as_str().unwrap())
-                    .unwrap();
-                compare(
-                    "binary",
-                    schema.decode(&binary).and_then(|json| encode(&json)),
-                );
+                let binary = BASE64_STANDARD.decode(side["binary"].as_str().unwrap()).unwrap();
+                compare("binary", schema.decode(&binary).and_then(|json| encode(&json)));
                 // Java writes a decimal's bytes in a string, which is rejected if it could be typed text.
                 match side["json"].as_str().map(encode) {
                     Some(Err(error)) if error.0.contains("a number without quotes") => {}
@@ -75,32 +59,18 @@ fn texts_verdicts_and_records_equal_javas() {
             }
         }
     }
-    assert!(
-        !cases.is_empty() && differences.is_empty(),
-        "{}",
-        differences.join("\n")
-    );
+    assert!(!cases.is_empty() && differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[test]
 fn a_reference_is_stored_by_name_and_compared_by_content() {
     let part = record("n.Part", json!("int"));
-    let import = Import {
-        name: "n.Part",
-        text: &part.to_string(),
-    };
+    let import = Import { name: "n.Part", text: &part.to_string() };
     let whole =
         Schema::parse(&record("n.R", json!("n.Part")).to_string(), &[import], true).unwrap();
     assert!(whole.text().ends_with(r#""type":"Part"}]}"#));
-    assert_eq!(
-        whole.identity(),
-        parse(record("n.R", part)).unwrap().identity()
-    );
-    let changed = parse(record(
-        "n.R",
-        json!(["null", record("Part", json!("string"))]),
-    ))
-    .unwrap();
+    assert_eq!(whole.identity(), parse(record("n.R", part)).unwrap().identity());
+    let changed = parse(record("n.R", json!(["null", record("Part", json!("string"))]))).unwrap();
     let expected = r#"field "a": field "a": the reader's string cannot read the writer's int"#;
     assert_eq!(changed.incompatibilities(&whole).unwrap(), [expected]);
 }
@@ -111,21 +81,9 @@ fn json_has_plain_nullables_and_exact_decimals_and_rejects_what_would_be_lost() 
         "type": "fixed", "name": "D", "size": 3, "logicalType": "decimal", "precision": 4, "scale": 2,
     });
     let schema = parse(record("R", json!(["null", decimal]))).unwrap();
-    assert_eq!(
-        schema.encode(r#"{"a":-5e-2}"#).unwrap(),
-        [2, 0xff, 0xff, 0xfb]
-    );
-    assert_eq!(
-        schema.decode(&[2, 0xff, 0xff, 0xfb]).unwrap(),
-        r#"{"a":-0.05}"#
-    );
-    for json in [
-        r#"{"a":0.001}"#,
-        r#"{"a":100}"#,
-        r#"{"a":"1.5"}"#,
-        r#"{"a":1,"b":2}"#,
-        "{}",
-    ] {
+    assert_eq!(schema.encode(r#"{"a":-5e-2}"#).unwrap(), [2, 0xff, 0xff, 0xfb]);
+    assert_eq!(schema.decode(&[2, 0xff, 0xff, 0xfb]).unwrap(), r#"{"a":-0.05}"#);
+    for json in [r#"{"a":0.001}"#, r#"{"a":100}"#, r#"{"a":"1.5"}"#, r#"{"a":1,"b":2}"#, "{}"] {
         assert!(schema.encode(json).is_err(), "{json}");
     }
 }
@@ -149,29 +107,10 @@ fn schemas_and_records_beyond_the_limits_are_rejected() {
     assert!(nested(MAX_DEPTH + 1).is_err());
     let chain = (0..200).map(|at| record(&format!("R{at}"), json!(format!("R{}", (at + 1) % 200))));
     assert!(parse(chain.collect()).unwrap_err().0.contains("levels"));
-    assert!(
-        parse(record("R", json!("R")))
-            .unwrap()
-            .decode(&[])
-            .unwrap_err()
-            .0
-            .contains("levels")
-    );
+    assert!(parse(record("R", json!("R"))).unwrap().decode(&[]).unwrap_err().0.contains("levels"));
     let nulls = parse(json!({"type": "array", "items": "null"})).unwrap();
-    assert!(
-        nulls
-            .decode(&[0xfe, 0xff, 0xff, 0x7f, 0])
-            .unwrap_err()
-            .0
-            .contains("at most")
-    );
-    assert!(
-        nulls
-            .decode(&[0xff; 11])
-            .unwrap_err()
-            .0
-            .contains("out of range")
-    );
+    assert!(nulls.decode(&[0xfe, 0xff, 0xff, 0x7f, 0]).unwrap_err().0.contains("at most"));
+    assert!(nulls.decode(&[0xff; 11]).unwrap_err().0.contains("out of range"));
 }
 
 #[test]
@@ -192,27 +131,12 @@ fn a_decimal_of_any_width_is_a_number_and_text_is_not_taken_for_its_bytes() {
     assert_eq!((bytes.len(), &bytes[..3]), (17, &[0x05, 0xdf, 0xe1][..]));
     assert_eq!(schema.decode(&bytes).unwrap(), format!("19.99{zeros}"));
     let nines = "9".repeat(38);
-    for number in [
-        format!("-{nines}.{nines}"),
-        format!("0.{zeros}00"),
-        format!("-0.{zeros}01"),
-    ] {
-        assert_eq!(
-            schema.decode(&schema.encode(&number).unwrap()).unwrap(),
-            number
-        );
+    for number in [format!("-{nines}.{nines}"), format!("0.{zeros}00"), format!("-0.{zeros}01")] {
+        assert_eq!(schema.decode(&schema.encode(&number).unwrap()).unwrap(), number);
     }
     assert_eq!(schema.encode("-128e-38").unwrap(), [0x80]);
     assert_eq!(schema.encode(r#""\u0004â""#).unwrap(), [4, 0xe2]);
-    for json in [
-        "1e38",
-        "1e-39",
-        r#""12,50""#,
-        r#""N/A""#,
-        r#""£5""#,
-        r#""""#,
-        r#""1\t""#,
-    ] {
+    for json in ["1e38", "1e-39", r#""12,50""#, r#""N/A""#, r#""£5""#, r#""""#, r#""1\t""#] {
         assert!(schema.encode(json).is_err(), "{json}");
     }
     assert!(schema.decode(&[]).is_err() && schema.decode(&[1; 1025]).is_err());
@@ -232,11 +156,6 @@ fn a_union_takes_the_branch_that_keeps_the_value_and_never_guesses_a_record() {
     ] {
         assert_eq!(copy(json).unwrap(), format!(r#"{{"{branch}":{json}}}"#));
     }
-    assert!(
-        copy(r#"{"a":1}"#)
-            .unwrap_err()
-            .0
-            .contains("several branches")
-    );
+    assert!(copy(r#"{"a":1}"#).unwrap_err().0.contains("several branches"));
     assert!(copy(r#"{"float":16777217}"#).is_err());
 }

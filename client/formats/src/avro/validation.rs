@@ -10,10 +10,7 @@ impl Schema {
     pub(super) fn validate(&self, strict: bool) -> Result<(), Error> {
         for node in &self.nodes {
             let is_defined = node.name.is_empty() || !matches!(node.kind, Kind::Null);
-            ensure(
-                is_defined,
-                format_args!("the type {} is not defined", quoted(&node.name)),
-            )?;
+            ensure(is_defined, format_args!("the type {} is not defined", quoted(&node.name)))?;
         }
         self.check_structure(self.root, 0, &mut vec![false; self.nodes.len()])?;
         let mut steps = 0;
@@ -31,8 +28,7 @@ impl Schema {
             Kind::Array(part) | Kind::Map(part) => self.check_structure(*part, depth, seen)?,
             Kind::Record(fields) => {
                 for (name, field) in fields {
-                    self.check_structure(field.node, depth, seen)
-                        .map_err(in_field(name))?;
+                    self.check_structure(field.node, depth, seen).map_err(in_field(name))?;
                 }
             }
             Kind::Union(branches) => {
@@ -58,15 +54,9 @@ impl Schema {
             Kind::Record(fields) => fields.iter().try_for_each(|(name, field)| {
                 check_name(name)?;
                 let is_valid = field.default.is_none() || self.has_valid_default(field, 0, steps);
-                ensure(
-                    *steps <= MAX_STEPS,
-                    format_args!("the defaults are too complex to check"),
-                )?;
-                ensure(
-                    is_valid,
-                    format_args!("the default does not have the field's type"),
-                )
-                .map_err(in_field(name))
+                ensure(*steps <= MAX_STEPS, format_args!("the defaults are too complex to check"))?;
+                ensure(is_valid, format_args!("the default does not have the field's type"))
+                    .map_err(in_field(name))
             }),
             _ => Ok(()),
         }
@@ -97,15 +87,15 @@ impl Schema {
             }
             (Kind::Int, _) => json.as_number::<i32>().is_some(),
             (Kind::Long, _) => json.as_number::<i64>().is_some(),
-            (Kind::Array(id), Json::Array(items)) => items
-                .iter()
-                .all(|item| self.is_default(*id, item, depth, steps)),
-            (Kind::Map(id), Json::Object(map)) => map
-                .values()
-                .all(|item| self.is_default(*id, item, depth, steps)),
-            (Kind::Union(branches), _) => branches
-                .iter()
-                .any(|id| self.is_default(*id, json, depth, steps)),
+            (Kind::Array(id), Json::Array(items)) => {
+                items.iter().all(|item| self.is_default(*id, item, depth, steps))
+            }
+            (Kind::Map(id), Json::Object(map)) => {
+                map.values().all(|item| self.is_default(*id, item, depth, steps))
+            }
+            (Kind::Union(branches), _) => {
+                branches.iter().any(|id| self.is_default(*id, json, depth, steps))
+            }
             (Kind::Record(fields), Json::Object(members)) => fields.iter().all(|(name, field)| {
                 *steps += name.len() / 64;
                 match members.get(name) {
@@ -120,12 +110,7 @@ impl Schema {
 
 fn check_name(name: &str) -> Result<(), Error> {
     let is_valid = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
-        && name
-            .chars()
-            .all(|next| next.is_alphanumeric() || next == '_');
+        && name.chars().all(|next| next.is_alphanumeric() || next == '_');
     let rule = "a name has only letters, digits and underscores, and does not start with a digit";
-    ensure(
-        is_valid,
-        format_args!("{} is not valid in Avro: {rule}", quoted(name)),
-    )
+    ensure(is_valid, format_args!("{} is not valid in Avro: {rule}", quoted(name)))
 }

@@ -66,9 +66,7 @@ impl fmt::Display for SchemaId {
             Self::Guid(guid) => {
                 let hex = format!("{guid:032x}");
                 out.write_str(
-                    &[0..8, 8..12, 12..16, 16..20, 20..32]
-                        .map(|group| &hex[group])
-                        .join("-"),
+                    &[0..8, 8..12, 12..16, 16..20, 20..32].map(|group| &hex[group]).join("-"),
                 )
             }
         }
@@ -92,22 +90,12 @@ pub fn unframe(
 ) -> Result<(SchemaId, Bytes), Error> {
     let Some(mut header) = part.find_header(headers) else {
         let problem = "unknown magic byte: the data does not start with a schema id, so it is in another format";
-        return Ok((
-            SchemaId::take(&mut bytes).ok_or_else(|| Error::new(problem))?,
-            bytes,
-        ));
+        return Ok((SchemaId::take(&mut bytes).ok_or_else(|| Error::new(problem))?, bytes));
     };
     let id = SchemaId::take(&mut header)
         .ok_or_else(|| Error::new("the schema id header is malformed"))?;
     // The rest of the header is Protobuf's message indexes.
-    Ok((
-        id,
-        if header.is_empty() {
-            bytes
-        } else {
-            [header, &bytes].concat().into()
-        },
-    ))
+    Ok((id, if header.is_empty() { bytes } else { [header, &bytes].concat().into() }))
 }
 
 /// How a schema's subject is named. It parses from the name of Confluent's class, with or without the package.
@@ -143,10 +131,7 @@ impl FromStr for SubjectStrategy {
     type Err = Error;
 
     fn from_str(class: &str) -> Result<Self, Error> {
-        match class
-            .trim()
-            .trim_start_matches("io.confluent.kafka.serializers.subject.")
-        {
+        match class.trim().trim_start_matches("io.confluent.kafka.serializers.subject.") {
             "TopicNameStrategy" => Ok(Self::Topic),
             "RecordNameStrategy" => Ok(Self::Record),
             "TopicRecordNameStrategy" => Ok(Self::TopicRecord),

@@ -61,24 +61,12 @@ impl Http {
     /// # Errors
     /// If a URL is invalid, there are more than 16, or a trust store is needed and the system has none.
     pub fn new(urls: &str, login: Login, tls: Option<&ClientConfig>) -> Result<Self, Error> {
-        let urls: Vec<_> = urls
-            .split(',')
-            .map(str::trim)
-            .filter(|url| !url.is_empty())
-            .collect();
+        let urls: Vec<_> = urls.split(',').map(str::trim).filter(|url| !url.is_empty()).collect();
         if !(1..=MAX_URLS).contains(&urls.len()) {
             return Err(Error(format!("expected 1 to {MAX_URLS} URLs")));
         }
-        let servers = urls
-            .iter()
-            .map(|url| Server::new(url, tls))
-            .collect::<Result<_, _>>()?;
-        Ok(Self {
-            servers,
-            current: AtomicUsize::new(0),
-            login,
-            headers: Vec::new(),
-        })
+        let servers = urls.iter().map(|url| Server::new(url, tls)).collect::<Result<_, _>>()?;
+        Ok(Self { servers, current: AtomicUsize::new(0), login, headers: Vec::new() })
     }
 
     /// Adds a header, which must not be secret, to every request.
@@ -93,23 +81,15 @@ impl Http {
         path: &str,
         body: &[u8],
     ) -> Result<(u16, Vec<u8>), Error> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(format!("{}{path}", server.url));
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", server.url));
         let authorization =
-            [&self.login, &server.login]
-                .into_iter()
-                .find_map(|login| match login {
-                    Login::Url => None,
-                    Login::Basic(pair) => {
-                        Some(Ok(format!("Basic {}", BASE64_STANDARD.encode(pair))))
-                    }
-                    Login::Bearer(token) => Some(token().map(|token| format!("Bearer {token}"))),
-                });
-        let authorization = authorization
-            .transpose()
-            .map_err(Error)?
-            .map(|value| ("authorization", value));
+            [&self.login, &server.login].into_iter().find_map(|login| match login {
+                Login::Url => None,
+                Login::Basic(pair) => Some(Ok(format!("Basic {}", BASE64_STANDARD.encode(pair)))),
+                Login::Bearer(token) => Some(token().map(|token| format!("Bearer {token}"))),
+            });
+        let authorization =
+            authorization.transpose().map_err(Error)?.map(|value| ("authorization", value));
         for (name, value) in self.headers.iter().chain(&authorization) {
             request = request.header(*name, value);
         }
@@ -119,10 +99,7 @@ impl Http {
             _ => server.agent.run(request.body(body).map_err(Error::new)?),
         };
         let (head, body) = response.map_err(Error::new)?.into_parts();
-        let body = body
-            .into_with_config()
-            .limit(MAX_SCHEMA_BYTES as u64)
-            .read_to_vec();
+        let body = body.into_with_config().limit(MAX_SCHEMA_BYTES as u64).read_to_vec();
         Ok((head.status.as_u16(), body.map_err(Error::new)?))
     }
 }
@@ -151,20 +128,12 @@ impl Server {
             || Error::new("expected URLs of the form http[s]://[USER:PASSWORD@]HOST[:PORT][/PATH]");
         let (scheme, rest) = url.split_once("://").ok_or_else(invalid)?;
         // The last `@` ends the password, so that one with an unescaped slash is not taken for a host and shown.
-        let (login, rest) = rest
-            .rsplit_once('@')
-            .map_or((Login::Url, rest), |(pair, rest)| {
-                (
-                    Login::Basic(percent_decode_str(pair).decode_utf8_lossy().into_owned()),
-                    rest,
-                )
-            });
+        let (login, rest) = rest.rsplit_once('@').map_or((Login::Url, rest), |(pair, rest)| {
+            (Login::Basic(percent_decode_str(pair).decode_utf8_lossy().into_owned()), rest)
+        });
         let url = format!("{scheme}://{}", rest.trim_end_matches('/'));
-        let uri: Uri = url
-            .parse()
-            .ok()
-            .filter(|_| !url.contains(['?', '#']))
-            .ok_or_else(invalid)?;
+        let uri: Uri =
+            url.parse().ok().filter(|_| !url.contains(['?', '#'])).ok_or_else(invalid)?;
         let config = ureq::Agent::config_builder()
             .timeout_global(Some(TIMEOUT))
             .timeout_connect(Some(CONNECT_TIMEOUT))

@@ -26,24 +26,13 @@ fn client(script: Vec<(&'static str, u16, Value)>) -> RegistryClient {
 
 #[test]
 fn only_a_verdict_of_the_registry_rejects_a_record() {
-    for code in [
-        200, 302, 401, 40301, 404, 40403, 409, 40901, 42201, 42205, 429, 50001, 503,
-    ] {
+    for code in [200, 302, 401, 40301, 404, 40403, 409, 40901, 42201, 42205, 429, 50001, 503] {
         let status = if code > 999 { code / 100 } else { code };
-        let client = client(vec![(
-            "/schemas/ids/1",
-            status,
-            json!({"error_code": code, "message": "m"}),
-        )]);
-        let is_rejected = matches!(
-            client.schema(SchemaId::Id(1), "").unwrap_err(),
-            RegistryError::Rejected(_)
-        );
-        assert_eq!(
-            is_rejected,
-            [40403, 409, 40901, 42201].contains(&code),
-            "{code}"
-        );
+        let client =
+            client(vec![("/schemas/ids/1", status, json!({"error_code": code, "message": "m"}))]);
+        let is_rejected =
+            matches!(client.schema(SchemaId::Id(1), "").unwrap_err(), RegistryError::Rejected(_));
+        assert_eq!(is_rejected, [40403, 409, 40901, 42201].contains(&code), "{code}");
     }
 }
 
@@ -60,15 +49,7 @@ fn a_schema_is_fetched_once_with_the_references_of_its_context() {
     let (id, payload) =
         unframe(Bytes::from_static(&[0, 0, 0, 0, 7, 0, 0]), Part::Key, &[]).unwrap();
     for _ in 0..2 {
-        assert_eq!(
-            client
-                .schema(id, ":.c:t")
-                .unwrap()
-                .schema
-                .decode(&payload)
-                .unwrap(),
-            "\"X\""
-        );
+        assert_eq!(client.schema(id, ":.c:t").unwrap().schema.decode(&payload).unwrap(), "\"X\"");
     }
 }
 
@@ -97,12 +78,9 @@ fn a_header_replaces_the_prefix() {
 fn a_request_moves_to_the_next_url_with_its_login_and_no_error_shows_a_password() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    let http = Http::new(
-        &format!("http://{address}/a, http://u:s%40cret@{address}/b/"),
-        Login::Url,
-        None,
-    )
-    .unwrap();
+    let http =
+        Http::new(&format!("http://{address}/a, http://u:s%40cret@{address}/b/"), Login::Url, None)
+            .unwrap();
     let serve = |status| {
         let (mut socket, _) = listener.accept().unwrap();
         let lines = BufReader::new(&socket).lines().map(Result::unwrap);
@@ -114,23 +92,10 @@ fn a_request_moves_to_the_next_url_with_its_login_and_no_error_shows_a_password(
     };
     let (heads, [first, second]) = std::thread::scope(|scope| {
         let requests = scope.spawn(|| [(); 2].map(|()| http.request("GET", "/x", &[])));
-        (
-            ["503", "200", "bad", "bad"].map(serve),
-            requests.join().unwrap(),
-        )
+        (["503", "200", "bad", "bad"].map(serve), requests.join().unwrap())
     });
     assert_eq!(first.unwrap().0, 200);
     assert!(!format!("{} {http:?}", second.unwrap_err()).contains("cret"));
-    let seen = heads
-        .each_ref()
-        .map(|head| (&head[4..8], head.contains("Basic dTpzQGNyZXQ=")));
-    assert_eq!(
-        seen,
-        [
-            ("/a/x", false),
-            ("/b/x", true),
-            ("/b/x", true),
-            ("/a/x", false)
-        ]
-    );
+    let seen = heads.each_ref().map(|head| (&head[4..8], head.contains("Basic dTpzQGNyZXQ=")));
+    assert_eq!(seen, [("/a/x", false), ("/b/x", true), ("/b/x", true), ("/a/x", false)]);
 }

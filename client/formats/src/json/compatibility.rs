@@ -29,11 +29,7 @@ pub(super) fn check(reader: &Schema, writer: &Schema) -> Result<Vec<String>, Err
     if check.steps > MAX_STEPS {
         return Err(Error::new("the schemas are too complex to compare"));
     }
-    Ok(outcome
-        .err()
-        .map(|problem| format!("#{problem}"))
-        .into_iter()
-        .collect())
+    Ok(outcome.err().map(|problem| format!("#{problem}")).into_iter().collect())
 }
 
 struct Check<'a> {
@@ -63,11 +59,7 @@ impl<'a> Scope<'a> {
 
 impl<'a> Check<'a> {
     fn spend(&mut self, steps: usize) -> Outcome {
-        self.steps += if self.depth > 2 * MAX_DEPTH {
-            MAX_STEPS
-        } else {
-            steps
-        };
+        self.steps += if self.depth > 2 * MAX_DEPTH { MAX_STEPS } else { steps };
         require(self.steps <= MAX_STEPS, format_args!("too complex"))
     }
 
@@ -145,9 +137,8 @@ impl<'a> Check<'a> {
         }
         let mut problems = Vec::new();
         for part in &parts {
-            for keyword in ["anyOf", "oneOf"]
-                .into_iter()
-                .filter(|keyword| part.get(keyword).is_some())
+            for keyword in
+                ["anyOf", "oneOf"].into_iter().filter(|keyword| part.get(keyword).is_some())
             {
                 let branches = list(part, keyword);
                 let outcome = branches
@@ -162,9 +153,8 @@ impl<'a> Check<'a> {
             Some(keyword) => {
                 let branches: Vec<_> = list(reader, keyword).iter().collect();
                 self.spend(branches.len() / 64)?;
-                let mut kinds = (0..TYPES.len())
-                    .map(|bit| 1 << bit)
-                    .filter(|kind| types & kind != 0);
+                let mut kinds =
+                    (0..TYPES.len()).map(|bit| 1 << bit).filter(|kind| types & kind != 0);
                 kinds.try_for_each(|kind| {
                     any(&branches, |branch| self.accepts(branch, writer, kind))
                 })
@@ -187,27 +177,15 @@ impl<'a> Check<'a> {
         }
         self.enumeration(reader, writer, types)?;
         if let Some(excluded) = reader.get("not") {
-            let outcome = self.accepts(
-                writer.get("not").unwrap_or(&Json::Bool(false)),
-                excluded,
-                ALL,
-            );
-            require(
-                outcome.is_ok(),
-                format_args!("the reader's not excludes more"),
-            )?;
+            let outcome =
+                self.accepts(writer.get("not").unwrap_or(&Json::Bool(false)), excluded, ALL);
+            require(outcome.is_ok(), format_args!("the reader's not excludes more"))?;
         }
         if let Some(condition) = reader.get("if") {
             self.child("if", Some(condition), writer.get("if"))?;
             self.child("if", writer.get("if"), Some(condition))?;
         }
-        for keyword in [
-            "then",
-            "else",
-            "contains",
-            "propertyNames",
-            "unevaluatedItems",
-        ] {
+        for keyword in ["then", "else", "contains", "propertyNames", "unevaluatedItems"] {
             if let Some(child) = reader.get(keyword) {
                 self.child(keyword, Some(child), writer.get(keyword))?;
             }
@@ -237,10 +215,7 @@ impl<'a> Check<'a> {
             values(writer).ok_or(": only the reader limits the values with enum or const")?;
         let allowed: HashSet<_> = allowed.iter().map(Json::to_string).collect();
         self.spend(allowed.iter().map(|value| value.len() / 64).sum())?;
-        for value in written
-            .iter()
-            .filter(|value| type_of(value) & types != 0)
-            .map(Json::to_string)
+        for value in written.iter().filter(|value| type_of(value) & types != 0).map(Json::to_string)
         {
             self.spend(value.len() / 64)?;
             require(
@@ -290,10 +265,7 @@ impl<'a> Check<'a> {
             return Ok(scope);
         }
         scope.parts = self.parts(schema)?;
-        let additional = scope
-            .parts
-            .iter()
-            .find_map(|part| part.get("additionalProperties"));
+        let additional = scope.parts.iter().find_map(|part| part.get("additionalProperties"));
         scope.others = additional.or(unevaluated);
         let mut pending: Vec<_> = scope.parts.iter().flat_map(|part| branches(part)).collect();
         let mut seen = HashSet::new();
@@ -314,14 +286,9 @@ impl<'a> Check<'a> {
             let (read, written) = (self.property(&reader, name)?, self.property(&writer, name)?);
             self.child(name, read, written)?;
         }
-        for pattern in reader
-            .keys("patternProperties")
-            .chain(writer.keys("patternProperties"))
-        {
-            let (read, written) = (
-                self.pattern(&reader, pattern)?,
-                self.pattern(&writer, pattern)?,
-            );
+        for pattern in reader.keys("patternProperties").chain(writer.keys("patternProperties")) {
+            let (read, written) =
+                (self.pattern(&reader, pattern)?, self.pattern(&writer, pattern)?);
             self.child(pattern, read, written)?;
         }
         self.child("additionalProperties", reader.others, writer.others)
@@ -333,9 +300,7 @@ impl<'a> Check<'a> {
     }
 
     fn pattern(&mut self, scope: &Scope<'a>, pattern: &str) -> Result<Option<&'a Json>, String> {
-        self.find(scope, |_, part| {
-            Ok(member(part, "patternProperties", pattern))
-        })
+        self.find(scope, |_, part| Ok(member(part, "patternProperties", pattern)))
     }
 
     /// A property that only a branch declares may have any value here. The branches are compared separately.
@@ -361,9 +326,7 @@ impl<'a> Check<'a> {
         }
         for (pattern, child) in members(schema, "patternProperties") {
             self.spend(100 + pattern.len() + name.len())?;
-            let regex = regex_lite::RegexBuilder::new(pattern)
-                .size_limit(1 << 16)
-                .build();
+            let regex = regex_lite::RegexBuilder::new(pattern).size_limit(1 << 16).build();
             if regex
                 .map_err(|error| format!(": cannot evaluate the pattern {pattern:.80}: {error}"))?
                 .is_match(name)
@@ -396,10 +359,7 @@ impl<'a> Check<'a> {
                     let written = written.and_then(Json::as_array).unwrap_or_default();
                     self.spend(1 + read.len() + written.len())?;
                     let same = added(read, written).is_empty();
-                    require(
-                        same,
-                        format_args!("{name:.200} has more {keyword} in the reader"),
-                    )?;
+                    require(same, format_args!("{name:.200} has more {keyword} in the reader"))?;
                 } else {
                     self.child(name, Some(read), written)?;
                 }
@@ -428,16 +388,10 @@ fn member<'a>(schema: &'a Json, keyword: &str, name: &str) -> Option<&'a Json> {
 /// The names that only the reader lists.
 fn added<'a>(read: &'a [Json], written: impl IntoIterator<Item = &'a Json>) -> Vec<&'a str> {
     let written: HashSet<_> = written.into_iter().filter_map(Json::as_str).collect();
-    read.iter()
-        .filter_map(Json::as_str)
-        .filter(|name| !written.contains(name))
-        .collect()
+    read.iter().filter_map(Json::as_str).filter(|name| !written.contains(name)).collect()
 }
 
 /// The steps that reading a schema's lists takes.
 fn size(schema: &Json) -> usize {
-    ["type", "enum", "required"]
-        .iter()
-        .map(|keyword| list(schema, keyword).len())
-        .sum()
+    ["type", "enum", "required"].iter().map(|keyword| list(schema, keyword).len()).sum()
 }

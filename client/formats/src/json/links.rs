@@ -27,15 +27,10 @@ impl<'a> Links<'a> {
 type Located<'a> = (&'a Json, Rc<str>);
 
 pub(super) fn resolve(schema: &Schema) -> Result<Links<'_>, Error> {
-    let imports = schema
-        .imports
-        .iter()
-        .map(|(name, root)| (root, name.as_str().into()));
+    let imports = schema.imports.iter().map(|(name, root)| (root, name.as_str().into()));
     let mut pending: Vec<Located<'_>> = imports.chain([(&schema.root, "".into())]).collect();
-    let mut named: HashMap<_, _> = pending
-        .iter()
-        .map(|root| (root.1.to_string(), root.clone()))
-        .collect();
+    let mut named: HashMap<_, _> =
+        pending.iter().map(|root| (root.1.to_string(), root.clone())).collect();
     let (mut visited, mut references, mut links) = (HashSet::new(), Vec::new(), HashMap::new());
     loop {
         while let Some((node, mut base)) = pending.pop() {
@@ -46,34 +41,22 @@ pub(super) fn resolve(schema: &Schema) -> Result<Links<'_>, Error> {
             let (url, fragment) = split(text("$id").or(text("id")).unwrap_or_default());
             if !url.is_empty() {
                 base = join(&base, url)?.into();
-                named
-                    .entry(base.to_string())
-                    .or_insert((node, base.clone()));
+                named.entry(base.to_string()).or_insert((node, base.clone()));
             }
-            let anchor = text("$anchor")
-                .or(text("$dynamicAnchor"))
-                .unwrap_or(fragment);
+            let anchor = text("$anchor").or(text("$dynamicAnchor")).unwrap_or(fragment);
             if !anchor.is_empty() {
-                named.insert(
-                    format!("{}#{anchor}", join(&base, "")?),
-                    (node, base.clone()),
-                );
+                named.insert(format!("{}#{anchor}", join(&base, "")?), (node, base.clone()));
             }
             references.extend(text("$ref").map(|reference| (node, base.clone(), reference)));
-            pending.extend(
-                subschemas(node)?
-                    .into_iter()
-                    .map(|child| (child, base.clone())),
-            );
+            pending.extend(subschemas(node)?.into_iter().map(|child| (child, base.clone())));
         }
         let Some((node, base, reference)) = references.pop() else {
             return Ok(Links(links));
         };
         let (url, fragment) = split(reference);
         let document = named.get(&join(&base, url)?).or(named.get(url));
-        let target = document
-            .and_then(|document| find(document, fragment, &named))
-            .ok_or_else(|| {
+        let target =
+            document.and_then(|document| find(document, fragment, &named)).ok_or_else(|| {
                 Error(format!(
                     "the $ref {reference:?} is neither in the schema nor among its references"
                 ))
@@ -91,20 +74,14 @@ fn split(url: &str) -> (&str, &str) {
 /// Resolves a URL against a base, which can itself be relative.
 fn join(base: &str, url: &str) -> Result<String, Error> {
     if base.len() + url.len() > MAX_URL_BYTES {
-        return Err(Error(format!(
-            "an $id or $ref is longer than {MAX_URL_BYTES} bytes"
-        )));
+        return Err(Error(format!("an $id or $ref is longer than {MAX_URL_BYTES} bytes")));
     }
     if url.is_empty() || url.contains(':') {
         return Ok(if url.is_empty() { base } else { url }.to_owned());
     }
     let mut path: Vec<_> = base.split('/').collect();
     let origin = if base.contains("://") { 3 } else { 0 };
-    path.truncate(if url.starts_with('/') {
-        origin
-    } else {
-        origin.max(path.len() - 1)
-    });
+    path.truncate(if url.starts_with('/') { origin } else { origin.max(path.len() - 1) });
     for segment in url.split('/') {
         match segment {
             "" | "." => {}
@@ -125,13 +102,10 @@ fn find<'a>(
         return named.get(&format!("{base}#{fragment}")).cloned();
     }
     let pointer = percent_decode_str(fragment).decode_utf8().ok()?;
-    let target = pointer
-        .split('/')
-        .skip(1)
-        .try_fold(*root, |node, step| match node {
-            Json::Array(items) => items.get(step.parse::<usize>().ok()?),
-            _ => node.get(&step.replace("~1", "/").replace("~0", "~")),
-        });
+    let target = pointer.split('/').skip(1).try_fold(*root, |node, step| match node {
+        Json::Array(items) => items.get(step.parse::<usize>().ok()?),
+        _ => node.get(&step.replace("~1", "/").replace("~0", "~")),
+    });
     Some((target?, base.clone()))
 }
 
@@ -173,9 +147,9 @@ fn subschemas(schema: &Json) -> Result<Vec<&Json>, Error> {
                 found.push(value);
                 true
             }
-            "type" => values
-                .iter()
-                .all(|name| name.as_str().is_some_and(|name| TYPES.contains(&name))),
+            "type" => {
+                values.iter().all(|name| name.as_str().is_some_and(|name| TYPES.contains(&name)))
+            }
             "required" => {
                 value.as_array().is_some() && values.iter().all(|name| name.as_str().is_some())
             }

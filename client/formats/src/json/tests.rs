@@ -16,10 +16,7 @@ fn a_problem_names_the_property_inside_unions() {
         ]}}})
     };
     let found = problems(schema("integer"), schema("string")).unwrap();
-    assert_eq!(
-        found,
-        ["#/a/b: the writer allows the type string, and the reader does not"]
-    );
+    assert_eq!(found, ["#/a/b: the writer allows the type string, and the reader does not"]);
 }
 
 #[test]
@@ -29,13 +26,7 @@ fn references_resolve_by_name_id_pointer_and_anchor_and_never_by_url() {
         let root = json!({"$id": "http://x/b/root.json", "$ref": to}).to_string();
         Schema::parse(&root, &[Import { name: "part", text }], true)
     };
-    for to in [
-        "part",
-        "../a/p.json#/$defs/a~1b%20c",
-        "/a/p.json#n",
-        "root.json",
-        "#",
-    ] {
+    for to in ["part", "../a/p.json#/$defs/a~1b%20c", "/a/p.json#n", "root.json", "#"] {
         parse(to).unwrap();
     }
     for to in ["p.json", "file:///dev/zero", "part#/missing"] {
@@ -45,11 +36,7 @@ fn references_resolve_by_name_id_pointer_and_anchor_and_never_by_url() {
 
 #[test]
 fn invalid_keywords_are_rejected_only_in_new_schemas() {
-    for text in [
-        "1",
-        r#"{"type":"text"}"#,
-        r#"{"properties":{"a":{"required":true}}}"#,
-    ] {
+    for text in ["1", r#"{"type":"text"}"#, r#"{"properties":{"a":{"required":true}}}"#] {
         assert!(Schema::parse(text, &[], true).is_err());
         assert_eq!(Schema::parse(text, &[], false).unwrap().text(), text);
     }
@@ -77,19 +64,14 @@ fn keywords_beside_a_union_apply_to_its_branches() {
         })
     };
     assert_eq!(problems(schema("number"), schema("integer")), Ok(vec![]));
-    assert_eq!(
-        problems(schema("integer"), schema("number")).unwrap().len(),
-        1
-    );
+    assert_eq!(problems(schema("integer"), schema("number")).unwrap().len(), 1);
 }
 
 #[test]
 fn what_unevaluated_keywords_close_may_grow_but_not_shrink() {
     let object = |count| {
         let names = ["a", "b"][..count].iter();
-        let properties: Value = names
-            .map(|name| (*name, json!({"type": "string"})))
-            .collect();
+        let properties: Value = names.map(|name| (*name, json!({"type": "string"}))).collect();
         json!({"properties": properties, "required": ["a"]})
     };
     let shapes: [&dyn Fn(usize) -> Value; 4] = [
@@ -105,12 +87,7 @@ fn what_unevaluated_keywords_close_may_grow_but_not_shrink() {
             schema
         };
         assert_eq!(problems(closed(2), closed(1)), Ok(vec![]), "{}", closed(2));
-        assert_eq!(
-            problems(closed(1), closed(2)).unwrap().len(),
-            1,
-            "{}",
-            closed(2)
-        );
+        assert_eq!(problems(closed(1), closed(2)).unwrap().len(), 1, "{}", closed(2));
     }
     let union = |count| json!({"oneOf": [object(count)], "unevaluatedProperties": false});
     assert_eq!(problems(union(2), union(2)), Ok(vec![]));

@@ -76,17 +76,8 @@ pub(super) fn add(pool: &mut DescriptorPool, name: &str) -> Result<bool, Error> 
         return Ok(true);
     }
     if let Some((_, body)) = FILES.iter().find(|(known, _)| *known == name) {
-        let package = name
-            .rsplit_once('/')
-            .unwrap_or_default()
-            .0
-            .replace('/', ".");
-        super::compile(
-            pool,
-            name,
-            &format!("syntax = 'proto3'; package {package}; {body}"),
-            true,
-        )?;
+        let package = name.rsplit_once('/').unwrap_or_default().0.replace('/', ".");
+        super::compile(pool, name, &format!("syntax = 'proto3'; package {package}; {body}"), true)?;
     } else if let Ok(file) = GoogleFileResolver::new().open_file(name) {
         for import in &file.file_descriptor_proto().dependency {
             add(pool, import)?;
@@ -127,8 +118,7 @@ pub(super) fn without_standard_options(root: &FileDescriptor) -> Option<FileDesc
     };
     pool.add_file_descriptor_proto(reduced).ok()?;
     for file in others() {
-        pool.decode_file_descriptor_proto(&file.encode_to_vec()[..])
-            .ok()?;
+        pool.decode_file_descriptor_proto(&file.encode_to_vec()[..]).ok()?;
     }
     pool.get_file_by_name(root.name())
 }

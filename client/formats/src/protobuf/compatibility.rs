@@ -16,9 +16,8 @@ pub(super) fn check(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<Str
             "the package is {read:?} in the reader and {written:?} in the writer"
         )];
     }
-    let mut pending: Vec<_> = super::messages(writer)
-        .filter(|message| !message.is_map_entry())
-        .collect();
+    let mut pending: Vec<_> =
+        super::messages(writer).filter(|message| !message.is_map_entry()).collect();
     let (mut seen, mut problems) = (HashSet::new(), Vec::new());
     while let Some(written) = pending.pop() {
         let name = written.full_name();
@@ -36,10 +35,7 @@ pub(super) fn check(reader: &FileDescriptor, writer: &FileDescriptor) -> Vec<Str
         }
         for (side, this, other) in [("reader", &read, &written), ("writer", &written, &read)] {
             for field in this.fields().filter(FieldDescriptor::is_required) {
-                if !other
-                    .get_field(field.number())
-                    .is_some_and(|other| other.is_required())
-                {
+                if !other.get_field(field.number()).is_some_and(|other| other.is_required()) {
                     problems.push(format!(
                         "{}: only the {side} requires this field",
                         field.full_name()
@@ -75,9 +71,7 @@ fn compare_fields(
     } else if !matches!(writer, Kind::String | Kind::Bytes)
         && (is_optional(read) && written.is_list() || read.is_list() && is_optional(written))
     {
-        problems.push(format!(
-            "{name}: a number cannot change between optional and repeated"
-        ));
+        problems.push(format!("{name}: a number cannot change between optional and repeated"));
     }
 }
 
@@ -112,20 +106,14 @@ fn compare_oneofs(
     written: &MessageDescriptor,
     problems: &mut Vec<String>,
 ) {
-    let oneof_of = |field: &FieldDescriptor| {
-        field
-            .containing_oneof()
-            .map(|oneof| oneof.name().to_owned())
-    };
+    let oneof_of =
+        |field: &FieldDescriptor| field.containing_oneof().map(|oneof| oneof.name().to_owned());
     let mut names = HashSet::new();
     for oneof in read.oneofs().filter(|oneof| !oneof.is_synthetic()) {
         names.insert(oneof.name().to_owned());
-        let known = oneof
-            .fields()
-            .filter_map(|field| written.get_field(field.number()));
-        let origins: HashSet<_> = known
-            .map(|field| oneof_of(&field).ok_or(field.number()))
-            .collect();
+        let known = oneof.fields().filter_map(|field| written.get_field(field.number()));
+        let origins: HashSet<_> =
+            known.map(|field| oneof_of(&field).ok_or(field.number())).collect();
         if origins.len() > 1 {
             problems.push(format!(
                 "{}: the writer can set several fields of this oneof",
@@ -136,10 +124,7 @@ fn compare_oneofs(
     for field in written.fields() {
         let oneof = oneof_of(&field).filter(|name| names.contains(name));
         if oneof.is_some() && oneof != read.get_field(field.number()).as_ref().and_then(oneof_of) {
-            problems.push(format!(
-                "{}: the reader's oneof lacks this field",
-                field.full_name()
-            ));
+            problems.push(format!("{}: the reader's oneof lacks this field", field.full_name()));
         }
     }
 }

@@ -34,15 +34,9 @@ impl Budget {
         depth: usize,
     ) -> Result<(), Error> {
         if depth > MAX_DEPTH {
-            return Err(Error(format!(
-                "the record nests more than {MAX_DEPTH} levels"
-            )));
+            return Err(Error(format!("the record nests more than {MAX_DEPTH} levels")));
         }
-        self.spend(if bytes.is_empty() || message.is_map_entry() {
-            0
-        } else {
-            MESSAGE_VALUES
-        })?;
+        self.spend(if bytes.is_empty() || message.is_map_entry() { 0 } else { MESSAGE_VALUES })?;
         while !bytes.is_empty() {
             let (number, wire_type) = decode_key(&mut bytes).map_err(Error::new)?;
             let start = bytes;
@@ -76,21 +70,16 @@ pub(super) fn values(message: &DynamicMessage) -> impl Iterator<Item = (usize, K
         };
         (field.name().len(), kind, value)
     });
-    let extensions = message
-        .extensions()
-        .map(|(field, value)| (field.full_name().len(), field.kind(), value));
-    fields
-        .chain(extensions)
-        .flat_map(|(name_bytes, kind, value)| {
-            let items = match value {
-                Value::List(items) => items.iter().collect(),
-                Value::Map(entries) => entries.values().collect(),
-                single => vec![single],
-            };
-            items
-                .into_iter()
-                .map(move |item| (name_bytes, kind.clone(), item))
-        })
+    let extensions =
+        message.extensions().map(|(field, value)| (field.full_name().len(), field.kind(), value));
+    fields.chain(extensions).flat_map(|(name_bytes, kind, value)| {
+        let items = match value {
+            Value::List(items) => items.iter().collect(),
+            Value::Map(entries) => entries.values().collect(),
+            single => vec![single],
+        };
+        items.into_iter().map(move |item| (name_bytes, kind.clone(), item))
+    })
 }
 
 /// Limits the printed options. An item of a list takes one byte in a descriptor, but is printed with its names.
@@ -103,9 +92,7 @@ pub(super) fn check_options(file: &FileDescriptor) -> Result<(), Error> {
         add(message.options());
         message.fields().for_each(|one| add(one.options()));
         message.oneofs().for_each(|one| add(one.options()));
-        message
-            .child_extensions()
-            .for_each(|one| add(one.options()));
+        message.child_extensions().for_each(|one| add(one.options()));
         enums.extend(message.child_enums());
     }
     for enumeration in enums {
@@ -118,9 +105,7 @@ pub(super) fn check_options(file: &FileDescriptor) -> Result<(), Error> {
     }
     match bytes {
         ..=MAX_OPTION_BYTES => Ok(()),
-        _ => Err(Error(format!(
-            "the options have more than {MAX_OPTION_BYTES} bytes as text"
-        ))),
+        _ => Err(Error(format!("the options have more than {MAX_OPTION_BYTES} bytes as text"))),
     }
 }
 
@@ -142,34 +127,18 @@ pub(super) fn check_names(file: &FileDescriptorProto) -> Result<(), Error> {
     let mut names: Vec<_> = file.service.iter().map(|service| service.name()).collect();
     let mut scopes = vec![(&file.message_type, &file.enum_type, &file.extension)];
     while let Some((messages, enums, extensions)) = scopes.pop() {
-        let fields = messages
-            .iter()
-            .flat_map(|message| &message.field)
-            .chain(extensions);
+        let fields = messages.iter().flat_map(|message| &message.field).chain(extensions);
         names.extend(fields.map(|field| field.name()));
         names.extend(
-            messages
-                .iter()
-                .flat_map(|message| &message.oneof_decl)
-                .map(|oneof| oneof.name()),
+            messages.iter().flat_map(|message| &message.oneof_decl).map(|oneof| oneof.name()),
         );
-        names.extend(
-            enums
-                .iter()
-                .flat_map(|one| &one.value)
-                .map(|value| value.name()),
-        );
-        scopes.extend(
-            messages
-                .iter()
-                .map(|one| (&one.nested_type, &one.enum_type, &one.extension)),
-        );
+        names.extend(enums.iter().flat_map(|one| &one.value).map(|value| value.name()));
+        scopes
+            .extend(messages.iter().map(|one| (&one.nested_type, &one.enum_type, &one.extension)));
     }
     match names.iter().all(|name| name.len() <= MAX_NAME_BYTES) {
         true => Ok(()),
-        false => Err(Error(format!(
-            "a name is longer than {MAX_NAME_BYTES} bytes"
-        ))),
+        false => Err(Error(format!("a name is longer than {MAX_NAME_BYTES} bytes"))),
     }
 }
 
@@ -178,18 +147,10 @@ pub(super) fn check_nesting(text: &str) -> Result<(), Error> {
     let (mut depth, mut dots, mut word, mut rest) = (0_usize, 0, 0, text.chars());
     while let Some(next) = rest.next() {
         let after = |end| rest.as_str().split_once(end).unwrap_or_default().1.chars();
-        word = if next.is_ascii_alphanumeric() || next == '_' {
-            word + 1
-        } else {
-            0
-        };
+        word = if next.is_ascii_alphanumeric() || next == '_' { word + 1 } else { 0 };
         match next {
             '/' if rest.as_str().starts_with('*') => {
-                rest = rest.as_str()[1..]
-                    .split_once("*/")
-                    .unwrap_or_default()
-                    .1
-                    .chars();
+                rest = rest.as_str()[1..].split_once("*/").unwrap_or_default().1.chars();
             }
             '/' if rest.as_str().starts_with('/') => rest = after('\n'),
             '#' => rest = after('\n'),

@@ -64,11 +64,7 @@ fn for_each_list(
     for service in &mut file.service {
         visit_all!(service.method);
     }
-    let mut scopes = vec![(
-        &mut file.message_type,
-        &mut file.enum_type,
-        &mut file.extension,
-    )];
+    let mut scopes = vec![(&mut file.message_type, &mut file.enum_type, &mut file.extension)];
     while let Some((messages, enums, extensions)) = scopes.pop() {
         visit_all!(messages);
         visit_all!(enums);
@@ -80,11 +76,7 @@ fn for_each_list(
             visit_all!(message.field);
             visit_all!(message.oneof_decl);
             visit_all!(message.extension_range);
-            scopes.push((
-                &mut message.nested_type,
-                &mut message.enum_type,
-                &mut message.extension,
-            ));
+            scopes.push((&mut message.nested_type, &mut message.enum_type, &mut message.extension));
         }
     }
 }

@@ -16,23 +16,13 @@ use super::compatibility::is_optional;
 /// Prints the file as it was spelled, or without a spelling, normalized.
 pub(super) fn print(file: &FileDescriptor, spelling: Option<&Spelling>) -> String {
     let (printer, proto) = (Printer(spelling), file.file_descriptor_proto());
-    let mut header = format!(
-        "syntax = \"proto{}\";\n",
-        if file.syntax() == Syntax::Proto3 {
-            3
-        } else {
-            2
-        }
-    );
+    let mut header =
+        format!("syntax = \"proto{}\";\n", if file.syntax() == Syntax::Proto3 { 3 } else { 2 });
     if !file.package_name().is_empty() {
         header += &format!("package {};\n", file.package_name());
     }
     let imports = (0..).zip(&proto.dependency).map(|(index, name)| {
-        let public = if proto.public_dependency.contains(&index) {
-            "public "
-        } else {
-            ""
-        };
+        let public = if proto.public_dependency.contains(&index) { "public " } else { "" };
         format!("import {public}{};\n", quote(name))
     });
     sections([
@@ -44,9 +34,7 @@ pub(super) fn print(file: &FileDescriptor, spelling: Option<&Spelling>) -> Strin
             file.enums().collect(),
             file.extensions().collect(),
         ),
-        file.services()
-            .map(|service| self::service(&service))
-            .collect(),
+        file.services().map(|service| self::service(&service)).collect(),
     ])
 }
 
@@ -62,9 +50,7 @@ impl Printer<'_> {
 
     fn is_implied(&self, entry: &MessageDescriptor) -> bool {
         entry.is_map_entry()
-            && self
-                .0
-                .is_none_or(|spelling| spelling.implied.contains(entry.full_name()))
+            && self.0.is_none_or(|spelling| spelling.implied.contains(entry.full_name()))
     }
 
     fn types(
@@ -82,40 +68,26 @@ impl Printer<'_> {
     }
 
     fn message(&self, message: &MessageDescriptor) -> String {
-        let oneofs = message
-            .oneofs()
-            .filter(|oneof| !oneof.is_synthetic())
-            .map(|oneof| {
-                let body = sections([
-                    option_statements(&oneof.options()),
-                    self.fields(oneof.fields().collect()),
-                ]);
-                block("oneof", oneof.name(), &body)
-            });
-        let plain = message.fields().filter(|field| {
-            field
-                .containing_oneof()
-                .is_none_or(|oneof| oneof.is_synthetic())
+        let oneofs = message.oneofs().filter(|oneof| !oneof.is_synthetic()).map(|oneof| {
+            let body = sections([
+                option_statements(&oneof.options()),
+                self.fields(oneof.fields().collect()),
+            ]);
+            block("oneof", oneof.name(), &body)
         });
+        let plain = message
+            .fields()
+            .filter(|field| field.containing_oneof().is_none_or(|oneof| oneof.is_synthetic()));
         let numbers = |keyword, numbers: std::ops::Range<u32>| {
             range(keyword, numbers.start.into(), i64::from(numbers.end) - 1)
         };
-        let reserved = message
-            .reserved_ranges()
-            .map(|range| numbers("reserved", range));
+        let reserved = message.reserved_ranges().map(|range| numbers("reserved", range));
         let body = sections([
-            self.sorted(
-                reserved
-                    .chain(message.reserved_names().map(reserved_name))
-                    .collect(),
-            ),
+            self.sorted(reserved.chain(message.reserved_names().map(reserved_name)).collect()),
             option_statements(&message.options()),
             self.fields(plain.collect()),
             self.sorted(oneofs.collect()),
-            message
-                .extension_ranges()
-                .map(|range| numbers("extensions", range))
-                .collect(),
+            message.extension_ranges().map(|range| numbers("extensions", range)).collect(),
             self.types(
                 message.child_messages().collect(),
                 message.child_enums().collect(),
@@ -143,19 +115,13 @@ impl Printer<'_> {
     }
 
     fn type_name(&self, field: &FieldDescriptor) -> String {
-        let written = self
-            .0
-            .and_then(|spelling| spelling.types.get(field.full_name()));
+        let written = self.0.and_then(|spelling| spelling.types.get(field.full_name()));
         written.cloned().unwrap_or_else(|| qualified(&field.kind()))
     }
 }
 
 fn qualified(kind: &Kind) -> String {
-    let dot = if matches!(kind, Kind::Message(_) | Kind::Enum(_)) {
-        "."
-    } else {
-        ""
-    };
+    let dot = if matches!(kind, Kind::Message(_) | Kind::Enum(_)) { "." } else { "" };
     format!("{dot}{kind:?}")
 }
 
@@ -170,38 +136,21 @@ fn label(field: &FieldDescriptorProto, optional: bool) -> &'static str {
 
 fn declaration(kind: &str, field: &FieldDescriptorProto, declared: &DynamicMessage) -> String {
     let mut options = options(declared);
-    options.extend(
-        field
-            .default_value
-            .as_deref()
-            .map(|value| match field.r#type() {
-                Type::String => format!("default = {}", quote(value)),
-                // A descriptor holds bytes already escaped.
-                Type::Bytes => format!("default = \"{value}\""),
-                _ => format!("default = {value}"),
-            }),
-    );
-    let camel_case = field
-        .name()
-        .split('_')
-        .enumerate()
-        .flat_map(|(word, letters)| {
-            letters.char_indices().map(move |(at, letter)| {
-                if word > 0 && at == 0 {
-                    letter.to_ascii_uppercase()
-                } else {
-                    letter
-                }
-            })
-        });
+    options.extend(field.default_value.as_deref().map(|value| match field.r#type() {
+        Type::String => format!("default = {}", quote(value)),
+        // A descriptor holds bytes already escaped.
+        Type::Bytes => format!("default = \"{value}\""),
+        _ => format!("default = {value}"),
+    }));
+    let camel_case = field.name().split('_').enumerate().flat_map(|(word, letters)| {
+        letters.char_indices().map(move |(at, letter)| {
+            if word > 0 && at == 0 { letter.to_ascii_uppercase() } else { letter }
+        })
+    });
     if field.extendee.is_none() && field.json_name().chars().ne(camel_case) {
         options.push(format!("json_name = {}", quote(field.json_name())));
     }
-    numbered(
-        &format!("{kind} {}", field.name()),
-        field.number(),
-        &options,
-    )
+    numbered(&format!("{kind} {}", field.name()), field.number(), &options)
 }
 
 fn extension(field: &ExtensionDescriptor) -> String {
@@ -218,17 +167,11 @@ fn extension(field: &ExtensionDescriptor) -> String {
 fn enumeration(descriptor: &EnumDescriptor) -> String {
     let mut values: Vec<_> = descriptor.values().collect();
     values.sort_by_key(|value| value.path().last().copied());
-    let reserved = descriptor.reserved_ranges().map(|numbers| {
-        range(
-            "reserved",
-            (*numbers.start()).into(),
-            (*numbers.end()).into(),
-        )
-    });
+    let reserved = descriptor
+        .reserved_ranges()
+        .map(|numbers| range("reserved", (*numbers.start()).into(), (*numbers.end()).into()));
     let body = sections([
-        reserved
-            .chain(descriptor.reserved_names().map(reserved_name))
-            .collect(),
+        reserved.chain(descriptor.reserved_names().map(reserved_name)).collect(),
         option_statements(&descriptor.options()),
         values
             .iter()
@@ -245,11 +188,7 @@ fn service(service: &ServiceDescriptor) -> String {
             (method.is_server_streaming(), method.output()),
         ]
         .map(|(stream, message)| {
-            format!(
-                "({}.{})",
-                if stream { "stream " } else { "" },
-                message.full_name()
-            )
+            format!("({}.{})", if stream { "stream " } else { "" }, message.full_name())
         });
         block(
             "rpc",
@@ -284,10 +223,7 @@ fn reserved_name(name: &str) -> String {
 }
 
 fn option_statements(declared: &DynamicMessage) -> String {
-    options(declared)
-        .iter()
-        .map(|option| format!("option {option};\n"))
-        .collect()
+    options(declared).iter().map(|option| format!("option {option};\n")).collect()
 }
 
 fn options(declared: &DynamicMessage) -> Vec<String> {
@@ -296,20 +232,13 @@ fn options(declared: &DynamicMessage) -> Vec<String> {
 
 /// One `name = value` for each value in a message. Maps are sorted, so that the text is the same on every node.
 fn assignments(message: &DynamicMessage, (open, close): (&str, &str), sign: &str) -> Vec<String> {
-    let fields = message
-        .fields()
-        .map(|(field, value)| (field.name().to_owned(), field.kind(), value));
-    let extensions = message.extensions().map(|(field, value)| {
-        (
-            format!("{open}{}{close}", field.full_name()),
-            field.kind(),
-            value,
-        )
-    });
+    let fields =
+        message.fields().map(|(field, value)| (field.name().to_owned(), field.kind(), value));
+    let extensions = message
+        .extensions()
+        .map(|(field, value)| (format!("{open}{}{close}", field.full_name()), field.kind(), value));
     let all = fields.chain(extensions).flat_map(|(name, kind, value)| {
-        literals(value, &kind)
-            .into_iter()
-            .map(move |literal| format!("{name}{sign}{literal}"))
+        literals(value, &kind).into_iter().map(move |literal| format!("{name}{sign}{literal}"))
     });
     all.collect()
 }
@@ -329,13 +258,12 @@ fn literals(value: &Value, kind: &Kind) -> Vec<String> {
                 .map(|(key, value)| format!("{{ key: {key}, value: {value} }}"))
                 .collect();
         }
-        (Value::Message(message), _) => format!(
-            "{{ {} }}",
-            assignments(message, ("[", "]"), ": ").join(", ")
-        ),
-        (Value::EnumNumber(number), Kind::Enum(values)) => values
-            .get_value(*number)
-            .map_or(number.to_string(), |value| value.name().to_owned()),
+        (Value::Message(message), _) => {
+            format!("{{ {} }}", assignments(message, ("[", "]"), ": ").join(", "))
+        }
+        (Value::EnumNumber(number), Kind::Enum(values)) => {
+            values.get_value(*number).map_or(number.to_string(), |value| value.name().to_owned())
+        }
         (Value::F32(_) | Value::F64(_), _) => value.to_string().to_lowercase(),
         _ => value.to_string(),
     }]
@@ -347,17 +275,11 @@ fn quote(text: &str) -> String {
 
 /// Joins the parts that are not empty, with an empty line between them.
 fn sections(parts: impl IntoIterator<Item = String>) -> String {
-    parts
-        .into_iter()
-        .filter(|part| !part.is_empty())
-        .collect::<Vec<_>>()
-        .join("\n")
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
 fn block(keyword: &str, name: &str, body: &str) -> String {
-    let lines = body
-        .lines()
-        .flat_map(|line| ["\n", if line.is_empty() { "" } else { "  " }, line]);
+    let lines = body.lines().flat_map(|line| ["\n", if line.is_empty() { "" } else { "  " }, line]);
     format!(
         "{keyword} {name} {{{}{}}}\n",
         lines.collect::<String>(),

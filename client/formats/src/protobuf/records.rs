@@ -20,13 +20,8 @@ const MAX_JSON_BYTES: usize = 64 << 20;
 
 /// The bytes that name a message within its file. The first message is a single zero.
 pub fn indexes(message: &MessageDescriptor) -> Vec<u8> {
-    let positions: Vec<_> = message
-        .path()
-        .iter()
-        .skip(1)
-        .step_by(2)
-        .map(|&index| index as u64)
-        .collect();
+    let positions: Vec<_> =
+        message.path().iter().skip(1).step_by(2).map(|&index| index as u64).collect();
     if positions == [0] {
         return vec![0];
     }
@@ -47,18 +42,10 @@ pub fn write(message: &DynamicMessage) -> Vec<u8> {
 /// # Errors
 /// If it exceeds a limit, or has a value that this JSON cannot express.
 pub fn to_json(message: &DynamicMessage) -> Result<String, Error> {
-    let options = SerializeOptions::new()
-        .use_proto_field_name(true)
-        .skip_default_fields(false);
+    let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
     let mut out = serde_json::Serializer::new(SizeLimit(Vec::new()));
-    check_any(
-        message,
-        &mut Budget(max_values(&message.encode_to_vec())),
-        0,
-    )?;
-    message
-        .serialize_with_options(&mut out, &options)
-        .map_err(Error::new)?;
+    check_any(message, &mut Budget(max_values(&message.encode_to_vec())), 0)?;
+    message.serialize_with_options(&mut out, &options).map_err(Error::new)?;
     String::from_utf8(out.into_inner().0).map_err(Error::new)
 }
 
@@ -70,19 +57,10 @@ impl Schema {
     pub fn take_indexes(&self, payload: &mut &[u8]) -> Result<MessageDescriptor, Error> {
         // The numbers are zigzag-encoded, and never negative.
         let mut next = || {
-            usize::try_from(
-                decode_varint(payload)
-                    .ok()
-                    .filter(|number| number % 2 == 0)?
-                    / 2,
-            )
-            .ok()
+            usize::try_from(decode_varint(payload).ok().filter(|number| number % 2 == 0)? / 2).ok()
         };
         let message = next().and_then(|count| {
-            let top = self
-                .file
-                .messages()
-                .nth(if count == 0 { 0 } else { next()? })?;
+            let top = self.file.messages().nth(if count == 0 { 0 } else { next()? })?;
             (1..count).try_fold(top, |parent, _| parent.child_messages().nth(next()?))
         });
         message
@@ -105,11 +83,8 @@ impl Schema {
 
     /// Encodes the file's first message.
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, Error> {
-        let descriptor = self
-            .file
-            .messages()
-            .next()
-            .ok_or_else(|| Error::new("the schema has no message"))?;
+        let descriptor =
+            self.file.messages().next().ok_or_else(|| Error::new("the schema has no message"))?;
         let mut input = serde_json::Deserializer::from_str(json);
         let message = DynamicMessage::deserialize(descriptor, &mut input).map_err(Error::new)?;
         input.end().map_err(Error::new)?;
@@ -131,11 +106,8 @@ fn check_any(message: &DynamicMessage, budget: &mut Budget, depth: usize) -> Res
     let Any { type_url, value } = message.transcode_to().map_err(Error::new)?;
     let name = type_url.rsplit('/').next().unwrap_or_default();
     let inner = descriptor.parent_pool().get_message_by_name(name);
-    let inner = inner.ok_or_else(|| {
-        Error(format!(
-            "the schema lacks the message {name:.200} of an Any"
-        ))
-    })?;
+    let inner = inner
+        .ok_or_else(|| Error(format!("the schema lacks the message {name:.200} of an Any")))?;
     budget.spend(value.len() / 32)?;
     budget.count(&inner, &value, depth + 1)?;
     let contents = DynamicMessage::decode(inner, &value[..]).map_err(Error::new)?;
@@ -146,10 +118,7 @@ fn check_any(message: &DynamicMessage, budget: &mut Budget, depth: usize) -> Res
 fn check_required(message: &DynamicMessage) -> Result<(), Error> {
     for field in message.descriptor().fields() {
         if field.cardinality() == Cardinality::Required && !message.has_field(&field) {
-            return Err(Error(format!(
-                "the required field {} is missing",
-                field.full_name()
-            )));
+            return Err(Error(format!("the required field {} is missing", field.full_name())));
         }
     }
     children(message).try_for_each(check_required)

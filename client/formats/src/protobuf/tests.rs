@@ -7,11 +7,7 @@ fn parse(text: &str) -> Schema {
 }
 
 fn proto3(body: &str) -> Result<Schema, Error> {
-    Schema::parse(
-        &format!("syntax = 'proto3'; package shop;\n{body}"),
-        &[],
-        true,
-    )
+    Schema::parse(&format!("syntax = 'proto3'; package shop;\n{body}"), &[], true)
 }
 
 #[test]
@@ -41,20 +37,15 @@ fn printing_keeps_the_whole_descriptor() {
     for copy in [original.text(), original.serialized()] {
         assert_eq!(parse(&copy).serialized(), original.serialized());
     }
-    assert_eq!(
-        parse(&original.normalized()).identity(),
-        original.identity()
-    );
+    assert_eq!(parse(&original.normalized()).identity(), original.identity());
 }
 
 #[test]
 fn indexes_count_only_the_map_entries_that_the_text_has() {
     let implied = proto3("message M { map<int32, int32> m = 1; message N {} }").unwrap();
     let entry = "message MEntry { option map_entry = true; int32 key = 1; int32 value = 2; }";
-    let explicit = proto3(&format!(
-        "message M {{ repeated MEntry m = 1; {entry} message N {{}} }}"
-    ))
-    .unwrap();
+    let explicit =
+        proto3(&format!("message M {{ repeated MEntry m = 1; {entry} message N {{}} }}")).unwrap();
     for (schema, bytes) in [(&implied, [4, 0, 0]), (&explicit, [4, 0, 2])] {
         let copy = parse(&schema.serialized());
         let message = copy.take_indexes(&mut &bytes[..]).unwrap();
@@ -68,30 +59,17 @@ fn indexes_count_only_the_map_entries_that_the_text_has() {
 
 #[test]
 fn every_built_in_file_compiles() {
-    let imports: String = built_in::FILES
-        .iter()
-        .map(|(name, _)| format!("import '{name}';"))
-        .collect();
-    assert_eq!(
-        proto3(&imports).unwrap().file.dependencies().len(),
-        built_in::FILES.len()
-    );
+    let imports: String =
+        built_in::FILES.iter().map(|(name, _)| format!("import '{name}';")).collect();
+    assert_eq!(proto3(&imports).unwrap().file.dependencies().len(), built_in::FILES.len());
 }
 
 #[test]
 fn an_invalid_schema_is_rejected_with_the_cause() {
-    assert!(
-        Schema::parse("YgER", &[], true)
-            .unwrap_err()
-            .0
-            .contains("syntax")
-    );
+    assert!(Schema::parse("YgER", &[], true).unwrap_err().0.contains("syntax"));
     let deep = format!("option (a) = {}", "{ a: /* } */ '}' ".repeat(100_000));
     for (body, cause) in [
-        (
-            "message M { Missing a = 1; }",
-            "line 2:13: name 'Missing' is not defined",
-        ),
+        ("message M { Missing a = 1; }", "line 2:13: name 'Missing' is not defined"),
         ("import 'other.proto';", "other.proto"),
         ("message M { option map_entry = true; }", "map entry"),
         (&deep, "nests"),
@@ -120,10 +98,7 @@ fn a_change_in_an_imported_message_is_found() {
 fn records_convert_to_and_from_json() {
     let schema = proto3("message M { int32 item_count = 1; string name = 2; }").unwrap();
     assert_eq!(schema.encode(r#"{"item_count": 3}"#).unwrap(), [0, 8, 3]);
-    assert_eq!(
-        schema.decode(&[0, 8, 3]).unwrap(),
-        r#"{"item_count":3,"name":""}"#
-    );
+    assert_eq!(schema.decode(&[0, 8, 3]).unwrap(), r#"{"item_count":3,"name":""}"#);
     assert!(schema.encode(r#"{"count": 3}"#).is_err());
     for bytes in [&[][..], &[2, 2], &[0, 8]] {
         assert!(schema.decode(bytes).is_err());
@@ -143,13 +118,7 @@ fn deeply_nested_any_values_are_rejected() {
         };
         [vec![10], any.encode_length_delimited_to_vec()].concat()
     });
-    assert!(
-        schema
-            .decode(&[vec![0], payload].concat())
-            .unwrap_err()
-            .0
-            .contains("nests")
-    );
+    assert!(schema.decode(&[vec![0], payload].concat()).unwrap_err().0.contains("nests"));
 }
 
 #[test]
@@ -158,25 +127,14 @@ fn a_descriptor_with_a_long_service_name_is_rejected() {
     file.service.push(Default::default());
     file.service[0].name = Some("S".repeat(MAX_NAME_BYTES + 1));
     let text = BASE64_STANDARD.encode(prost::Message::encode_to_vec(&file));
-    assert!(
-        Schema::parse(&text, &[], false)
-            .unwrap_err()
-            .0
-            .contains("longer than")
-    );
+    assert!(Schema::parse(&text, &[], false).unwrap_err().0.contains("longer than"));
 }
 
 #[test]
 fn a_record_of_too_many_messages_is_rejected_before_it_is_built() {
     let schema = proto3("message M { repeated M m = 1; }").unwrap();
-    let chain = (0..50).fold(Vec::new(), |inner, _| {
-        [vec![10, inner.len() as u8], inner].concat()
-    });
-    let read = |chains| {
-        schema
-            .read(&[vec![0], chain.repeat(chains)].concat())
-            .map(drop)
-    };
+    let chain = (0..50).fold(Vec::new(), |inner, _| [vec![10, inner.len() as u8], inner].concat());
+    let read = |chains| schema.read(&[vec![0], chain.repeat(chains)].concat()).map(drop);
     assert_eq!(read(10), Ok(()));
     assert!(read(2_500).unwrap_err().0.contains("too many values"));
 }
@@ -243,10 +201,5 @@ fn a_stored_schema_may_have_undefined_options_and_keeps_them() {
     let stored = Schema::parse(text, &[], false).unwrap();
     assert_eq!(stored.decode(&[0, 8, 3]).unwrap(), r#"{"a":3}"#);
     assert_eq!([stored.text(), stored.normalized()], [text; 2]);
-    assert!(
-        Schema::parse(text, &[], true)
-            .unwrap_err()
-            .0
-            .contains("rules")
-    );
+    assert!(Schema::parse(text, &[], true).unwrap_err().0.contains("rules"));
 }

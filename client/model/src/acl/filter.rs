@@ -54,9 +54,7 @@ impl AclFilter {
     ) -> Result<Self, InvalidAcl> {
         let specific = |code| (code != ANY).then_some(code);
         Ok(Self {
-            resource_type: specific(resource_type)
-                .map(AclResourceType::from_code)
-                .transpose()?,
+            resource_type: specific(resource_type).map(AclResourceType::from_code).transpose()?,
             pattern: match pattern {
                 ANY => AclPatternFilter::Any,
                 MATCH => AclPatternFilter::Match,
@@ -65,12 +63,8 @@ impl AclFilter {
             name,
             principal,
             host,
-            operation: specific(operation)
-                .map(AclOperation::from_code)
-                .transpose()?,
-            permission: specific(permission)
-                .map(AclPermission::from_code)
-                .transpose()?,
+            operation: specific(operation).map(AclOperation::from_code).transpose()?,
+            permission: specific(permission).map(AclPermission::from_code).transpose()?,
         })
     }
 
@@ -107,9 +101,7 @@ impl AclFilter {
             _ => true,
         };
         pattern_matches
-            && self
-                .resource_type
-                .is_none_or(|own| own.code() == resource_type)
+            && self.resource_type.is_none_or(|own| own.code() == resource_type)
             && self.operation.is_none_or(|own| own.code() == operation)
             && self.permission.is_none_or(|own| own.code() == permission)
             && self.principal.as_deref().is_none_or(|own| own == principal)

@@ -135,16 +135,9 @@ impl AclResourceType {
     pub const fn operations(self) -> &'static [AclOperation] {
         use AclOperation::*;
         match self {
-            Self::Topic => &[
-                Read,
-                Write,
-                Create,
-                Delete,
-                Alter,
-                Describe,
-                DescribeConfigs,
-                AlterConfigs,
-            ],
+            Self::Topic => {
+                &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
+            }
             Self::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
             Self::Cluster => &[
                 Create,

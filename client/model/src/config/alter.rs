@@ -75,24 +75,16 @@ pub fn apply_incremental(
         AlterOp::Append | AlterOp::Subtract => {
             let is_list = def.is_some_and(|def| def.kind == ConfigType::List);
             if !is_list {
-                let message = format!(
-                    "Can't {} to key {}: its type is not LIST",
-                    op.name(),
-                    shorten(key)
-                );
+                let message =
+                    format!("Can't {} to key {}: its type is not LIST", op.name(), shorten(key));
                 return Err(ConfigError::new(key, message));
             }
-            let start = current
-                .or(def.and_then(ConfigDef::default_text))
-                .unwrap_or_default();
+            let start = current.or(def.and_then(ConfigDef::default_text)).unwrap_or_default();
             alter_list(op, start, value)
         }
     };
     if altered.len() > MAX_VALUE_BYTES {
-        let message = format!(
-            "The value of {} exceeds {MAX_VALUE_BYTES} bytes",
-            shorten(key)
-        );
+        let message = format!("The value of {} exceeds {MAX_VALUE_BYTES} bytes", shorten(key));
         return Err(ConfigError::new(key, message));
     }
     Ok(Some(altered))
@@ -101,10 +93,7 @@ pub fn apply_incremental(
 fn alter_list(op: AlterOp, start: &str, value: &str) -> String {
     let mut entries = split_list(start);
     entries.retain(|entry| !entry.is_empty());
-    let change: Vec<String> = value
-        .split(',')
-        .map(|entry| entry.trim().to_owned())
-        .collect();
+    let change: Vec<String> = value.split(',').map(|entry| entry.trim().to_owned()).collect();
     if op == AlterOp::Subtract {
         let gone: std::collections::HashSet<&str> = change.iter().map(String::as_str).collect();
         entries.retain(|entry| !gone.contains(entry.as_str()));
@@ -138,9 +127,7 @@ pub fn validate_dynamic_broker(proposed: &ConfigMap, broker: bool) -> Result<(),
     let names = || proposed.keys().map(String::as_str);
     let mode = |name: &str| find_broker_or_listener(name).map(|def| def.update);
     refuse(
-        names()
-            .filter(|name| mode(name) == Some(UpdateMode::ReadOnly))
-            .collect(),
+        names().filter(|name| mode(name) == Some(UpdateMode::ReadOnly)).collect(),
         "These configs cannot change without a restart",
     )?;
     refuse(

@@ -381,11 +381,7 @@ impl BrokerConfig {
         dynamic_broker: &ConfigMap,
         dynamic_default: &ConfigMap,
     ) -> Result<Self, ConfigError> {
-        let layers = BrokerLayers {
-            dynamic_broker,
-            dynamic_default,
-            statics: &self.properties,
-        };
+        let layers = BrokerLayers { dynamic_broker, dynamic_default, statics: &self.properties };
         let (mut config, _) = Self::from_properties(&layers.merged())?;
         config.properties = Arc::clone(&self.properties);
         Ok(config)
@@ -397,9 +393,7 @@ impl BrokerConfig {
     }
 
     fn read(set: ConfigMap) -> Result<Self, ConfigError> {
-        let view = View {
-            layers: BrokerLayers::of_statics(&set),
-        };
+        let view = View { layers: BrokerLayers::of_statics(&set) };
         let roles = view.list("process.roles");
         let log_dirs = match view.list("log.dirs") {
             dirs if dirs.is_empty() => view.list("log.dir"),

@@ -52,11 +52,8 @@ pub(super) fn listener_names(
     view: &View<'_>,
     roles: &[String],
 ) -> Result<ListenerNames, ConfigError> {
-    let controller: Vec<String> = view
-        .list("controller.listener.names")
-        .iter()
-        .map(|name| normalize(name))
-        .collect();
+    let controller: Vec<String> =
+        view.list("controller.listener.names").iter().map(|name| normalize(name)).collect();
     let protocols = protocols(view, &controller)?;
     let listeners = parse_listeners("listeners", &view.list("listeners"), &protocols, true)?;
     let key = "advertised.listeners";
@@ -68,20 +65,12 @@ pub(super) fn listener_names(
     for listener in &advertised {
         let known = listeners.iter().any(|one| one.name == listener.name);
         require(known || is_controllers(&listener.name), key, || {
-            format!(
-                "{key} names {}, which is not among listeners",
-                shorten(&listener.name)
-            )
+            format!("{key} names {}, which is not among listeners", shorten(&listener.name))
         })?;
     }
     advertised.retain(|listener| !is_controllers(&listener.name));
     let inter_broker = inter_broker(view, &advertised)?;
-    let names = ListenerNames {
-        listeners,
-        advertised,
-        controller,
-        inter_broker,
-    };
+    let names = ListenerNames { listeners, advertised, controller, inter_broker };
     if roles.iter().any(|role| role == "broker") {
         check_broker_listeners(&names)?;
     }
@@ -99,23 +88,18 @@ pub(super) fn protocols(
     let mut map = parse_protocol_map(key, &view.text(key))?;
     let secured = view.list("listeners").iter().any(|entry| {
         let name = normalize(entry.split("://").next().unwrap_or_default());
-        map.get(&name)
-            .is_some_and(|protocol| *protocol != SecurityProtocol::Plaintext)
+        map.get(&name).is_some_and(|protocol| *protocol != SecurityProtocol::Plaintext)
     });
     if view.layers.get(key).is_none() && !secured {
         for name in controller {
-            map.entry(name.clone())
-                .or_insert(SecurityProtocol::Plaintext);
+            map.entry(name.clone()).or_insert(SecurityProtocol::Plaintext);
         }
     }
     Ok(map)
 }
 
 fn inter_broker(view: &View<'_>, advertised: &[Listener]) -> Result<String, ConfigError> {
-    let (key, older) = (
-        "inter.broker.listener.name",
-        "security.inter.broker.protocol",
-    );
+    let (key, older) = ("inter.broker.listener.name", "security.inter.broker.protocol");
     match view.optional(key) {
         Some(name) => {
             require(view.layers.get(older).is_none(), key, || {
@@ -138,22 +122,12 @@ fn check_broker_listeners(names: &ListenerNames) -> Result<(), ConfigError> {
     })?;
     for listener in &names.advertised {
         require(!is_unroutable(&listener.host), key, || {
-            format!(
-                "{key} cannot name {}: no client can connect to it",
-                listener.host
-            )
+            format!("{key} cannot name {}: no client can connect to it", listener.host)
         })?;
     }
-    let known = names
-        .advertised
-        .iter()
-        .any(|one| one.name == names.inter_broker);
+    let known = names.advertised.iter().any(|one| one.name == names.inter_broker);
     require(known, "inter.broker.listener.name", || {
-        let valid: Vec<_> = names
-            .advertised
-            .iter()
-            .map(|one| one.name.as_str())
-            .collect();
+        let valid: Vec<_> = names.advertised.iter().map(|one| one.name.as_str()).collect();
         format!(
             "inter.broker.listener.name: {} is not among the advertised listeners: {}",
             shorten(&names.inter_broker),
@@ -171,10 +145,7 @@ fn check_controller_listeners(
     let is_listener = |name: &String| names.listeners.iter().any(|one| one.name == *name);
     for name in &names.controller {
         require(protocols.contains_key(name), key, || {
-            format!(
-                "{key}: {} has no entry in listener.security.protocol.map",
-                shorten(name)
-            )
+            format!("{key}: {} has no entry in listener.security.protocol.map", shorten(name))
         })?;
     }
     if !roles.iter().any(|role| role == "controller") {
@@ -188,10 +159,7 @@ fn check_controller_listeners(
     if roles.iter().any(|role| role == "broker") {
         return Ok(());
     }
-    let only_controllers = names
-        .listeners
-        .iter()
-        .all(|one| names.controller.contains(&one.name));
+    let only_controllers = names.listeners.iter().all(|one| names.controller.contains(&one.name));
     require(only_controllers, "listeners", || {
         format!("listeners must contain only {key} when the node is only a controller")
     })
@@ -202,43 +170,28 @@ pub(super) fn check(config: &BrokerConfig) -> Result<(), ConfigError> {
     check_quorum(config)?;
     check_logs(config)?;
     check_network(config)?;
-    let (heartbeat, session) = (
-        config.broker_heartbeat_interval_ms,
-        config.broker_session_timeout_ms,
-    );
-    require(
-        heartbeat <= session / 2,
-        "broker.heartbeat.interval.ms",
-        || {
-            format!(
-                "broker.heartbeat.interval.ms ({heartbeat}) must be at most half of \
+    let (heartbeat, session) =
+        (config.broker_heartbeat_interval_ms, config.broker_session_timeout_ms);
+    require(heartbeat <= session / 2, "broker.heartbeat.interval.ms", || {
+        format!(
+            "broker.heartbeat.interval.ms ({heartbeat}) must be at most half of \
              broker.session.timeout.ms ({session})"
-            )
-        },
-    )?;
-    let view = View {
-        layers: config.layers(),
-    };
+        )
+    })?;
+    let view = View { layers: config.layers() };
     let wait = config.replication.fetch_wait_max_ms;
     let key = "replica.fetch.wait.max.ms";
     for longer in ["replica.socket.timeout.ms", "replica.lag.time.max.ms"] {
-        require(wait <= view.long(longer), key, || {
-            format!("{key} must be at most {longer}")
-        })?;
+        require(wait <= view.long(longer), key, || format!("{key} must be at most {longer}"))?;
     }
-    for key in [
-        "offsets.topic.compression.codec",
-        "share.coordinator.state.topic.compression.codec",
-    ] {
+    for key in
+        ["offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"]
+    {
         require((0..=4).contains(&view.long(key)), key, || {
             format!("{key} must be a codec's number, from 0 to 4")
         })?;
     }
-    let classic = config
-        .groups
-        .rebalance_protocols
-        .iter()
-        .any(|protocol| protocol == "classic");
+    let classic = config.groups.rebalance_protocols.iter().any(|protocol| protocol == "classic");
     require(classic, "group.coordinator.rebalance.protocols", || {
         "group.coordinator.rebalance.protocols must include classic".to_owned()
     })
@@ -254,9 +207,7 @@ fn check_quorum(config: &BrokerConfig) -> Result<(), ConfigError> {
     })?;
     for (index, voter) in quorum.voters.iter().enumerate() {
         let first = quorum.voters.iter().position(|one| one.id == voter.id);
-        require(first == Some(index), key, || {
-            format!("{key} names {} twice", voter.id)
-        })?;
+        require(first == Some(index), key, || format!("{key} names {} twice", voter.id))?;
     }
     let is_voter = quorum.voters.iter().any(|voter| voter.id == config.node_id);
     if config.roles.controller {
@@ -265,10 +216,7 @@ fn check_quorum(config: &BrokerConfig) -> Result<(), ConfigError> {
         });
     }
     require(!is_voter, key, || {
-        format!(
-            "{key} names this node, {}, which is only a broker",
-            config.node_id
-        )
+        format!("{key} names this node, {}, which is only a broker", config.node_id)
     })?;
     let joins = quorum.auto_join;
     require(!joins, "controller.quorum.auto.join.enable", || {
@@ -286,33 +234,20 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
     require(!everything || cordoned.len() == 1, key, || {
         format!("{key}: '*' cannot be combined with other entries")
     })?;
-    require(
-        everything || cordoned.iter().all(|dir| config.log_dirs.contains(dir)),
-        key,
-        || format!("{key} must name only directories of log.dirs"),
-    )?;
+    require(everything || cordoned.iter().all(|dir| config.log_dirs.contains(dir)), key, || {
+        format!("{key} must name only directories of log.dirs")
+    })?;
     let layers = config.layers();
-    for name in [
-        "log.retention.ms",
-        "log.retention.minutes",
-        "log.retention.hours",
-    ] {
+    for name in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
         let zero = number(&layers, name) == Some(0);
-        require(!zero, name, || {
-            format!("{name} must be at least 1, or -1 to keep everything")
-        })?;
+        require(!zero, name, || format!("{name} must be at least 1, or -1 to keep everything"))?;
     }
     for (name, min) in [("log.roll.ms", 1), ("log.roll.jitter.ms", 0)] {
-        require(
-            number(&layers, name).is_none_or(|number| number >= min),
-            name,
-            || format!("{name} must be at least {min}"),
-        )?;
+        require(number(&layers, name).is_none_or(|number| number >= min), name, || {
+            format!("{name} must be at least {min}")
+        })?;
     }
-    let (lag, bound) = (
-        "log.cleaner.min.compaction.lag.ms",
-        "log.cleaner.max.compaction.lag.ms",
-    );
+    let (lag, bound) = ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms");
     require(number(&layers, lag) <= number(&layers, bound), lag, || {
         format!("{lag} must be at most {bound}")
     })?;
@@ -326,26 +261,19 @@ fn check_logs(config: &BrokerConfig) -> Result<(), ConfigError> {
 
 fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
     let network = &config.network;
-    let (queued, largest) = (
-        network.queued_max_request_bytes,
-        network.socket_request_max_bytes,
-    );
+    let (queued, largest) = (network.queued_max_request_bytes, network.socket_request_max_bytes);
     let key = "queued.max.request.bytes";
     require(queued <= 0 || queued >= largest, key, || {
         format!("{key} must be at least socket.request.max.bytes ({largest})")
     })?;
     let key = "max.connections.per.ip";
     let has_overrides = !network.max_connections_per_ip_overrides.is_empty();
-    require(
-        network.max_connections_per_ip != 0 || has_overrides,
-        key,
-        || format!("{key} can be 0 only together with {key}.overrides"),
-    )?;
+    require(network.max_connections_per_ip != 0 || has_overrides, key, || {
+        format!("{key} can be 0 only together with {key}.overrides")
+    })?;
     let key = "connection.failed.authentication.delay.ms";
-    let (delay, idle) = (
-        network.connection_failed_authentication_delay_ms,
-        network.connections_max_idle_ms,
-    );
+    let (delay, idle) =
+        (network.connection_failed_authentication_delay_ms, network.connections_max_idle_ms);
     require(idle < 0 || delay < idle, key, || {
         format!("{key} ({delay}) must be less than connections.max.idle.ms ({idle})")
     })?;
@@ -354,14 +282,9 @@ fn check_network(config: &BrokerConfig) -> Result<(), ConfigError> {
         .iter()
         .any(|one| one.name == network.inter_broker_listener_name && one.protocol.uses_sasl());
     let key = "sasl.mechanism.inter.broker.protocol";
-    let mechanism = View {
-        layers: config.layers(),
-    }
-    .text(key);
+    let mechanism = View { layers: config.layers() }.text(key);
     let listener = network.inter_broker_listener_name.to_lowercase();
-    let own = config
-        .properties
-        .get(&format!("listener.name.{listener}.sasl.enabled.mechanisms"));
+    let own = config.properties.get(&format!("listener.name.{listener}.sasl.enabled.mechanisms"));
     let is_enabled = match own {
         Some(names) => names.split(',').any(|name| name.trim() == mechanism),
         None => network.sasl_enabled_mechanisms.contains(&mechanism),
@@ -382,9 +305,5 @@ fn require(
     key: &str,
     message: impl FnOnce() -> String,
 ) -> Result<(), ConfigError> {
-    if fulfilled {
-        Ok(())
-    } else {
-        Err(ConfigError::new(key, message()))
-    }
+    if fulfilled { Ok(()) } else { Err(ConfigError::new(key, message())) }
 }

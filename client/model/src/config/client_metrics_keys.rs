@@ -16,13 +16,8 @@ const fn key(
 
 /// The keys, by name.
 pub(in crate::config) static KEYS: &[ConfigDef] = &[
-    key(
-        ConfigType::Int,
-        "interval.ms",
-        "300000",
-        "How often the clients push their metrics.",
-    )
-    .range(100, 3_600_000),
+    key(ConfigType::Int, "interval.ms", "300000", "How often the clients push their metrics.")
+        .range(100, 3_600_000),
     key(
         ConfigType::List,
         "match",

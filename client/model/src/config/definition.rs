@@ -308,24 +308,15 @@ impl ConfigDef {
 
 /// A broker key in the same unit.
 pub(super) const fn same(name: &'static str) -> Synonym {
-    Synonym {
-        name,
-        unit: Unit::Same,
-    }
+    Synonym { name, unit: Unit::Same }
 }
 
 /// A broker key that counts minutes.
 pub(super) const fn minutes(name: &'static str) -> Synonym {
-    Synonym {
-        name,
-        unit: Unit::Minutes,
-    }
+    Synonym { name, unit: Unit::Minutes }
 }
 
 /// A broker key that counts hours.
 pub(super) const fn hours(name: &'static str) -> Synonym {
-    Synonym {
-        name,
-        unit: Unit::Hours,
-    }
+    Synonym { name, unit: Unit::Hours }
 }

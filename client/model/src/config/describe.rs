@@ -61,9 +61,7 @@ impl DescribedConfig {
             name: name.to_owned(),
             value: value.filter(|_| !is_sensitive),
             read_only,
-            source: synonyms
-                .first()
-                .map_or(ConfigSource::DefaultConfig, |first| first.source),
+            source: synonyms.first().map_or(ConfigSource::DefaultConfig, |first| first.source),
             is_sensitive,
             synonyms,
             config_type: def.map(|def| def.kind),
@@ -86,11 +84,8 @@ pub fn describe_topic(overrides: &ConfigMap, broker: BrokerLayers<'_>) -> Vec<De
                 .unwrap_or_default();
             if overrides.contains_key(def.name) {
                 let source = ConfigSource::DynamicTopicConfig;
-                let own = DescribedSynonym {
-                    name: def.name.to_owned(),
-                    value: value.clone(),
-                    source,
-                };
+                let own =
+                    DescribedSynonym { name: def.name.to_owned(), value: value.clone(), source };
                 synonyms.insert(0, own);
             }
             DescribedConfig::new(def.name, Some(def), value, false, synonyms)
@@ -133,11 +128,7 @@ pub fn describe_client_metrics(own: &ConfigMap) -> Vec<DescribedConfig> {
             true => ConfigSource::ClientMetricsConfig,
             false => ConfigSource::DefaultConfig,
         };
-        let place = DescribedSynonym {
-            name: def.name.to_owned(),
-            value: value.clone(),
-            source,
-        };
+        let place = DescribedSynonym { name: def.name.to_owned(), value: value.clone(), source };
         DescribedConfig::new(def.name, Some(def), value, false, vec![place])
     });
     described.collect()
@@ -153,23 +144,14 @@ pub fn describe_broker(broker: BrokerLayers<'_>) -> Vec<DescribedConfig> {
     for (layer, _) in broker.layers() {
         names.extend(layer.keys().map(String::as_str));
     }
-    names
-        .into_iter()
-        .map(|name| broker_entry(name, broker, |_| true))
-        .collect()
+    names.into_iter().map(|name| broker_entry(name, broker, |_| true)).collect()
 }
 
 /// Describes what is set for all brokers at run time: the broker resource with an empty name.
 pub fn describe_broker_defaults(dynamic_default: &ConfigMap) -> Vec<DescribedConfig> {
-    let broker = BrokerLayers {
-        dynamic_default,
-        ..BrokerLayers::default()
-    };
+    let broker = BrokerLayers { dynamic_default, ..BrokerLayers::default() };
     let is_dynamic = |source| source == ConfigSource::DynamicDefaultBrokerConfig;
-    dynamic_default
-        .keys()
-        .map(|name| broker_entry(name, broker, is_dynamic))
-        .collect()
+    dynamic_default.keys().map(|name| broker_entry(name, broker, is_dynamic)).collect()
 }
 
 fn broker_entry(
@@ -214,9 +196,6 @@ fn broker_places(name: &str, broker: BrokerLayers<'_>) -> Vec<DescribedSynonym> 
             .and_then(ConfigDef::default_text);
         places.extend(default.map(|text| place(name, text, ConfigSource::DefaultConfig)));
     }
-    let first = places
-        .iter()
-        .position(|place| place.name == name)
-        .unwrap_or(places.len());
+    let first = places.iter().position(|place| place.name == name).unwrap_or(places.len());
     places.split_off(first)
 }

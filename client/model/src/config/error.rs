@@ -23,29 +23,14 @@ pub struct ConfigError {
 impl ConfigError {
     /// A key's value is not valid.
     pub(super) fn invalid(def: &ConfigDef, text: &str, reason: String) -> Self {
-        let shown = if def.is_secret() {
-            "[hidden]".to_owned()
-        } else {
-            shorten(text)
-        };
-        let message = format!(
-            "Invalid value {shown} for configuration {}: {reason}",
-            def.name
-        );
-        Self {
-            key: def.name.to_owned(),
-            code: ErrorCode::InvalidConfig,
-            message,
-        }
+        let shown = if def.is_secret() { "[hidden]".to_owned() } else { shorten(text) };
+        let message = format!("Invalid value {shown} for configuration {}: {reason}", def.name);
+        Self { key: def.name.to_owned(), code: ErrorCode::InvalidConfig, message }
     }
 
     /// A key, alone or together with others, is not valid.
     pub fn new(key: &str, message: impl Into<String>) -> Self {
-        Self {
-            key: shorten(key),
-            code: ErrorCode::InvalidConfig,
-            message: message.into(),
-        }
+        Self { key: shorten(key), code: ErrorCode::InvalidConfig, message: message.into() }
     }
 
     /// The same error with another code.

@@ -142,10 +142,7 @@ impl Default for GroupConfig {
 /// The first key that is unknown, not valid, out of the broker's bounds, or at odds with another;
 /// the code is `InvalidConfig`.
 pub fn validate_group(proposed: &ConfigMap, broker: BrokerLayers<'_>) -> Result<(), ConfigError> {
-    let view = View {
-        overrides: proposed,
-        broker,
-    };
+    let view = View { overrides: proposed, broker };
     for (name, text) in proposed {
         let Some(def) = find_group(name) else {
             let message = format!("Unknown group config name: {}", shorten(name));
@@ -153,10 +150,7 @@ pub fn validate_group(proposed: &ConfigMap, broker: BrokerLayers<'_>) -> Result<
         };
         let value = validate(def, text)?;
         let (min, max) = view.bounds(name);
-        if value
-            .as_i64()
-            .is_some_and(|number| number < min || number > max)
-        {
+        if value.as_i64().is_some_and(|number| number < min || number > max) {
             let message = match (min, max) {
                 (i64::MIN, max) => format!("{name} must be no more than {max}"),
                 (min, i64::MAX) => format!("{name} must be at least {min}"),
@@ -167,10 +161,8 @@ pub fn validate_group(proposed: &ConfigMap, broker: BrokerLayers<'_>) -> Result<
         check_text(name, &value, broker)?;
     }
     for kind in ["consumer", "share", "streams"] {
-        let (session, heartbeat) = (
-            format!("{kind}.session.timeout.ms"),
-            format!("{kind}.heartbeat.interval.ms"),
-        );
+        let (session, heartbeat) =
+            (format!("{kind}.session.timeout.ms"), format!("{kind}.heartbeat.interval.ms"));
         let touched = proposed.contains_key(&session) || proposed.contains_key(&heartbeat);
         if touched && view.bounded(&session) <= view.bounded(&heartbeat) {
             let message = format!("{session} must be larger than {heartbeat}");
@@ -189,24 +181,17 @@ pub fn validate_group(proposed: &ConfigMap, broker: BrokerLayers<'_>) -> Result<
 fn check_text(name: &str, value: &Value, broker: BrokerLayers<'_>) -> Result<(), ConfigError> {
     let text = value.as_str().unwrap_or_default();
     match name {
-        "errors.deadletterqueue.topic.name" if text.starts_with("__") => Err(ConfigError::new(
-            name,
-            format!("{name} must not start with two underscores"),
-        )),
+        "errors.deadletterqueue.topic.name" if text.starts_with("__") => {
+            Err(ConfigError::new(name, format!("{name} must not start with two underscores")))
+        }
         "streams.assignor.name" => {
             let offered = broker.value("group.streams.assignors");
-            let offered = offered
-                .as_ref()
-                .and_then(Value::as_list)
-                .unwrap_or_default();
+            let offered = offered.as_ref().and_then(Value::as_list).unwrap_or_default();
             if offered.iter().any(|one| one == text) {
                 return Ok(());
             }
-            let message = format!(
-                "{name} '{}' is not among: {}",
-                shorten(text),
-                offered.join(", ")
-            );
+            let message =
+                format!("{name} '{}' is not among: {}", shorten(text), offered.join(", "));
             Err(ConfigError::new(name, message))
         }
         _ => Ok(()),
@@ -224,9 +209,7 @@ impl View<'_> {
     }
 
     fn text(&self, name: &str) -> String {
-        self.value(name)
-            .and_then(|value| value.as_str().map(str::to_owned))
-            .unwrap_or_default()
+        self.value(name).and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
     }
 
     fn is_true(&self, name: &str) -> bool {
@@ -235,10 +218,7 @@ impl View<'_> {
 
     fn bounded(&self, name: &str) -> i64 {
         let (min, max) = self.bounds(name);
-        let number = self
-            .value(name)
-            .and_then(|value| value.as_i64())
-            .unwrap_or_default();
+        let number = self.value(name).and_then(|value| value.as_i64()).unwrap_or_default();
         number.min(max).max(min)
     }
 
@@ -253,9 +233,6 @@ impl View<'_> {
             let value = self.broker.value(&format!("group.{kind}.{which}.{rest}"))?;
             value.as_i64()
         };
-        (
-            bound("min").unwrap_or(i64::MIN),
-            bound("max").unwrap_or(i64::MAX),
-        )
+        (bound("min").unwrap_or(i64::MIN), bound("max").unwrap_or(i64::MAX))
     }
 }

@@ -48,21 +48,14 @@ static EMPTY: ConfigMap = ConfigMap::new();
 
 impl Default for BrokerLayers<'_> {
     fn default() -> Self {
-        Self {
-            dynamic_broker: &EMPTY,
-            dynamic_default: &EMPTY,
-            statics: &EMPTY,
-        }
+        Self { dynamic_broker: &EMPTY, dynamic_default: &EMPTY, statics: &EMPTY }
     }
 }
 
 impl<'a> BrokerLayers<'a> {
     /// A broker with nothing but its properties file.
     pub fn of_statics(statics: &'a ConfigMap) -> Self {
-        Self {
-            statics,
-            ..Self::default()
-        }
+        Self { statics, ..Self::default() }
     }
 
     /// What is set under a name, and in which layer.
@@ -76,10 +69,7 @@ impl<'a> BrokerLayers<'a> {
     pub(super) fn layers(&self) -> [(&'a ConfigMap, ConfigSource); 3] {
         [
             (self.dynamic_broker, ConfigSource::DynamicBrokerConfig),
-            (
-                self.dynamic_default,
-                ConfigSource::DynamicDefaultBrokerConfig,
-            ),
+            (self.dynamic_default, ConfigSource::DynamicDefaultBrokerConfig),
             (self.statics, ConfigSource::StaticBrokerConfig),
         ]
     }
@@ -88,11 +78,7 @@ impl<'a> BrokerLayers<'a> {
     pub fn merged(&self) -> ConfigMap {
         let mut merged = self.statics.clone();
         for layer in [self.dynamic_default, self.dynamic_broker] {
-            merged.extend(
-                layer
-                    .iter()
-                    .map(|(name, text)| (name.clone(), text.clone())),
-            );
+            merged.extend(layer.iter().map(|(name, text)| (name.clone(), text.clone())));
         }
         merged
     }
@@ -101,9 +87,7 @@ impl<'a> BrokerLayers<'a> {
     /// unset: it was refused when it was proposed, so it can only come from another version.
     pub fn value(&self, name: &str) -> Option<Value> {
         let def = find_broker(name)?;
-        let set = self
-            .get(name)
-            .and_then(|(text, _)| validate(def, text).ok());
+        let set = self.get(name).and_then(|(text, _)| validate(def, text).ok());
         set.or_else(|| default_value(def))
     }
 }
@@ -143,9 +127,5 @@ pub(super) fn effective(
 }
 
 fn scale(number: i64, unit_ms: i64) -> i64 {
-    if number < 0 {
-        -1
-    } else {
-        number.saturating_mul(unit_ms)
-    }
+    if number < 0 { -1 } else { number.saturating_mul(unit_ms) }
 }

@@ -25,12 +25,7 @@ pub enum SecurityProtocol {
 
 impl SecurityProtocol {
     /// All of them.
-    pub const ALL: [Self; 4] = [
-        Self::Plaintext,
-        Self::Ssl,
-        Self::SaslPlaintext,
-        Self::SaslSsl,
-    ];
+    pub const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
     /// Kafka's name, such as `SASL_SSL`.
     pub const fn name(self) -> &'static str {
@@ -44,9 +39,7 @@ impl SecurityProtocol {
 
     /// The protocol of that name, in any case.
     pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|protocol| protocol.name().eq_ignore_ascii_case(name))
+        Self::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
 
     /// The number in metadata records.
@@ -115,11 +108,7 @@ struct HostPortText<'a>(&'a str, u16);
 impl fmt::Display for HostPortText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(host, port) = self;
-        if host.contains(':') {
-            write!(f, "[{host}]:{port}")
-        } else {
-            write!(f, "{host}:{port}")
-        }
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
     }
 }
 
@@ -139,17 +128,11 @@ pub(super) type ProtocolMap = BTreeMap<String, SecurityProtocol>;
 pub(super) fn parse_host_port(text: &str) -> Result<HostPort, String> {
     let wrong = || format!("'{}' is not of the form host:port", shorten(text));
     let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
-    let host = host
-        .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'))
-        .unwrap_or(host);
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     if host.is_empty() || !host.bytes().all(is_host_byte) {
         return Err(wrong());
     }
-    Ok(HostPort {
-        host: host.to_owned(),
-        port: port.parse().map_err(|_| wrong())?,
-    })
+    Ok(HostPort { host: host.to_owned(), port: port.parse().map_err(|_| wrong())? })
 }
 
 /// Reads `id@host:port`.
@@ -160,10 +143,7 @@ pub(super) fn parse_voter(text: &str) -> Result<Voter, String> {
     if id < 0 {
         return Err(wrong());
     }
-    Ok(Voter {
-        id,
-        address: parse_host_port(address).map_err(|_| wrong())?,
-    })
+    Ok(Voter { id, address: parse_host_port(address).map_err(|_| wrong())? })
 }
 
 /// Reads `NAME:PROTOCOL,...`.
@@ -172,9 +152,8 @@ pub(super) fn parse_protocol_map(key: &str, text: &str) -> Result<ProtocolMap, C
     for entry in super::value::split_list(text) {
         let wrong =
             |why: &str| ConfigError::new(key, format!("{key}: '{}' {why}", shorten(&entry)));
-        let (name, protocol) = entry
-            .split_once(':')
-            .ok_or_else(|| wrong("is not of the form NAME:PROTOCOL"))?;
+        let (name, protocol) =
+            entry.split_once(':').ok_or_else(|| wrong("is not of the form NAME:PROTOCOL"))?;
         let protocol = SecurityProtocol::from_name(protocol.trim())
             .ok_or_else(|| wrong("does not name PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"))?;
         if map.insert(normalize(name), protocol).is_some() {
@@ -201,10 +180,7 @@ pub(super) fn parse_listeners(
     for listener in &listeners {
         ports.entry(listener.port).or_default().push(listener);
         let pair_of_families = || {
-            let same: Vec<_> = listeners
-                .iter()
-                .filter(|one| one.name == listener.name)
-                .collect();
+            let same: Vec<_> = listeners.iter().filter(|one| one.name == listener.name).collect();
             is_pair_of_families(&same)
         };
         if !names.insert(listener.name.as_str()) && !pair_of_families() {
@@ -233,10 +209,7 @@ fn parse_listener(
     let form = "is not of the form NAME://host:port";
     let (name, address) = entry.split_once("://").ok_or_else(|| wrong(form))?;
     let (host, port) = address.rsplit_once(':').ok_or_else(|| wrong(form))?;
-    let host = host
-        .strip_prefix('[')
-        .and_then(|host| host.strip_suffix(']'))
-        .unwrap_or(host);
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     if name.is_empty() || !host.bytes().all(is_host_byte) {
         return Err(wrong(form));
     }
@@ -245,12 +218,7 @@ fn parse_listener(
     let protocol = protocols.get(&name).copied().ok_or_else(|| {
         wrong("has no security protocol: name it in listener.security.protocol.map")
     })?;
-    Ok(Listener {
-        name,
-        host: host.to_owned(),
-        port,
-        protocol,
-    })
+    Ok(Listener { name, host: host.to_owned(), port, protocol })
 }
 
 fn is_pair_of_families(listeners: &[&Listener]) -> bool {
@@ -264,8 +232,7 @@ fn is_pair_of_families(listeners: &[&Listener]) -> bool {
 
 /// Whether a host is the address that stands for all interfaces, which no client can reach.
 pub(super) fn is_unroutable(host: &str) -> bool {
-    host.parse::<IpAddr>()
-        .is_ok_and(|address| address.is_unspecified())
+    host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())
 }
 
 /// A listener's name in its one spelling: capitals.

@@ -60,14 +60,8 @@ mod tests {
             ("Log.Dirs", "log.dirs"),
             ("KAFKA_CFG_NODE_ID", "node.id"),
             ("retention.ms", "log.retention.ms"),
-            (
-                "listner.name.a_b.ssl.client.auth",
-                "listener.name.a_b.ssl.client.auth",
-            ),
-            (
-                "listener.name.a.plain.sasl.jas.config",
-                "listener.name.a.plain.sasl.jaas.config",
-            ),
+            ("listner.name.a_b.ssl.client.auth", "listener.name.a_b.ssl.client.auth"),
+            ("listener.name.a.plain.sasl.jas.config", "listener.name.a.plain.sasl.jaas.config"),
         ] {
             assert_eq!(nearest_broker_key(written).as_deref(), Some(meant));
         }

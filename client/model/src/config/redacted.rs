@@ -38,9 +38,7 @@ impl fmt::Debug for BrokerConfig {
 
 impl fmt::Debug for super::BrokerLayers<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("BrokerLayers")
-            .field(&Redacted(&self.merged()))
-            .finish()
+        f.debug_tuple("BrokerLayers").field(&Redacted(&self.merged())).finish()
     }
 }
 

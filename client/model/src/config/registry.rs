@@ -10,10 +10,7 @@ use super::{broker_keys, client_metrics_keys, group_keys, quota_keys, topic_keys
 pub type ConfigMap = BTreeMap<String, String>;
 
 static BROKER: LazyLock<Vec<&'static ConfigDef>> = LazyLock::new(|| {
-    let mut keys: Vec<_> = broker_keys::ALL
-        .iter()
-        .flat_map(|part| part.iter())
-        .collect();
+    let mut keys: Vec<_> = broker_keys::ALL.iter().flat_map(|part| part.iter()).collect();
     keys.sort_unstable_by_key(|def| def.name);
     keys
 });
@@ -45,12 +42,7 @@ pub fn client_metrics_configs() -> &'static [ConfigDef] {
 
 /// Every key of every scope.
 pub fn all_configs() -> impl Iterator<Item = &'static ConfigDef> {
-    let others = [
-        topic_configs(),
-        group_configs(),
-        quota_configs(),
-        client_metrics_configs(),
-    ];
+    let others = [topic_configs(), group_configs(), quota_configs(), client_metrics_configs()];
     let broker = broker_configs().iter().copied();
     broker.chain(others.into_iter().flatten())
 }
@@ -77,10 +69,7 @@ pub fn find_client_metrics(name: &str) -> Option<&'static ConfigDef> {
 
 /// The broker key of exactly that name.
 pub fn find_broker(name: &str) -> Option<&'static ConfigDef> {
-    BROKER
-        .binary_search_by_key(&name, |def| def.name)
-        .ok()
-        .map(|index| BROKER[index])
+    BROKER.binary_search_by_key(&name, |def| def.name).ok().map(|index| BROKER[index])
 }
 
 /// The broker key that a name stands for: itself, or the key behind a listener's prefix such as
@@ -101,12 +90,7 @@ pub fn without_listener_prefix(name: &str) -> Option<&str> {
         let rest = key.strip_prefix("oauthbearer.")?;
         rest.contains("sasl.oauthbearer.").then_some(rest)
     };
-    Some(
-        behind_mechanism
-            .copied()
-            .or_else(oauthbearer)
-            .unwrap_or(key),
-    )
+    Some(behind_mechanism.copied().or_else(oauthbearer).unwrap_or(key))
 }
 
 /// Keys that may carry a mechanism's name before them, as in `plain.sasl.jaas.config`.
@@ -127,11 +111,7 @@ pub(super) fn broker_synonyms(name: &str) -> Vec<&str> {
         }
         "log.flush.interval.ms" => vec!["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
         "log.retention.ms" | "log.retention.minutes" | "log.retention.hours" => {
-            vec![
-                "log.retention.ms",
-                "log.retention.minutes",
-                "log.retention.hours",
-            ]
+            vec!["log.retention.ms", "log.retention.minutes", "log.retention.hours"]
         }
         _ => match without_listener_prefix(name) {
             Some(base) => vec![name, base],
@@ -146,7 +126,5 @@ pub fn is_sensitive(def: Option<&ConfigDef>) -> bool {
 }
 
 fn find(keys: &'static [ConfigDef], name: &str) -> Option<&'static ConfigDef> {
-    keys.binary_search_by_key(&name, |def| def.name)
-        .ok()
-        .map(|index| &keys[index])
+    keys.binary_search_by_key(&name, |def| def.name).ok().map(|index| &keys[index])
 }

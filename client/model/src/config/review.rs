@@ -47,11 +47,7 @@ impl fmt::Display for IgnoredSetting {
 }
 
 fn ignored(key: &str, reason: impl Into<String>, is_rejected: bool) -> IgnoredSetting {
-    IgnoredSetting {
-        key: shorten(key),
-        reason: reason.into(),
-        is_rejected,
-    }
+    IgnoredSetting { key: shorten(key), reason: reason.into(), is_rejected }
 }
 
 /// Returns the broker settings in `set` that have no effect on a node with the given security features.
@@ -75,10 +71,7 @@ pub fn review_broker(set: &ConfigMap, security: &SecurityInUse) -> Vec<IgnoredSe
 pub fn review_dynamic_broker(changed: &ConfigMap, security: &SecurityInUse) -> Vec<IgnoredSetting> {
     let mut found = review_broker(changed, security);
     for (key, text) in changed {
-        if matches_any(
-            NEVER_DYNAMIC,
-            super::without_listener_prefix(key).unwrap_or(key),
-        ) {
+        if matches_any(NEVER_DYNAMIC, super::without_listener_prefix(key).unwrap_or(key)) {
             found.push(ignored(
                 key,
                 "Odeon reads it only from the node's own configuration, at startup",
@@ -167,11 +160,7 @@ fn review_unknown(key: &str, nearest: Option<String>, security: &SecurityInUse) 
     };
     // A line of a private key whose line continuation is missing is read as a key.
     let may_be_secret = key.len() > 32 && !key.contains(['.', '_']);
-    ignored(
-        if may_be_secret { "[hidden]" } else { key },
-        reason,
-        is_rejected,
-    )
+    ignored(if may_be_secret { "[hidden]" } else { key }, reason, is_rejected)
 }
 
 /// Whether the value only says that a feature is not wanted, which Odeon honours by lacking it.

@@ -47,8 +47,7 @@ pub(super) fn relevance(key: &str) -> Option<Relevance> {
         return None;
     }
     let mut rows = SECURITY_KEYS.iter();
-    rows.find(|(_, patterns)| matches_any(patterns, key))
-        .map(|(relevance, _)| *relevance)
+    rows.find(|(_, patterns)| matches_any(patterns, key)).map(|(relevance, _)| *relevance)
 }
 
 /// Returns the listener in `listener.name.<listener>.<key>`, as it is written.
@@ -74,9 +73,7 @@ impl SecurityInUse {
         let controller: Vec<_> = controller.iter().map(|name| normalize(name)).collect();
         let map = protocols(&view, &controller).unwrap_or_default();
         let own = view.list("listeners");
-        let own = own
-            .iter()
-            .filter_map(|entry| Some(normalize(entry.split_once("://")?.0)));
+        let own = own.iter().filter_map(|entry| Some(normalize(entry.split_once("://")?.0)));
         let listeners = own.chain(controller).filter_map(|name| {
             let protocol = *map.get(&name)?;
             Some((name, protocol))

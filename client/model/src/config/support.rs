@@ -41,20 +41,14 @@ fn mark(def: &ConfigDef) -> Option<&'static Mark> {
 
 /// Whether a name matches one of the whitespace-separated patterns.
 pub(super) fn matches_any(patterns: &str, name: &str) -> bool {
-    patterns
-        .split_whitespace()
-        .any(|pattern| match pattern.strip_suffix('*') {
-            Some(prefix) => name.starts_with(prefix),
-            None => name == pattern,
-        })
+    patterns.split_whitespace().any(|pattern| match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == pattern,
+    })
 }
 
 const fn row(scope: Scope, support: Support, patterns: &'static str) -> Mark {
-    Mark {
-        scope,
-        support,
-        patterns,
-    }
+    Mark { scope, support, patterns }
 }
 
 const fn broker(support: Support, patterns: &'static str) -> Mark {

@@ -10,10 +10,7 @@ use crate::ErrorCode;
 mod broker;
 
 fn map(entries: &[(&str, &str)]) -> ConfigMap {
-    entries
-        .iter()
-        .map(|(name, text)| ((*name).to_owned(), (*text).to_owned()))
-        .collect()
+    entries.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect()
 }
 
 /// What was set on the broker that gave the answers.
@@ -29,15 +26,9 @@ impl Golden {
             ("process.roles", "broker,controller"),
             ("node.id", "1"),
             ("controller.quorum.voters", "1@127.0.0.1:29393"),
-            (
-                "listeners",
-                "PLAINTEXT://127.0.0.1:29392,CONTROLLER://127.0.0.1:29393",
-            ),
+            ("listeners", "PLAINTEXT://127.0.0.1:29392,CONTROLLER://127.0.0.1:29393"),
             ("advertised.listeners", "PLAINTEXT://127.0.0.1:29392"),
-            (
-                "listener.security.protocol.map",
-                "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
-            ),
+            ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT"),
             ("controller.listener.names", "CONTROLLER"),
             ("inter.broker.listener.name", "PLAINTEXT"),
             ("log.dirs", "/data"),
@@ -104,14 +95,7 @@ fn line(config: &DescribedConfig) -> String {
     let synonyms: String = config
         .synonyms
         .iter()
-        .map(|one| {
-            format!(
-                "{}={}@{};",
-                one.name,
-                shown(&one.value),
-                source_name(one.source)
-            )
-        })
+        .map(|one| format!("{}={}@{};", one.name, shown(&one.value), source_name(one.source)))
         .collect();
     [
         config.name.as_str(),
@@ -126,11 +110,8 @@ fn line(config: &DescribedConfig) -> String {
 }
 
 fn assert_as_kafka(described: &[DescribedConfig], golden: &str) {
-    let ours: Vec<String> = described
-        .iter()
-        .filter(|one| !one.name.starts_with("odeon."))
-        .map(line)
-        .collect();
+    let ours: Vec<String> =
+        described.iter().filter(|one| !one.name.starts_with("odeon.")).map(line).collect();
     let theirs: Vec<&str> = golden.lines().collect();
     for (ours, theirs) in ours.iter().zip(&theirs) {
         assert_eq!(ours, theirs);
@@ -153,11 +134,8 @@ fn a_topic_without_settings_is_described_as_kafka_does() {
 #[test]
 fn a_topic_with_settings_is_described_as_kafka_does() {
     let golden = Golden::new();
-    let overrides = map(&[
-        ("retention.ms", "1234"),
-        ("cleanup.policy", ""),
-        ("min.insync.replicas", " 2 "),
-    ]);
+    let overrides =
+        map(&[("retention.ms", "1234"), ("cleanup.policy", ""), ("min.insync.replicas", " 2 ")]);
     let described = describe_topic(&overrides, golden.layers());
     assert_as_kafka(&described, include_str!("tests/topic_set.tsv"));
 }
@@ -181,32 +159,19 @@ fn a_broker_is_described_as_kafka_does() {
     assert_as_kafka(&described, include_str!("tests/broker.tsv"));
     let defaults = describe_broker_defaults(&golden.dynamic_default);
     assert_eq!(defaults.len(), golden.dynamic_default.len());
-    assert!(
-        defaults
-            .iter()
-            .all(|one| one.synonyms.len() == 1 && !one.read_only)
-    );
+    assert!(defaults.iter().all(|one| one.synonyms.len() == 1 && !one.read_only));
 }
 
 #[test]
 fn every_key_has_a_valid_default_and_a_sentence() {
-    let lists = [
-        topic_configs(),
-        group_configs(),
-        quota_configs(),
-        client_metrics_configs(),
-    ];
+    let lists = [topic_configs(), group_configs(), quota_configs(), client_metrics_configs()];
     let all = lists.concat();
     let brokers = broker_configs().iter().map(|def| **def);
     for def in all.into_iter().chain(brokers) {
         if let Some(text) = def.default_text() {
             validate(&def, text).unwrap_or_else(|error| panic!("{}: {error}", def.name));
         }
-        assert!(
-            def.doc.ends_with('.') && def.doc.len() < 200,
-            "{}",
-            def.name
-        );
+        assert!(def.doc.ends_with('.') && def.doc.len() < 200, "{}", def.name);
         for synonym in def.synonyms {
             assert!(find_broker(synonym.name).is_some(), "{}", synonym.name);
         }
@@ -273,10 +238,7 @@ fn topic_values_are_accepted_and_refused_as_by_kafka() {
     ];
     for (name, text) in refused {
         let error = validate(find_topic(name).unwrap(), text).unwrap_err();
-        assert_eq!(
-            (error.key.as_str(), error.code),
-            (name, ErrorCode::InvalidConfig)
-        );
+        assert_eq!((error.key.as_str(), error.code), (name, ErrorCode::InvalidConfig));
     }
 }
 
@@ -288,13 +250,7 @@ fn a_refusal_names_key_value_and_reason_but_no_secret() {
     let long = "9".repeat(30_000);
     let error = validate(find_topic("retention.ms").unwrap(), &long).unwrap_err();
     assert!(error.message.len() < 400);
-    let secret = ConfigDef::new(
-        Scope::Broker,
-        ConfigType::Password,
-        "p",
-        DefaultValue::Null,
-        "",
-    );
+    let secret = ConfigDef::new(Scope::Broker, ConfigType::Password, "p", DefaultValue::Null, "");
     let error = validate(&secret.valid(Validator::NonEmpty), "").unwrap_err();
     assert!(error.message.contains("[hidden]"));
 }
@@ -305,42 +261,19 @@ fn keys_of_a_topic_must_agree() {
     let check =
         |proposed: &[(&str, &str)]| validate_topic(&ConfigMap::new(), &map(proposed), broker);
     check(&[("local.retention.ms", "100"), ("retention.ms", "50")]).unwrap();
-    let error = check(&[
-        ("min.compaction.lag.ms", "100"),
-        ("max.compaction.lag.ms", "50"),
-    ]);
+    let error = check(&[("min.compaction.lag.ms", "100"), ("max.compaction.lag.ms", "50")]);
     assert_eq!(error.unwrap_err().key, "min.compaction.lag.ms");
-    assert!(
-        check(&[("nope", "1")])
-            .unwrap_err()
-            .message
-            .contains("nope")
-    );
+    assert!(check(&[("nope", "1")]).unwrap_err().message.contains("nope"));
     assert!(check(&[("remote.storage.enable", "true")]).is_err());
     let statics = map(&[("remote.log.storage.system.enable", "true")]);
     let tiered = BrokerLayers::of_statics(&statics);
     for (proposed, valid) in [
         (vec![], true),
         (vec![("cleanup.policy", "compact")], false),
-        (
-            vec![("local.retention.ms", "100"), ("retention.ms", "50")],
-            false,
-        ),
-        (
-            vec![("local.retention.ms", "-1"), ("retention.ms", "50")],
-            false,
-        ),
-        (
-            vec![("local.retention.ms", "50"), ("remote.copy.lag.ms", "100")],
-            false,
-        ),
-        (
-            vec![
-                ("remote.log.copy.disable", "true"),
-                ("local.retention.ms", "5"),
-            ],
-            false,
-        ),
+        (vec![("local.retention.ms", "100"), ("retention.ms", "50")], false),
+        (vec![("local.retention.ms", "-1"), ("retention.ms", "50")], false),
+        (vec![("local.retention.ms", "50"), ("remote.copy.lag.ms", "100")], false),
+        (vec![("remote.log.copy.disable", "true"), ("local.retention.ms", "5")], false),
         (vec![("remote.log.copy.disable", "true")], true),
     ] {
         let mut proposed = map(&proposed);
@@ -366,10 +299,7 @@ fn keys_of_a_group_stay_within_the_brokers_bounds() {
     assert!(!check("share.auto.offset.reset", "x"));
     assert!(!check("nope", "1"));
     let low = map(&[("consumer.session.timeout.ms", "10")]);
-    assert_eq!(
-        GroupConfig::resolve(&low, broker).consumer_session_timeout_ms,
-        45_000
-    );
+    assert_eq!(GroupConfig::resolve(&low, broker).consumer_session_timeout_ms, 45_000);
 }
 
 #[test]
@@ -377,22 +307,10 @@ fn lists_grow_and_shrink_by_entries() {
     let def = find_topic("cleanup.policy");
     let apply = |op, current, value| apply_incremental(op, "cleanup.policy", def, current, value);
     let text = |text: &str| Ok(Some(text.to_owned()));
-    assert_eq!(
-        apply(AlterOp::Append, None, Some("compact")),
-        text("delete,compact")
-    );
-    assert_eq!(
-        apply(AlterOp::Append, Some("compact"), Some("compact")),
-        text("compact")
-    );
-    assert_eq!(
-        apply(AlterOp::Append, Some("a"), Some("b, c")),
-        text("a,b,c")
-    );
-    assert_eq!(
-        apply(AlterOp::Subtract, Some("a,b,a"), Some("a")),
-        text("b")
-    );
+    assert_eq!(apply(AlterOp::Append, None, Some("compact")), text("delete,compact"));
+    assert_eq!(apply(AlterOp::Append, Some("compact"), Some("compact")), text("compact"));
+    assert_eq!(apply(AlterOp::Append, Some("a"), Some("b, c")), text("a,b,c"));
+    assert_eq!(apply(AlterOp::Subtract, Some("a,b,a"), Some("a")), text("b"));
     assert_eq!(apply(AlterOp::Subtract, Some("a"), Some("a")), text(""));
     assert_eq!(apply(AlterOp::Subtract, Some(""), Some("a")), text(""));
     assert_eq!(apply(AlterOp::Set, Some("a"), Some("x")), text("x"));
@@ -414,10 +332,7 @@ fn a_broker_key_changes_only_where_it_may() {
     check("max.connections", false).unwrap();
     check("no.such.key", true).unwrap();
     check("listener.name.plaintext.max.connections", true).unwrap();
-    assert_eq!(
-        check("num.partitions", true).unwrap_err().code,
-        ErrorCode::InvalidRequest
-    );
+    assert_eq!(check("num.partitions", true).unwrap_err().code, ErrorCode::InvalidRequest);
     assert!(check("listeners", false).is_err());
     assert!(check("ssl.keystore.location", true).is_err());
     check("listener.name.x.ssl.keystore.location", true).unwrap();
@@ -429,36 +344,19 @@ fn a_topic_takes_what_it_does_not_set_from_the_broker() {
     let golden = Golden::new();
     let overrides = map(&[("segment.bytes", "1048576"), ("compression.type", "zstd")]);
     let config = TopicConfig::resolve(&overrides, golden.layers());
-    assert_eq!(
-        (config.segment_bytes, config.retention_ms),
-        (1_048_576, 777)
-    );
+    assert_eq!((config.segment_bytes, config.retention_ms), (1_048_576, 777));
     assert_eq!(config.segment_ms, 99_999);
     assert_eq!(config.compression, TopicCompression::Zstd(3));
-    assert_eq!(
-        config.cleanup_policy,
-        CleanupPolicy {
-            delete: true,
-            compact: true
-        }
-    );
+    assert_eq!(config.cleanup_policy, CleanupPolicy { delete: true, compact: true });
     assert_eq!(config.durability, Durability::Fsync);
 
     let statics = map(&[("log.retention.minutes", "2"), ("log.roll.hours", "3")]);
     let config = TopicConfig::resolve(&ConfigMap::new(), BrokerLayers::of_statics(&statics));
-    assert_eq!(
-        (config.retention_ms, config.segment_ms),
-        (120_000, 10_800_000)
-    );
-    let statics = map(&[
-        ("log.retention.hours", "-5"),
-        ("odeon.log.acks.durability", "page-cache"),
-    ]);
+    assert_eq!((config.retention_ms, config.segment_ms), (120_000, 10_800_000));
+    let statics =
+        map(&[("log.retention.hours", "-5"), ("odeon.log.acks.durability", "page-cache")]);
     let config = TopicConfig::resolve(&ConfigMap::new(), BrokerLayers::of_statics(&statics));
-    assert_eq!(
-        (config.retention_ms, config.durability),
-        (-1, Durability::PageCache)
-    );
+    assert_eq!((config.retention_ms, config.durability), (-1, Durability::PageCache));
 }
 
 #[test]
@@ -467,10 +365,7 @@ fn the_defaults_of_a_topic_are_kafkas() {
     assert_eq!(config.retention_ms, 604_800_000);
     assert_eq!(config.segment_bytes, 1_073_741_824);
     assert_eq!(config.max_message_bytes, 1_048_588);
-    assert_eq!(
-        (config.flush_ms, config.flush_messages),
-        (i64::MAX, i64::MAX)
-    );
+    assert_eq!((config.flush_ms, config.flush_messages), (i64::MAX, i64::MAX));
     assert_eq!(config.compression, TopicCompression::Producer);
     assert_eq!(config.message_timestamp_type, TimestampType::CreateTime);
 }
@@ -536,12 +431,7 @@ fn durations_are_read_as_iso_8601_writes_them() {
 #[test]
 fn numbers_are_written_as_java_does() {
     let double = find_topic("min.cleanable.dirty.ratio").unwrap();
-    for (text, expected) in [
-        ("0.25f", "0.25"),
-        ("1", "1.0"),
-        ("0", "0.0"),
-        ("1e-4", "1.0E-4"),
-    ] {
+    for (text, expected) in [("0.25f", "0.25"), ("1", "1.0"), ("0", "0.0"), ("1e-4", "1.0E-4")] {
         assert_eq!(validate(double, text).unwrap().to_string(), expected);
     }
     let most = find_broker("log.cleaner.io.max.bytes.per.second").unwrap();

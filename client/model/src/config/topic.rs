@@ -262,9 +262,7 @@ impl View<'_> {
     }
 
     fn long(&self, name: &str) -> i64 {
-        self.value(name)
-            .and_then(|value| value.as_i64())
-            .unwrap_or_default()
+        self.value(name).and_then(|value| value.as_i64()).unwrap_or_default()
     }
 
     fn int(&self, name: &str) -> i32 {
@@ -272,21 +270,15 @@ impl View<'_> {
     }
 
     fn double(&self, name: &str) -> f64 {
-        self.value(name)
-            .and_then(|value| value.as_f64())
-            .unwrap_or_default()
+        self.value(name).and_then(|value| value.as_f64()).unwrap_or_default()
     }
 
     fn boolean(&self, name: &str) -> bool {
-        self.value(name)
-            .and_then(|value| value.as_bool())
-            .unwrap_or_default()
+        self.value(name).and_then(|value| value.as_bool()).unwrap_or_default()
     }
 
     fn text(&self, name: &str) -> String {
-        self.value(name)
-            .and_then(|value| value.as_str().map(str::to_owned))
-            .unwrap_or_default()
+        self.value(name).and_then(|value| value.as_str().map(str::to_owned)).unwrap_or_default()
     }
 
     fn list(&self, name: &str) -> Vec<String> {
@@ -297,15 +289,14 @@ impl View<'_> {
     }
 
     fn schema_validation(&self, side: &str) -> Option<SubjectStrategy> {
-        self.boolean(&format!("confluent.{side}.schema.validation"))
-            .then(|| {
-                let class = self.text(&format!("confluent.{side}.subject.name.strategy"));
-                match class.rsplit('.').next() {
-                    Some("RecordNameStrategy") => SubjectStrategy::Record,
-                    Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecord,
-                    _ => SubjectStrategy::Topic,
-                }
-            })
+        self.boolean(&format!("confluent.{side}.schema.validation")).then(|| {
+            let class = self.text(&format!("confluent.{side}.subject.name.strategy"));
+            match class.rsplit('.').next() {
+                Some("RecordNameStrategy") => SubjectStrategy::Record,
+                Some("TopicRecordNameStrategy") => SubjectStrategy::TopicRecord,
+                _ => SubjectStrategy::Topic,
+            }
+        })
     }
 
     fn tiering(&self) -> Option<Tiering> {
@@ -356,14 +347,8 @@ pub fn validate_topic(
         };
         validate(def, text)?;
     }
-    let view = View {
-        overrides: proposed,
-        broker,
-    };
-    let (min, max) = (
-        view.long("min.compaction.lag.ms"),
-        view.long("max.compaction.lag.ms"),
-    );
+    let view = View { overrides: proposed, broker };
+    let (min, max) = (view.long("min.compaction.lag.ms"), view.long("max.compaction.lag.ms"));
     at_odds(min > max, "min.compaction.lag.ms", || {
         format!("min.compaction.lag.ms ({min}) is larger than max.compaction.lag.ms ({max})")
     })?;
@@ -388,42 +373,27 @@ pub fn validate_topic(
 fn validate_tiered(view: &View<'_>) -> Result<(), ConfigError> {
     let key = "remote.storage.enable";
     let offered = view.broker.value("remote.log.storage.system.enable");
-    at_odds(
-        offered.and_then(|value| value.as_bool()) != Some(true),
-        key,
-        || {
-            "Tiered storage is disabled: every node needs remote.log.storage.system.enable=true"
-                .to_owned()
-        },
-    )?;
+    at_odds(offered.and_then(|value| value.as_bool()) != Some(true), key, || {
+        "Tiered storage is disabled: every node needs remote.log.storage.system.enable=true"
+            .to_owned()
+    })?;
     let policies = view.list("cleanup.policy");
-    at_odds(
-        policies.iter().any(|policy| policy == "compact"),
-        key,
-        || "Tiered storage needs a cleanup.policy of delete, or an empty one".to_owned(),
-    )?;
+    at_odds(policies.iter().any(|policy| policy == "compact"), key, || {
+        "Tiered storage needs a cleanup.policy of delete, or an empty one".to_owned()
+    })?;
     for unit in ["bytes", "ms"] {
-        let (whole, local) = (
-            format!("retention.{unit}"),
-            format!("local.retention.{unit}"),
-        );
+        let (whole, local) = (format!("retention.{unit}"), format!("local.retention.{unit}"));
         let (kept, kept_here) = (view.long(&whole), view.long(&local));
         let unbounded = kept_here == -1 && kept != -1;
-        at_odds(
-            kept_here != -2 && kept != -1 && (unbounded || kept_here > kept),
-            &local,
-            || format!("{local} ({kept_here}) must not be larger than {whole} ({kept})"),
-        )?;
+        at_odds(kept_here != -2 && kept != -1 && (unbounded || kept_here > kept), &local, || {
+            format!("{local} ({kept_here}) must not be larger than {whole} ({kept})")
+        })?;
         let stopped = view.boolean("remote.log.copy.disable");
-        at_odds(
-            stopped && kept_here != -2 && kept_here != kept,
-            &local,
-            || format!("With remote.log.copy.disable=true, {local} must be -2 or equal to {whole}"),
-        )?;
-        let (lag_key, bound) = (
-            format!("remote.copy.lag.{unit}"),
-            if kept_here == -2 { kept } else { kept_here },
-        );
+        at_odds(stopped && kept_here != -2 && kept_here != kept, &local, || {
+            format!("With remote.log.copy.disable=true, {local} must be -2 or equal to {whole}")
+        })?;
+        let (lag_key, bound) =
+            (format!("remote.copy.lag.{unit}"), if kept_here == -2 { kept } else { kept_here });
         let lag = view.long(&lag_key);
         at_odds(lag > 0 && bound >= 0 && lag > bound, &lag_key, || {
             format!("{lag_key} ({lag}) must not be larger than the local retention ({bound})")
@@ -433,9 +403,7 @@ fn validate_tiered(view: &View<'_>) -> Result<(), ConfigError> {
 }
 
 fn at_odds(wrong: bool, key: &str, message: impl FnOnce() -> String) -> Result<(), ConfigError> {
-    (!wrong)
-        .then_some(())
-        .ok_or_else(|| ConfigError::new(key, message()))
+    (!wrong).then_some(()).ok_or_else(|| ConfigError::new(key, message()))
 }
 
 impl fmt::Display for CleanupPolicy {

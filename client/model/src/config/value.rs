@@ -98,21 +98,13 @@ impl fmt::Display for Value {
 pub fn parse_value(def: &ConfigDef, text: &str) -> Result<Value, ConfigError> {
     let trimmed = java_trim(text);
     let not_a_number = || {
-        ConfigError::invalid(
-            def,
-            text,
-            format!("it is not a number of type {}", def.kind.name()),
-        )
+        ConfigError::invalid(def, text, format!("it is not a number of type {}", def.kind.name()))
     };
     Ok(match def.kind {
         ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => Value::Boolean(true),
         ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => Value::Boolean(false),
         ConfigType::Boolean => {
-            return Err(ConfigError::invalid(
-                def,
-                text,
-                "it must be true or false".to_owned(),
-            ));
+            return Err(ConfigError::invalid(def, text, "it must be true or false".to_owned()));
         }
         ConfigType::String => Value::String(trimmed.to_owned()),
         ConfigType::Class => Value::Class(trimmed.to_owned()),
@@ -178,10 +170,7 @@ fn check(def: &ConfigDef, value: &Value) -> Result<(), String> {
         }
         Validator::OneOfIgnoreCase(valid) => {
             let text = value.as_str().unwrap_or_default();
-            check_text(
-                valid.iter().any(|one| one.eq_ignore_ascii_case(text)),
-                valid,
-            )
+            check_text(valid.iter().any(|one| one.eq_ignore_ascii_case(text)), valid)
         }
         Validator::NonEmpty => match value.as_str() {
             Some("") => Err("it must not be empty".to_owned()),
@@ -207,11 +196,7 @@ fn check_range(
 }
 
 fn check_text(found: bool, valid: &[&str]) -> Result<(), String> {
-    if found {
-        Ok(())
-    } else {
-        Err(format!("it must be one of: {}", valid.join(", ")))
-    }
+    if found { Ok(()) } else { Err(format!("it must be one of: {}", valid.join(", "))) }
 }
 
 fn check_list(entries: &[String], of: &[&str], empty_allowed: bool) -> Result<(), String> {
@@ -232,9 +217,7 @@ fn check_list(entries: &[String], of: &[&str], empty_allowed: bool) -> Result<()
 fn check_throttled_replicas(entries: &[String]) -> Result<(), String> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let is_pair = |entry: &String| {
-        entry
-            .split_once(':')
-            .is_some_and(|(left, right)| is_number(left) && is_number(right))
+        entry.split_once(':').is_some_and(|(left, right)| is_number(left) && is_number(right))
     };
     if entries.iter().all(is_pair) || (entries.len() == 1 && entries[0] == "*") {
         return Ok(());
@@ -271,10 +254,8 @@ pub fn iso_duration_ms(text: &str) -> Option<i64> {
     if days.is_empty() && time.is_empty() {
         return None;
     }
-    let total = duration_part(days, &[('D', 86_400_000)])?.checked_add(duration_part(
-        time,
-        &[('H', 3_600_000), ('M', 60_000), ('S', 1_000)],
-    )?)?;
+    let total = duration_part(days, &[('D', 86_400_000)])?
+        .checked_add(duration_part(time, &[('H', 3_600_000), ('M', 60_000), ('S', 1_000)])?)?;
     total.checked_mul(sign)
 }
 
@@ -295,9 +276,7 @@ fn duration_part(mut text: &str, units: &[(char, i64)]) -> Option<i64> {
         let thousandths: i64 = format!("{fraction:0<3}").get(..3)?.parse().ok()?;
         let whole_ms = whole.parse::<i64>().ok()?.checked_mul(*unit_ms)?;
         let sign = if whole.starts_with('-') { -1 } else { 1 };
-        total = total
-            .checked_add(whole_ms)?
-            .checked_add(sign * thousandths)?;
+        total = total.checked_add(whole_ms)?.checked_add(sign * thousandths)?;
         text = rest;
     }
     text.is_empty().then_some(total)
@@ -311,11 +290,7 @@ pub(super) fn split_list(text: &str) -> Vec<String> {
     }
     trimmed
         .split(',')
-        .map(|entry| {
-            entry
-                .trim_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c'])
-                .to_owned()
-        })
+        .map(|entry| entry.trim_matches([' ', '\t', '\n', '\r', '\x0b', '\x0c']).to_owned())
         .collect()
 }
 
@@ -331,9 +306,7 @@ fn parse_double(text: &str) -> Option<f64> {
         _ => {}
     }
     let digits = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
-    let plain = digits
-        .bytes()
-        .all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
+    let plain = digits.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
     if plain { digits.parse().ok() } else { None }
 }
 

@@ -54,21 +54,9 @@ impl Wire for AddPartitionsToTxnRequest {
                 "v3_and_below_transactional_id",
                 v,
             )?;
-            e.absent(
-                self.v3_and_below_producer_id != 0,
-                "v3_and_below_producer_id",
-                v,
-            )?;
-            e.absent(
-                self.v3_and_below_producer_epoch != 0,
-                "v3_and_below_producer_epoch",
-                v,
-            )?;
-            e.absent(
-                !self.v3_and_below_topics.is_empty(),
-                "v3_and_below_topics",
-                v,
-            )?;
+            e.absent(self.v3_and_below_producer_id != 0, "v3_and_below_producer_id", v)?;
+            e.absent(self.v3_and_below_producer_epoch != 0, "v3_and_below_producer_epoch", v)?;
+            e.absent(!self.v3_and_below_topics.is_empty(), "v3_and_below_topics", v)?;
         }
         e.unknown_tags(&self.unknown_tagged_fields, v)?;
         Ok(())

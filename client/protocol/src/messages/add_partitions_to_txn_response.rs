@@ -40,11 +40,7 @@ impl Wire for AddPartitionsToTxnResponse {
             e.i16(self.error_code);
             e.array(&self.results_by_transaction, v)?;
         } else {
-            e.absent(
-                !self.results_by_transaction.is_empty(),
-                "results_by_transaction",
-                v,
-            )?;
+            e.absent(!self.results_by_transaction.is_empty(), "results_by_transaction", v)?;
         }
         if v <= 3 {
             e.array(&self.results_by_topic_v3_and_below, v)?;

@@ -45,11 +45,7 @@ impl Wire for AlterPartitionReassignmentsRequest {
         if v == 1 {
             e.bool(self.allow_replication_factor_change);
         } else {
-            e.absent(
-                !self.allow_replication_factor_change,
-                "allow_replication_factor_change",
-                v,
-            )?;
+            e.absent(!self.allow_replication_factor_change, "allow_replication_factor_change", v)?;
         }
         e.array(&self.topics, v)?;
         e.unknown_tags(&self.unknown_tagged_fields, v)?;

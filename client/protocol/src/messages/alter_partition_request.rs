@@ -124,11 +124,7 @@ impl Wire for PartitionData {
         if v == 3 {
             e.array(&self.new_isr_with_epochs, v)?;
         } else {
-            e.absent(
-                !self.new_isr_with_epochs.is_empty(),
-                "new_isr_with_epochs",
-                v,
-            )?;
+            e.absent(!self.new_isr_with_epochs.is_empty(), "new_isr_with_epochs", v)?;
         }
         e.i8(self.leader_recovery_state);
         e.i32(self.partition_epoch);
@@ -150,11 +146,7 @@ pub struct BrokerState {
 
 impl Default for BrokerState {
     fn default() -> Self {
-        Self {
-            broker_id: 0,
-            broker_epoch: -1,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { broker_id: 0, broker_epoch: -1, unknown_tagged_fields: Vec::new() }
     }
 }
 

@@ -81,11 +81,7 @@ impl Wire for ConsumerGroupHeartbeatRequest {
         if v == 1 {
             e.nullable_string(&self.subscribed_topic_regex)?;
         } else {
-            e.absent(
-                self.subscribed_topic_regex.is_some(),
-                "subscribed_topic_regex",
-                v,
-            )?;
+            e.absent(self.subscribed_topic_regex.is_some(), "subscribed_topic_regex", v)?;
         }
         e.nullable_string(&self.server_assignor)?;
         e.nullable_array(&self.topic_partitions, v)?;

@@ -50,16 +50,12 @@ impl Wire for CreateDelegationTokenRequest {
             e.nullable_string(&self.owner_principal_name)?;
         } else {
             e.absent(
-                self.owner_principal_type
-                    .as_ref()
-                    .is_none_or(|x| !x.is_empty()),
+                self.owner_principal_type.as_ref().is_none_or(|x| !x.is_empty()),
                 "owner_principal_type",
                 v,
             )?;
             e.absent(
-                self.owner_principal_name
-                    .as_ref()
-                    .is_none_or(|x| !x.is_empty()),
+                self.owner_principal_name.as_ref().is_none_or(|x| !x.is_empty()),
                 "owner_principal_name",
                 v,
             )?;

@@ -41,14 +41,8 @@ impl std::fmt::Debug for CreateDelegationTokenResponse {
             .field("error_code", &self.error_code)
             .field("principal_type", &self.principal_type)
             .field("principal_name", &self.principal_name)
-            .field(
-                "token_requester_principal_type",
-                &self.token_requester_principal_type,
-            )
-            .field(
-                "token_requester_principal_name",
-                &self.token_requester_principal_name,
-            )
+            .field("token_requester_principal_type", &self.token_requester_principal_type)
+            .field("token_requester_principal_name", &self.token_requester_principal_name)
             .field("issue_timestamp_ms", &self.issue_timestamp_ms)
             .field("expiry_timestamp_ms", &self.expiry_timestamp_ms)
             .field("max_timestamp_ms", &self.max_timestamp_ms)

@@ -15,10 +15,7 @@ pub struct DescribeDelegationTokenRequest {
 
 impl Default for DescribeDelegationTokenRequest {
     fn default() -> Self {
-        Self {
-            owners: Some(Default::default()),
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { owners: Some(Default::default()), unknown_tagged_fields: Vec::new() }
     }
 }
 

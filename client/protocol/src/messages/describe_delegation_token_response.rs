@@ -70,14 +70,8 @@ impl std::fmt::Debug for DescribedDelegationToken {
         f.debug_struct("DescribedDelegationToken")
             .field("principal_type", &self.principal_type)
             .field("principal_name", &self.principal_name)
-            .field(
-                "token_requester_principal_type",
-                &self.token_requester_principal_type,
-            )
-            .field(
-                "token_requester_principal_name",
-                &self.token_requester_principal_name,
-            )
+            .field("token_requester_principal_type", &self.token_requester_principal_type)
+            .field("token_requester_principal_name", &self.token_requester_principal_name)
             .field("issue_timestamp", &self.issue_timestamp)
             .field("expiry_timestamp", &self.expiry_timestamp)
             .field("max_timestamp", &self.max_timestamp)

@@ -31,11 +31,7 @@ impl Wire for DescribeGroupsRequest {
         if v >= 3 {
             e.bool(self.include_authorized_operations);
         } else {
-            e.absent(
-                self.include_authorized_operations,
-                "include_authorized_operations",
-                v,
-            )?;
+            e.absent(self.include_authorized_operations, "include_authorized_operations", v)?;
         }
         e.unknown_tags(&self.unknown_tagged_fields, v)?;
         Ok(())

@@ -111,11 +111,7 @@ impl Wire for DescribedGroup {
         if v >= 3 {
             e.i32(self.authorized_operations);
         } else {
-            e.absent(
-                self.authorized_operations != -2147483648,
-                "authorized_operations",
-                v,
-            )?;
+            e.absent(self.authorized_operations != -2147483648, "authorized_operations", v)?;
         }
         e.unknown_tags(&self.unknown_tagged_fields, v)?;
         Ok(())

@@ -15,10 +15,7 @@ pub struct DescribeLogDirsRequest {
 
 impl Default for DescribeLogDirsRequest {
     fn default() -> Self {
-        Self {
-            topics: Some(Default::default()),
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { topics: Some(Default::default()), unknown_tagged_fields: Vec::new() }
     }
 }
 

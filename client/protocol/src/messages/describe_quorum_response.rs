@@ -275,11 +275,7 @@ impl Wire for ReplicaState {
         if v == 2 {
             e.uuid(self.replica_directory_id);
         } else {
-            e.absent(
-                !self.replica_directory_id.is_zero(),
-                "replica_directory_id",
-                v,
-            )?;
+            e.absent(!self.replica_directory_id.is_zero(), "replica_directory_id", v)?;
         }
         e.i64(self.log_end_offset);
         if v >= 1 {

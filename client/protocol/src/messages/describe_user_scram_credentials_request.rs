@@ -15,10 +15,7 @@ pub struct DescribeUserScramCredentialsRequest {
 
 impl Default for DescribeUserScramCredentialsRequest {
     fn default() -> Self {
-        Self {
-            users: Some(Default::default()),
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { users: Some(Default::default()), unknown_tagged_fields: Vec::new() }
     }
 }
 

@@ -109,21 +109,13 @@ impl Wire for FetchRequest {
         if v >= 7 {
             e.array(&self.forgotten_topics_data, v)?;
         } else {
-            e.absent(
-                !self.forgotten_topics_data.is_empty(),
-                "forgotten_topics_data",
-                v,
-            )?;
+            e.absent(!self.forgotten_topics_data.is_empty(), "forgotten_topics_data", v)?;
         }
         if v >= 11 {
             e.string(&self.rack_id)?;
         }
         if !(15..=18).contains(&v) {
-            e.absent(
-                self.replica_state != ReplicaState::default(),
-                "replica_state",
-                v,
-            )?;
+            e.absent(self.replica_state != ReplicaState::default(), "replica_state", v)?;
         }
         if e.is_flexible() {
             let mut t = TagWriter::new(&self.unknown_tagged_fields);
@@ -154,11 +146,7 @@ pub struct ReplicaState {
 
 impl Default for ReplicaState {
     fn default() -> Self {
-        Self {
-            replica_id: -1,
-            replica_epoch: -1,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { replica_id: -1, replica_epoch: -1, unknown_tagged_fields: Vec::new() }
     }
 }
 

@@ -197,26 +197,14 @@ impl Wire for PartitionData {
         if v >= 11 {
             e.i32(self.preferred_read_replica);
         } else {
-            e.absent(
-                self.preferred_read_replica != -1,
-                "preferred_read_replica",
-                v,
-            )?;
+            e.absent(self.preferred_read_replica != -1, "preferred_read_replica", v)?;
         }
         e.nullable_bytes(&self.records)?;
         if !(12..=18).contains(&v) {
-            e.absent(
-                self.diverging_epoch != EpochEndOffset::default(),
-                "diverging_epoch",
-                v,
-            )?;
+            e.absent(self.diverging_epoch != EpochEndOffset::default(), "diverging_epoch", v)?;
         }
         if !(12..=18).contains(&v) {
-            e.absent(
-                self.current_leader != LeaderIdAndEpoch::default(),
-                "current_leader",
-                v,
-            )?;
+            e.absent(self.current_leader != LeaderIdAndEpoch::default(), "current_leader", v)?;
         }
         if !(12..=18).contains(&v) {
             e.absent(self.snapshot_id != SnapshotId::default(), "snapshot_id", v)?;
@@ -253,11 +241,7 @@ pub struct EpochEndOffset {
 
 impl Default for EpochEndOffset {
     fn default() -> Self {
-        Self {
-            epoch: -1,
-            end_offset: -1,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { epoch: -1, end_offset: -1, unknown_tagged_fields: Vec::new() }
     }
 }
 
@@ -291,11 +275,7 @@ pub struct LeaderIdAndEpoch {
 
 impl Default for LeaderIdAndEpoch {
     fn default() -> Self {
-        Self {
-            leader_id: -1,
-            leader_epoch: -1,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { leader_id: -1, leader_epoch: -1, unknown_tagged_fields: Vec::new() }
     }
 }
 
@@ -329,11 +309,7 @@ pub struct SnapshotId {
 
 impl Default for SnapshotId {
     fn default() -> Self {
-        Self {
-            end_offset: -1,
-            epoch: -1,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { end_offset: -1, epoch: -1, unknown_tagged_fields: Vec::new() }
     }
 }
 

@@ -149,11 +149,7 @@ impl Wire for PartitionSnapshot {
         self.snapshot_id.write(e, v)?;
         e.i64(self.size);
         e.i64(self.position);
-        e.nullable_bytes(encode_nullable(
-            false,
-            &self.unaligned_records,
-            "unaligned_records",
-        )?)?;
+        e.nullable_bytes(encode_nullable(false, &self.unaligned_records, "unaligned_records")?)?;
         if e.is_flexible() {
             let mut t = TagWriter::new(&self.unknown_tagged_fields);
             if self.current_leader != LeaderIdAndEpoch::default() {

@@ -61,16 +61,8 @@ impl Wire for InitProducerIdResponse {
             e.i64(self.ongoing_txn_producer_id);
             e.i16(self.ongoing_txn_producer_epoch);
         } else {
-            e.absent(
-                self.ongoing_txn_producer_id != -1,
-                "ongoing_txn_producer_id",
-                v,
-            )?;
-            e.absent(
-                self.ongoing_txn_producer_epoch != -1,
-                "ongoing_txn_producer_epoch",
-                v,
-            )?;
+            e.absent(self.ongoing_txn_producer_id != -1, "ongoing_txn_producer_id", v)?;
+            e.absent(self.ongoing_txn_producer_epoch != -1, "ongoing_txn_producer_epoch", v)?;
         }
         e.unknown_tags(&self.unknown_tagged_fields, v)?;
         Ok(())

@@ -82,11 +82,7 @@ impl Wire for JoinGroupResponse {
         if v >= 7 {
             e.nullable_string(&self.protocol_type)?;
         }
-        e.nullable_string(encode_nullable(
-            v >= 7,
-            &self.protocol_name,
-            "protocol_name",
-        )?)?;
+        e.nullable_string(encode_nullable(v >= 7, &self.protocol_name, "protocol_name")?)?;
         e.string(&self.leader)?;
         if v == 9 {
             e.bool(self.skip_assignment);

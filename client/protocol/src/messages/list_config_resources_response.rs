@@ -49,11 +49,7 @@ pub struct ConfigResource {
 
 impl Default for ConfigResource {
     fn default() -> Self {
-        Self {
-            resource_name: String::new(),
-            resource_type: 16,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { resource_name: String::new(), resource_type: 16, unknown_tagged_fields: Vec::new() }
     }
 }
 

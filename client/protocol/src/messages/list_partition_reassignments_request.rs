@@ -17,11 +17,7 @@ pub struct ListPartitionReassignmentsRequest {
 
 impl Default for ListPartitionReassignmentsRequest {
     fn default() -> Self {
-        Self {
-            timeout_ms: 60000,
-            topics: None,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { timeout_ms: 60000, topics: None, unknown_tagged_fields: Vec::new() }
     }
 }
 

@@ -57,11 +57,7 @@ impl Wire for ListTransactionsRequest {
         if v == 2 {
             e.nullable_string(&self.transactional_id_pattern)?;
         } else {
-            e.absent(
-                self.transactional_id_pattern.is_some(),
-                "transactional_id_pattern",
-                v,
-            )?;
+            e.absent(self.transactional_id_pattern.is_some(), "transactional_id_pattern", v)?;
         }
         e.unknown_tags(&self.unknown_tagged_fields, v)?;
         Ok(())

@@ -58,11 +58,7 @@ impl Wire for MetadataRequest {
         if v >= 4 {
             e.bool(self.allow_auto_topic_creation);
         } else {
-            e.absent(
-                !self.allow_auto_topic_creation,
-                "allow_auto_topic_creation",
-                v,
-            )?;
+            e.absent(!self.allow_auto_topic_creation, "allow_auto_topic_creation", v)?;
         }
         if (8..=10).contains(&v) {
             e.bool(self.include_cluster_authorized_operations);

@@ -59,11 +59,7 @@ impl Wire for OffsetFetchRequest {
             e.nullable_array(encode_nullable(v >= 2, &self.topics, "topics")?, v)?;
         } else {
             e.absent(!self.group_id.is_empty(), "group_id", v)?;
-            e.absent(
-                self.topics.as_ref().is_none_or(|x| !x.is_empty()),
-                "topics",
-                v,
-            )?;
+            e.absent(self.topics.as_ref().is_none_or(|x| !x.is_empty()), "topics", v)?;
         }
         if v >= 8 {
             e.array(&self.groups, v)?;

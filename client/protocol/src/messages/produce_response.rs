@@ -171,11 +171,7 @@ impl Wire for PartitionProduceResponse {
             e.nullable_string(&self.error_message)?;
         }
         if !(10..=13).contains(&v) {
-            e.absent(
-                self.current_leader != LeaderIdAndEpoch::default(),
-                "current_leader",
-                v,
-            )?;
+            e.absent(self.current_leader != LeaderIdAndEpoch::default(), "current_leader", v)?;
         }
         if e.is_flexible() {
             let mut t = TagWriter::new(&self.unknown_tagged_fields);
@@ -231,11 +227,7 @@ pub struct LeaderIdAndEpoch {
 
 impl Default for LeaderIdAndEpoch {
     fn default() -> Self {
-        Self {
-            leader_id: -1,
-            leader_epoch: -1,
-            unknown_tagged_fields: Vec::new(),
-        }
+        Self { leader_id: -1, leader_epoch: -1, unknown_tagged_fields: Vec::new() }
     }
 }
 

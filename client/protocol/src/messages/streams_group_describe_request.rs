@@ -35,11 +35,7 @@ impl Wire for StreamsGroupDescribeRequest {
         if v == 1 {
             e.bool(self.include_topology_description);
         } else {
-            e.absent(
-                self.include_topology_description,
-                "include_topology_description",
-                v,
-            )?;
+            e.absent(self.include_topology_description, "include_topology_description", v)?;
         }
         e.unknown_tags(&self.unknown_tagged_fields, v)?;
         Ok(())

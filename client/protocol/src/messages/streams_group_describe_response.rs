@@ -119,16 +119,8 @@ impl Wire for DescribedGroup {
             e.i8(self.topology_description_status);
             e.nullable_string(&self.assignor_name)?;
         } else {
-            e.absent(
-                self.topology_description.is_some(),
-                "topology_description",
-                v,
-            )?;
-            e.absent(
-                self.topology_description_status != 0,
-                "topology_description_status",
-                v,
-            )?;
+            e.absent(self.topology_description.is_some(), "topology_description", v)?;
+            e.absent(self.topology_description_status != 0, "topology_description_status", v)?;
         }
         e.unknown_tags(&self.unknown_tagged_fields, v)?;
         Ok(())

@@ -123,11 +123,7 @@ impl Wire for StreamsGroupHeartbeatResponse {
         if v == 1 {
             e.bool(self.topology_description_required);
         } else {
-            e.absent(
-                self.topology_description_required,
-                "topology_description_required",
-                v,
-            )?;
+            e.absent(self.topology_description_required, "topology_description_required", v)?;
         }
         e.i32(self.endpoint_information_epoch);
         e.nullable_array(&self.partitions_by_user_endpoint, v)?;

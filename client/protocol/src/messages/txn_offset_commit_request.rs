@@ -72,11 +72,7 @@ impl Wire for TxnOffsetCommitRequest {
             e.string(&self.member_id)?;
             e.nullable_string(&self.group_instance_id)?;
         } else {
-            e.absent(
-                self.generation_id_or_member_epoch != -1,
-                "generation_id_or_member_epoch",
-                v,
-            )?;
+            e.absent(self.generation_id_or_member_epoch != -1, "generation_id_or_member_epoch", v)?;
             e.absent(!self.member_id.is_empty(), "member_id", v)?;
             e.absent(self.group_instance_id.is_some(), "group_instance_id", v)?;
         }

@@ -6,11 +6,8 @@ use kafka_protocol::messages::{ApiKey as TheirKey, RequestKind, ResponseKind};
 use crate::{checks, codecs};
 
 /// Versions that they list and cannot read yet: they were unstable in the Kafka they were made from.
-const NOT_THEIRS: [(&str, i16); 3] = [
-    ("InitProducerIdRequest", 6),
-    ("OffsetCommitRequest", 10),
-    ("OffsetFetchRequest", 10),
-];
+const NOT_THEIRS: [(&str, i16); 3] =
+    [("InitProducerIdRequest", 6), ("OffsetCommitRequest", 10), ("OffsetFetchRequest", 10)];
 
 /// What the other implementation reads and writes again; none if it lacks the version.
 fn theirs(
@@ -47,15 +44,8 @@ fn another_implementation_reads_what_we_write_and_writes_the_same() {
         if schema.category == "header" || NOT_THEIRS.contains(&(schema.name, version)) {
             return;
         }
-        let ours = (codec.again)(bytes, version)
-            .expect("a sample reads and writes")
-            .concat();
-        match theirs(
-            schema.category,
-            schema.api_key,
-            version,
-            ours.clone().into(),
-        ) {
+        let ours = (codec.again)(bytes, version).expect("a sample reads and writes").concat();
+        match theirs(schema.category, schema.api_key, version, ours.clone().into()) {
             Some(Ok(theirs)) if theirs == ours => agreed += 1,
             Some(theirs) => {
                 disagreed.insert((schema.name, version, theirs.err()));

@@ -152,13 +152,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn check_content(&mut self) -> io::Result<()> {
-        if self
-            .content_bytes
-            .is_some_and(|size| size != self.read_bytes)
-        {
-            return Err(invalid(
-                "the frame's content size does not match its header",
-            ));
+        if self.content_bytes.is_some_and(|size| size != self.read_bytes) {
+            return Err(invalid("the frame's content size does not match its header"));
         }
         let Some(content) = &self.content_checksum else {
             return Ok(());

@@ -40,16 +40,8 @@ pub(super) struct Decoder<'a> {
 impl<'a> Decoder<'a> {
     pub(super) fn new(data: &'a [u8], max_block_bytes: usize) -> Self {
         let framed = data.len() >= STREAM_HEADER_BYTES && data.starts_with(&MAGIC);
-        let rest = if framed {
-            &data[STREAM_HEADER_BYTES..]
-        } else {
-            data
-        };
-        Self {
-            rest,
-            framed,
-            max_block_bytes,
-        }
+        let rest = if framed { &data[STREAM_HEADER_BYTES..] } else { data };
+        Self { rest, framed, max_block_bytes }
     }
 
     /// The next raw block, or none at the end.
@@ -85,10 +77,7 @@ impl<'a> Decoder<'a> {
 }
 
 fn cut() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::UnexpectedEof,
-        "a block's length does not match its data",
-    )
+    io::Error::new(io::ErrorKind::UnexpectedEof, "a block's length does not match its data")
 }
 
 impl Pieces for Decoder<'_> {

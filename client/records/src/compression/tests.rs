@@ -16,9 +16,7 @@ fn data() -> impl Strategy<Value = Vec<u8>> {
     let run = (any::<u64>(), 0..70_000usize, any::<bool>()).prop_map(|(seed, size, is_noise)| {
         let mut state = seed;
         let noise = std::iter::repeat_with(move || {
-            state = state
-                .wrapping_mul(6_364_136_223_846_793_005)
-                .wrapping_add(1);
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (state >> 56) as u8
         });
         let run: Vec<u8> = match is_noise {
@@ -130,9 +128,7 @@ fn zstd_stream(data: &[u8], exponent: u8) -> Bytes {
 fn a_zstd_frame_that_reaches_beyond_its_window_fails_as_with_a_new_context() {
     let mut state = 1u64;
     let noise = std::iter::repeat_with(|| {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (state >> 56) as u8
     });
     let mut data: Vec<u8> = noise.take(2_000).collect();
@@ -167,12 +163,8 @@ fn an_lz4_block_larger_than_its_frame_allows_is_rejected_after_the_buffer_has_gr
 fn concatenated_streams_read_as_one() {
     for codec in [Compression::Gzip, Compression::Snappy, Compression::Zstd] {
         let mut data = Vec::new();
-        Codec::from(codec)
-            .compress_into(b"first ", &mut data)
-            .unwrap();
-        Codec::from(codec)
-            .compress_into(b"second", &mut data)
-            .unwrap();
+        Codec::from(codec).compress_into(b"first ", &mut data).unwrap();
+        Codec::from(codec).compress_into(b"second", &mut data).unwrap();
         let opened = codec.decompress(&Bytes::from(data), 100).unwrap();
         assert_eq!(opened, "first second", "{codec:?}");
     }
@@ -180,12 +172,8 @@ fn concatenated_streams_read_as_one() {
 
 #[test]
 fn raw_snappy_is_read_too() {
-    let raw = snap::raw::Encoder::new()
-        .compress_vec(b"raw, as librdkafka once wrote it")
-        .unwrap();
-    let opened = Compression::Snappy
-        .decompress(&Bytes::from(raw), 100)
-        .unwrap();
+    let raw = snap::raw::Encoder::new().compress_vec(b"raw, as librdkafka once wrote it").unwrap();
+    let opened = Compression::Snappy.decompress(&Bytes::from(raw), 100).unwrap();
     assert_eq!(opened, "raw, as librdkafka once wrote it");
 }
 
@@ -215,15 +203,9 @@ fn levels_out_of_range_are_clamped() {
     for level in [i32::MIN, -1, 0, 1, 9, 22, i32::MAX] {
         for compression in Compression::ALL {
             let mut data = Vec::new();
-            let codec = Codec {
-                compression,
-                level: Some(level),
-            };
+            let codec = Codec { compression, level: Some(level) };
             codec.compress_into(&[1; 100], &mut data).unwrap();
-            assert_eq!(
-                compression.decompress(&Bytes::from(data), 100).unwrap(),
-                vec![1; 100]
-            );
+            assert_eq!(compression.decompress(&Bytes::from(data), 100).unwrap(), vec![1; 100]);
         }
     }
 }

@@ -90,13 +90,7 @@ impl<'a> Window<'a> {
         compression: Compression,
         max_bytes: usize,
     ) -> Self {
-        Self {
-            decoder,
-            compression,
-            buffer,
-            opened_bytes: 0,
-            max_bytes,
-        }
+        Self { decoder, compression, buffer, opened_bytes: 0, max_bytes }
     }
 
     /// Replaces the piece with the next one, and returns its size: 0 at the end.

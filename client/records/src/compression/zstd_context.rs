@@ -43,11 +43,7 @@ impl ZstdContext {
             Some(kept) => Context { window, ..kept },
             None => {
                 let decompressor = DCtx::try_create().ok_or(io::ErrorKind::OutOfMemory)?;
-                Context {
-                    initial_bytes: decompressor.sizeof(),
-                    decompressor,
-                    window,
-                }
+                Context { initial_bytes: decompressor.sizeof(), decompressor, window }
             }
         };
         let reset = context.decompressor.reset(ResetDirective::SessionOnly);

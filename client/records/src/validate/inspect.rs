@@ -35,12 +35,9 @@ pub(super) fn inspect_body(
     };
     let mut inspector = Inspector::new(header, rules);
     let mut records = WindowSource::new(window);
-    walk(
-        &mut records,
-        header.record_count as usize,
-        &rules.limits,
-        |index, shape| inspector.see(index, shape),
-    )?;
+    walk(&mut records, header.record_count as usize, &rules.limits, |index, shape| {
+        inspector.see(index, shape)
+    })?;
     inspector.finish(records.position())
 }
 
@@ -54,17 +51,12 @@ pub(super) fn inspect_slice(
     let count = header.record_count as usize;
     let limits = rules.limits.for_codec(source);
     if count > payload.len() / MIN_RECORD_BYTES {
-        return Err(ValidationError::invalid(
-            "the batch is too short for its record count",
-        ));
+        return Err(ValidationError::invalid("the batch is too short for its record count"));
     }
     let mut inspector = Inspector::new(header, rules);
-    walk(
-        &mut SliceSource::new(payload),
-        count,
-        &limits,
-        |index, shape| inspector.see(index, shape),
-    )?;
+    walk(&mut SliceSource::new(payload), count, &limits, |index, shape| {
+        inspector.see(index, shape)
+    })?;
     inspector.finish(payload.len() as u64)
 }
 
@@ -99,11 +91,7 @@ impl<'a> Inspector<'a> {
                 .then_some(header.max_timestamp),
             earliest,
             latest,
-            found: Findings {
-                max_timestamp: NO_TIMESTAMP,
-                max_timestamp_delta: 0,
-                size_bytes: 0,
-            },
+            found: Findings { max_timestamp: NO_TIMESTAMP, max_timestamp_delta: 0, size_bytes: 0 },
             errors: Vec::new(),
             error_count: 0,
             bad_timestamp: false,
@@ -141,15 +129,10 @@ impl<'a> Inspector<'a> {
             // Whatever follows is at the wrong place too: not worth a list.
             let message = format!("record {index} has the offset delta {offset_delta}");
             let record_errors = vec![(index as i32, message.clone())];
-            return Err(ValidationError {
-                record_errors,
-                ..ValidationError::invalid(message)
-            });
+            return Err(ValidationError { record_errors, ..ValidationError::invalid(message) });
         }
         if self.rules.compacted && !has_key {
-            self.note(index, || {
-                "a record of a compacted topic needs a key".to_owned()
-            });
+            self.note(index, || "a record of a compacted topic needs a key".to_owned());
             return Ok(());
         }
         // Kafka looks at the claimed time alone, and then drops the claim: the records' own times
@@ -181,24 +164,11 @@ impl<'a> Inspector<'a> {
 
     fn finish(self, size_bytes: u64) -> Result<Findings, ValidationError> {
         let Some((index, message)) = self.errors.first() else {
-            return Ok(Findings {
-                size_bytes,
-                ..self.found
-            });
+            return Ok(Findings { size_bytes, ..self.found });
         };
-        let error = if self.bad_timestamp {
-            ErrorCode::InvalidTimestamp
-        } else {
-            ErrorCode::InvalidRecord
-        };
-        let message = format!(
-            "{} records rejected; record {index}: {message}",
-            self.error_count
-        );
-        Err(ValidationError {
-            error,
-            message,
-            record_errors: self.errors,
-        })
+        let error =
+            if self.bad_timestamp { ErrorCode::InvalidTimestamp } else { ErrorCode::InvalidRecord };
+        let message = format!("{} records rejected; record {index}: {message}", self.error_count);
+        Err(ValidationError { error, message, record_errors: self.errors })
     }
 }

@@ -7,19 +7,14 @@ use crate::{BatchBuilder, ControlRecord, RecordHeader, RecordView, control_batch
 const NOW: i64 = 1_700_000_000_000;
 
 fn rules() -> ValidationRules {
-    ValidationRules {
-        now_ms: NOW,
-        ..ValidationRules::default()
-    }
+    ValidationRules { now_ms: NOW, ..ValidationRules::default() }
 }
 
 fn builder(timestamps: &[i64]) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for timestamp in timestamps {
         let headers = [RecordHeader::new("h", "v")];
-        builder
-            .push(*timestamp, Some(b"key"), Some(&[b'v'; 100]), &headers)
-            .unwrap();
+        builder.push(*timestamp, Some(b"key"), Some(&[b'v'; 100]), &headers).unwrap();
     }
     builder
 }
@@ -46,9 +41,7 @@ fn refusal(batch: Bytes, rules: &ValidationRules) -> ErrorCode {
 }
 
 fn read(batch: &PreparedBatch) -> Vec<RecordView> {
-    records(&batch.to_bytes(), Limits::default())
-        .map(Result::unwrap)
-        .collect()
+    records(&batch.to_bytes(), Limits::default()).map(Result::unwrap).collect()
 }
 
 #[test]
@@ -96,18 +89,9 @@ fn what_is_not_one_whole_batch_of_format_2_is_refused() {
         (set(&good, 16, [1]), ErrorCode::InvalidRecord),
         (set(&good, 16, [3]), ErrorCode::CorruptMessage),
         (set(&good, 16, [0xff]), ErrorCode::CorruptMessage),
-        (
-            set(&good, 8, (-1i32).to_be_bytes()),
-            ErrorCode::CorruptMessage,
-        ),
-        (
-            set(&good, 8, 13i32.to_be_bytes()),
-            ErrorCode::CorruptMessage,
-        ),
-        (
-            set(&good, 8, 48i32.to_be_bytes()),
-            ErrorCode::CorruptMessage,
-        ),
+        (set(&good, 8, (-1i32).to_be_bytes()), ErrorCode::CorruptMessage),
+        (set(&good, 8, 13i32.to_be_bytes()), ErrorCode::CorruptMessage),
+        (set(&good, 8, 48i32.to_be_bytes()), ErrorCode::CorruptMessage),
         (set(&good, 0, 1i64.to_be_bytes()), ErrorCode::InvalidRecord),
     ];
     for (index, (bytes, wanted)) in cases.into_iter().enumerate() {
@@ -119,10 +103,7 @@ fn what_is_not_one_whole_batch_of_format_2_is_refused() {
 fn a_wrong_crc_is_a_corrupt_message() {
     let mut bytes = batch(&[NOW]).to_vec();
     bytes[80] ^= 1;
-    assert_eq!(
-        refusal(Bytes::from(bytes), &rules()),
-        ErrorCode::CorruptMessage
-    );
+    assert_eq!(refusal(Bytes::from(bytes), &rules()), ErrorCode::CorruptMessage);
 }
 
 #[test]
@@ -153,17 +134,12 @@ fn a_header_that_contradicts_itself_is_refused() {
         assert_eq!(refusal(bytes, &rules()), ErrorCode::InvalidRecord);
     }
     let claims_none = set(&good, 22, [7]);
-    assert_eq!(
-        refusal(claims_none, &rules()),
-        ErrorCode::UnsupportedCompressionType
-    );
+    assert_eq!(refusal(claims_none, &rules()), ErrorCode::UnsupportedCompressionType);
 }
 
 #[test]
 fn clients_may_not_write_markers() {
-    let marker = ControlRecord::Commit {
-        coordinator_epoch: 0,
-    };
+    let marker = ControlRecord::Commit { coordinator_epoch: 0 };
     let marker = control_batch(marker, 1, 0, NOW).unwrap().to_bytes();
     assert_eq!(refusal(marker, &rules()), ErrorCode::InvalidRecord);
 }
@@ -190,50 +166,29 @@ fn a_compacted_topic_names_the_records_without_a_key() {
         builder.push(NOW, None, Some(b"v"), &[]).unwrap();
         let sent = Bytes::from(builder.build().unwrap());
         assert!(validate(sent.clone(), &rules()).is_ok());
-        let compacted = ValidationRules {
-            compacted: true,
-            ..rules()
-        };
+        let compacted = ValidationRules { compacted: true, ..rules() };
         let error = validate(sent, &compacted).unwrap_err();
         assert_eq!(error.error, ErrorCode::InvalidRecord);
-        let indexes: Vec<i32> = error
-            .record_errors
-            .iter()
-            .map(|(index, _)| *index)
-            .collect();
+        let indexes: Vec<i32> = error.record_errors.iter().map(|(index, _)| *index).collect();
         assert_eq!(indexes, [1, 3]);
     }
 }
 
 #[test]
 fn timestamps_outside_the_limits_are_refused_by_record() {
-    let rules = ValidationRules {
-        before_max_ms: 100,
-        after_max_ms: 10,
-        ..rules()
-    };
+    let rules = ValidationRules { before_max_ms: 100, after_max_ms: 10, ..rules() };
     assert!(validate(batch(&[NOW - 100, NOW + 10, -1]), &rules).is_ok());
     let error = validate(batch(&[NOW - 101, NOW, NOW + 11]), &rules).unwrap_err();
     assert_eq!(error.error, ErrorCode::InvalidTimestamp);
-    let indexes: Vec<i32> = error
-        .record_errors
-        .iter()
-        .map(|(index, _)| *index)
-        .collect();
+    let indexes: Vec<i32> = error.record_errors.iter().map(|(index, _)| *index).collect();
     assert_eq!(indexes, [0, 2]);
-    let append_time = ValidationRules {
-        timestamp_type: TimestampType::LogAppendTime,
-        ..rules
-    };
+    let append_time = ValidationRules { timestamp_type: TimestampType::LogAppendTime, ..rules };
     assert!(validate(batch(&[5]), &append_time).is_ok());
 }
 
 #[test]
 fn the_list_of_bad_records_is_bounded() {
-    let rules = ValidationRules {
-        before_max_ms: 100,
-        ..rules()
-    };
+    let rules = ValidationRules { before_max_ms: 100, ..rules() };
     let error = validate(batch(&vec![0; 2_000]), &rules).unwrap_err();
     assert_eq!(error.record_errors.len(), MAX_RECORD_ERRORS);
     assert!(error.message.starts_with("2000 records"));
@@ -243,15 +198,9 @@ fn the_list_of_bad_records_is_bounded() {
 fn log_append_time_is_stamped() {
     for codec in Compression::ALL {
         let sent = Bytes::from(builder(&[5, 6]).codec(codec).build().unwrap());
-        let rules = ValidationRules {
-            timestamp_type: TimestampType::LogAppendTime,
-            ..rules()
-        };
+        let rules = ValidationRules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
         let prepared = validate(sent, &rules).unwrap();
-        assert_eq!(
-            prepared.header().timestamp_type(),
-            TimestampType::LogAppendTime
-        );
+        assert_eq!(prepared.header().timestamp_type(), TimestampType::LogAppendTime);
         assert_eq!(prepared.header().max_timestamp, NOW);
         assert_eq!(check_crc(&prepared.to_bytes()), Ok(()));
         assert!(read(&prepared).iter().all(|record| record.timestamp == NOW));
@@ -261,29 +210,17 @@ fn log_append_time_is_stamped() {
 #[test]
 fn a_producer_s_log_append_time_is_judged_as_kafka_judges_it() {
     let stamped = |time| Bytes::from(builder(&[NOW]).log_append_time(time).build().unwrap());
-    let append_time = ValidationRules {
-        timestamp_type: TimestampType::LogAppendTime,
-        ..rules()
-    };
-    assert_eq!(
-        refusal(stamped(NOW), &append_time),
-        ErrorCode::InvalidTimestamp
-    );
+    let append_time = ValidationRules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
+    assert_eq!(refusal(stamped(NOW), &append_time), ErrorCode::InvalidTimestamp);
     assert_eq!(refusal(stamped(-1), &rules()), ErrorCode::InvalidTimestamp);
     // On a create-time topic the claim is dropped, and the records' own times must do.
-    let limited = ValidationRules {
-        after_max_ms: 10,
-        ..rules()
-    };
+    let limited = ValidationRules { after_max_ms: 10, ..rules() };
     let hiding = Bytes::from(builder(&[NOW + 11]).log_append_time(NOW).build().unwrap());
     assert_eq!(refusal(hiding, &limited), ErrorCode::InvalidTimestamp);
     let own = validate(stamped(NOW - 7), &rules()).unwrap();
     assert_eq!(own.header().max_timestamp, NOW);
     let prepared = validate(stamped(NOW), &rules()).unwrap();
-    assert_eq!(
-        prepared.header().timestamp_type(),
-        TimestampType::CreateTime
-    );
+    assert_eq!(prepared.header().timestamp_type(), TimestampType::CreateTime);
     assert_eq!(check_crc(&prepared.to_bytes()), Ok(()));
 }
 
@@ -298,55 +235,25 @@ fn a_wrong_max_timestamp_is_put_right() {
 #[test]
 fn sizes_are_checked_as_sent_and_as_stored() {
     let plain = batch(&[NOW; 20]);
-    let exact = ValidationRules {
-        max_message_bytes: plain.len(),
-        ..rules()
-    };
+    let exact = ValidationRules { max_message_bytes: plain.len(), ..rules() };
     assert!(validate(plain.clone(), &exact).is_ok());
-    let small = ValidationRules {
-        max_message_bytes: plain.len() - 1,
-        ..rules()
-    };
+    let small = ValidationRules { max_message_bytes: plain.len() - 1, ..rules() };
     assert_eq!(refusal(plain.clone(), &small), ErrorCode::MessageTooLarge);
-    let packed = builder(&[NOW; 20])
-        .codec(Compression::Zstd)
-        .build()
-        .unwrap();
+    let packed = builder(&[NOW; 20]).codec(Compression::Zstd).build().unwrap();
     assert!(validate(Bytes::from(packed.clone()), &small).is_ok());
     let target = TargetCompression::Codec(Compression::None.into());
     let unpacking = ValidationRules { target, ..small };
-    assert_eq!(
-        refusal(Bytes::from(packed), &unpacking),
-        ErrorCode::MessageTooLarge
-    );
-    let segment = ValidationRules {
-        max_segment_bytes: plain.len() - 1,
-        ..rules()
-    };
+    assert_eq!(refusal(Bytes::from(packed), &unpacking), ErrorCode::MessageTooLarge);
+    let segment = ValidationRules { max_segment_bytes: plain.len() - 1, ..rules() };
     assert_eq!(refusal(plain, &segment), ErrorCode::RecordListTooLarge);
 }
 
 #[test]
 fn zstd_needs_version_7() {
     let sent = Bytes::from(builder(&[NOW]).codec(Compression::Zstd).build().unwrap());
-    let old = ValidationRules {
-        api_version: 6,
-        ..rules()
-    };
-    assert_eq!(
-        refusal(sent.clone(), &old),
-        ErrorCode::UnsupportedCompressionType
-    );
-    assert!(
-        validate(
-            sent,
-            &ValidationRules {
-                api_version: 7,
-                ..rules()
-            }
-        )
-        .is_ok()
-    );
+    let old = ValidationRules { api_version: 6, ..rules() };
+    assert_eq!(refusal(sent.clone(), &old), ErrorCode::UnsupportedCompressionType);
+    assert!(validate(sent, &ValidationRules { api_version: 7, ..rules() }).is_ok());
 }
 
 #[test]
@@ -354,25 +261,16 @@ fn a_topic_s_codec_replaces_the_producer_s() {
     for source in Compression::ALL {
         for target in Compression::ALL {
             let sent = Bytes::from(
-                builder(&[NOW - 1, NOW])
-                    .codec(source)
-                    .producer(1, 2, 3)
-                    .build()
-                    .unwrap(),
+                builder(&[NOW - 1, NOW]).codec(source).producer(1, 2, 3).build().unwrap(),
             );
             let codec = TargetCompression::Codec(target.into());
-            let rules = ValidationRules {
-                target: codec,
-                ..rules()
-            };
+            let rules = ValidationRules { target: codec, ..rules() };
             let prepared = validate(sent.clone(), &rules).unwrap();
             assert_eq!(prepared.header().compression(), Ok(target));
             assert_eq!(prepared.header().base_sequence, 3);
             assert_eq!(prepared.header().size_bytes(), prepared.size_bytes());
             assert_eq!(check_crc(&prepared.to_bytes()), Ok(()));
-            let wanted: Vec<_> = records(&sent, Limits::default())
-                .map(Result::unwrap)
-                .collect();
+            let wanted: Vec<_> = records(&sent, Limits::default()).map(Result::unwrap).collect();
             assert_eq!(read(&prepared), wanted);
             if source == target {
                 assert_eq!(prepared.to_bytes(), sent);
@@ -385,24 +283,11 @@ fn a_topic_s_codec_replaces_the_producer_s() {
 fn bombs_are_refused_without_being_unfolded() {
     for codec in Compression::ALL.into_iter().skip(1) {
         let mut builder = BatchBuilder::new().codec(codec);
-        builder
-            .push(NOW, None, Some(&vec![0; 5_000_000]), &[])
-            .unwrap();
+        builder.push(NOW, None, Some(&vec![0; 5_000_000]), &[]).unwrap();
         let sent = Bytes::from(builder.build().unwrap());
-        let limits = Limits {
-            max_decompressed_bytes: 1_000_000,
-            ..Limits::default()
-        };
-        let strict = ValidationRules {
-            limits,
-            max_message_bytes: 10_000_000,
-            ..rules()
-        };
-        assert_eq!(
-            refusal(sent, &strict),
-            ErrorCode::MessageTooLarge,
-            "{codec:?}"
-        );
+        let limits = Limits { max_decompressed_bytes: 1_000_000, ..Limits::default() };
+        let strict = ValidationRules { limits, max_message_bytes: 10_000_000, ..rules() };
+        assert_eq!(refusal(sent, &strict), ErrorCode::MessageTooLarge, "{codec:?}");
     }
 }
 
@@ -410,19 +295,9 @@ fn bombs_are_refused_without_being_unfolded() {
 fn a_record_that_unfolds_too_far_is_invalid() {
     for codec in Compression::ALL {
         let sent = Bytes::from(builder(&[NOW]).codec(codec).build().unwrap());
-        let limits = Limits {
-            max_record_bytes: 50,
-            ..Limits::default()
-        };
-        for target in [
-            TargetCompression::Producer,
-            TargetCompression::Codec(Codec::default()),
-        ] {
-            let strict = ValidationRules {
-                limits,
-                target,
-                ..rules()
-            };
+        let limits = Limits { max_record_bytes: 50, ..Limits::default() };
+        for target in [TargetCompression::Producer, TargetCompression::Codec(Codec::default())] {
+            let strict = ValidationRules { limits, target, ..rules() };
             match validate(sent.clone(), &strict) {
                 Ok(_) => assert_eq!(codec, Compression::None),
                 Err(error) => assert_eq!(error.error, ErrorCode::InvalidRecord),

@@ -6,9 +6,7 @@ use crate::varint::put_varint;
 /// As a producer writes it.
 fn record(deltas: [i32; 2], key: Option<usize>, value_bytes: usize) -> Vec<u8> {
     let mut body = vec![0];
-    deltas
-        .iter()
-        .for_each(|delta| put_varint(&mut body, *delta));
+    deltas.iter().for_each(|delta| put_varint(&mut body, *delta));
     put_varint(&mut body, key.map_or(-1, |bytes| bytes as i32));
     body.resize(body.len() + key.unwrap_or(0), b'k');
     put_varint(&mut body, value_bytes as i32);

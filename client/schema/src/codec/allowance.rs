@@ -24,17 +24,11 @@ pub(super) struct Remaining {
 }
 
 impl Remaining {
-    pub(super) const UNLIMITED: Self = Self::new(Allowance {
-        elements: usize::MAX,
-        text_bytes: usize::MAX,
-        repeats_names: false,
-    });
+    pub(super) const UNLIMITED: Self =
+        Self::new(Allowance { elements: usize::MAX, text_bytes: usize::MAX, repeats_names: false });
 
     pub(super) const fn new(left: Allowance) -> Self {
-        Self {
-            left,
-            enclosing_bytes: 0,
-        }
+        Self { left, enclosing_bytes: 0 }
     }
 
     #[inline]

@@ -42,12 +42,7 @@ macro_rules! decode_numbers {
 impl Decoder {
     /// Reads `frame` from its start, in the classic encoding until told otherwise.
     pub fn new(frame: Bytes) -> Self {
-        Self {
-            frame,
-            position: 0,
-            flexible: false,
-            allowance: Remaining::UNLIMITED,
-        }
+        Self { frame, position: 0, flexible: false, allowance: Remaining::UNLIMITED }
     }
 
     /// Limits what is read from here on. Beyond the limits, reading fails with [`DecodeError::ElementLimit`] or
@@ -295,8 +290,7 @@ impl Decoder {
     ///
     /// [`DecodeError::UnexpectedNull`], [`DecodeError::TooManyElements`], or an element's error.
     pub fn array<T: Wire>(&mut self, version: i16) -> Result<Vec<T>, DecodeError> {
-        self.nullable_array(version)?
-            .ok_or(DecodeError::UnexpectedNull)
+        self.nullable_array(version)?.ok_or(DecodeError::UnexpectedNull)
     }
 
     /// Reads a nullable array of a message's `version`.
@@ -338,11 +332,7 @@ impl Decoder {
     ///
     /// [`DecodeError::Truncated`], or the struct's error.
     pub fn nullable_struct<T: Wire>(&mut self, version: i16) -> Result<Option<T>, DecodeError> {
-        if self.i8()? < 0 {
-            Ok(None)
-        } else {
-            T::read(self, version).map(Some)
-        }
+        if self.i8()? < 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
     /// Reads a nullable struct that is a tagged field: a varint 0 means null.
@@ -354,11 +344,7 @@ impl Decoder {
         &mut self,
         version: i16,
     ) -> Result<Option<T>, DecodeError> {
-        if self.uvarint()? == 0 {
-            Ok(None)
-        } else {
-            T::read(self, version).map(Some)
-        }
+        if self.uvarint()? == 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
     fn tag_count(&mut self) -> Result<usize, DecodeError> {

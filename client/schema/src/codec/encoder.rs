@@ -61,12 +61,7 @@ impl Encoder {
     /// An empty frame with room for `bytes` bytes.
     pub fn with_capacity(bytes: usize) -> Self {
         let current = BytesMut::with_capacity(bytes);
-        Self {
-            segments: Vec::new(),
-            current,
-            sealed_bytes: 0,
-            flexible: false,
-        }
+        Self { segments: Vec::new(), current, sealed_bytes: 0, flexible: false }
     }
 
     /// Chooses the flexible or the classic encoding for what follows.
@@ -354,9 +349,7 @@ impl Encoder {
         version: i16,
     ) -> Result<(), EncodeError> {
         self.bool(value.is_some());
-        value
-            .as_ref()
-            .map_or(Ok(()), |value| value.write(self, version))
+        value.as_ref().map_or(Ok(()), |value| value.write(self, version))
     }
 
     /// Writes the tagged fields of a struct that knows none; in the classic encoding, nothing.
@@ -392,10 +385,6 @@ impl Encoder {
     ///
     /// [`EncodeError::AbsentField`] if `set`.
     pub fn absent(&self, set: bool, field: &'static str, version: i16) -> Result<(), EncodeError> {
-        if set {
-            Err(EncodeError::AbsentField { field, version })
-        } else {
-            Ok(())
-        }
+        if set { Err(EncodeError::AbsentField { field, version }) } else { Ok(()) }
     }
 }

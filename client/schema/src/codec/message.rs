@@ -44,10 +44,7 @@ pub trait Message: Wire + Default + Clone + Debug + PartialEq + Send + Sync + 's
     /// [`DecodeError`] if the version does not exist or the bytes are not such a message.
     fn decode(decoder: &mut Decoder, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
-            return Err(DecodeError::UnsupportedVersion {
-                message: Self::NAME,
-                version,
-            });
+            return Err(DecodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         decoder.set_flexible(version >= Self::FLEXIBLE_FROM);
         Self::read(decoder, version)
@@ -61,10 +58,7 @@ pub trait Message: Wire + Default + Clone + Debug + PartialEq + Send + Sync + 's
     /// up to then stays in the encoder, which is good for nothing any more.
     fn encode(&self, encoder: &mut Encoder, version: i16) -> Result<(), EncodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
-            return Err(EncodeError::UnsupportedVersion {
-                message: Self::NAME,
-                version,
-            });
+            return Err(EncodeError::UnsupportedVersion { message: Self::NAME, version });
         }
         encoder.set_flexible(version >= Self::FLEXIBLE_FROM);
         self.write(encoder, version)

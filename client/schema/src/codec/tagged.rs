@@ -27,12 +27,7 @@ impl<'a> TagWriter<'a> {
     pub fn new(unknown: &'a [RawTaggedField]) -> Self {
         let mut fields = Encoder::with_capacity(0);
         fields.set_flexible(true);
-        Self {
-            unknown,
-            fields,
-            count: 0,
-            next_tag: 0,
-        }
+        Self { unknown, fields, count: 0, next_tag: 0 }
     }
 
     /// Adds a known field; known fields come in ascending order of tag.
@@ -74,8 +69,7 @@ impl<'a> TagWriter<'a> {
         self.next_tag = u64::from(tag) + 1;
         self.count += 1;
         self.fields.uvarint(tag);
-        self.fields
-            .uvarint(u32::try_from(size).map_err(|_| EncodeError::TooLong(size))?);
+        self.fields.uvarint(u32::try_from(size).map_err(|_| EncodeError::TooLong(size))?);
         Ok(())
     }
 

@@ -24,18 +24,12 @@ fn written(write: impl FnOnce(&mut Encoder)) -> Bytes {
 #[test]
 fn a_hostile_array_count_is_refused_before_room_is_made() {
     let mut classic = decoder(&i32::MAX.to_be_bytes(), false);
-    let error = DecodeError::TooManyElements {
-        count: i32::MAX as usize,
-        remaining: 0,
-    };
+    let error = DecodeError::TooManyElements { count: i32::MAX as usize, remaining: 0 };
     assert_eq!(classic.array::<i32>(0), Err(error));
 
     let mut flexible = decoder(&[0xff, 0xff, 0xff, 0xff, 0x0f], true);
     let count = u32::MAX as usize - 1;
-    let error = DecodeError::TooManyElements {
-        count,
-        remaining: 0,
-    };
+    let error = DecodeError::TooManyElements { count, remaining: 0 };
     assert_eq!(flexible.array::<String>(0), Err(error));
 }
 
@@ -64,23 +58,14 @@ fn an_array_that_cannot_be_filled_makes_room_for_little() {
 fn a_hostile_payload_length_is_refused() {
     for flexible in [false, true] {
         let refused = decoder(&[0x7f, 0xff, 0xff, 0xff, 1], flexible).nullable_bytes();
-        assert!(
-            matches!(refused, Err(DecodeError::Truncated { .. })),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, Err(DecodeError::Truncated { .. })), "{refused:?}");
     }
 }
 
 #[test]
 fn a_hostile_string_length_is_refused() {
     let refused = decoder(&[0x7f, 0xff, b'a'], false).string();
-    assert_eq!(
-        refused,
-        Err(DecodeError::Truncated {
-            wanted: 0x7fff,
-            remaining: 1
-        })
-    );
+    assert_eq!(refused, Err(DecodeError::Truncated { wanted: 0x7fff, remaining: 1 }));
     let refused = decoder(&[0x81, 0x80, 0x02, b'a'], true).string();
     assert_eq!(refused, Err(DecodeError::StringTooLong(0x8000)));
 }
@@ -91,54 +76,29 @@ fn more_than_ten_thousand_tagged_fields_are_refused() {
     frame.resize(100_000, 0);
     let refused = decoder(&frame, true).unknown_tags();
     let remaining = 100_000 - 2;
-    assert_eq!(
-        refused,
-        Err(DecodeError::TooManyTaggedFields {
-            count: 10_001,
-            remaining
-        })
-    );
+    assert_eq!(refused, Err(DecodeError::TooManyTaggedFields { count: 10_001, remaining }));
 }
 
 #[test]
 fn a_tagged_field_takes_exactly_its_size() {
     let mut frame = written(|e| {
-        RegisterBrokerRecord {
-            log_dirs: vec![odeon_model::Uuid::ONE],
-            ..Default::default()
-        }
-        .encode(e, 3)
-        .unwrap();
+        RegisterBrokerRecord { log_dirs: vec![odeon_model::Uuid::ONE], ..Default::default() }
+            .encode(e, 3)
+            .unwrap();
     })
     .to_vec();
     let size = frame.len() - 18;
     assert_eq!(frame[size], 17);
     frame[size] = 16;
     let refused = RegisterBrokerRecord::decode(&mut Decoder::new(frame.into()), 3);
-    assert_eq!(
-        refused,
-        Err(DecodeError::TagSize {
-            tag: 0,
-            said: 16,
-            taken: 17
-        })
-    );
+    assert_eq!(refused, Err(DecodeError::TagSize { tag: 0, said: 16, taken: 17 }));
 }
 
 #[test]
 fn a_varint_that_does_not_end_is_refused() {
-    assert_eq!(
-        decoder(&[0xff; 11], true).uvarlong(),
-        Err(DecodeError::VarintTooLong)
-    );
-    assert_eq!(
-        decoder(&[0xff; 6], true).uvarint(),
-        Err(DecodeError::VarintTooLong)
-    );
-    assert_eq!(
-        decoder(&[0xff, 0xff, 0xff, 0xff, 0x0f], true).uvarint(),
-        Ok(u32::MAX)
-    );
+    assert_eq!(decoder(&[0xff; 11], true).uvarlong(), Err(DecodeError::VarintTooLong));
+    assert_eq!(decoder(&[0xff; 6], true).uvarint(), Err(DecodeError::VarintTooLong));
+    assert_eq!(decoder(&[0xff, 0xff, 0xff, 0xff, 0x0f], true).uvarint(), Ok(u32::MAX));
 }
 
 #[test]
@@ -169,9 +129,7 @@ fn a_large_payload_is_shared_both_ways() {
 #[test]
 fn a_small_payload_is_copied_into_the_segment() {
     let mut encoder = Encoder::new();
-    encoder
-        .bytes(&Bytes::from(vec![5; SHARE_FROM_BYTES - 1]))
-        .unwrap();
+    encoder.bytes(&Bytes::from(vec![5; SHARE_FROM_BYTES - 1])).unwrap();
     assert_eq!(encoder.finish().len(), 1);
 }
 
@@ -191,82 +149,39 @@ fn a_field_that_the_version_lacks_is_refused_when_set() {
         ..Default::default()
     };
     let refused = record.encode(&mut Encoder::new(), 0);
-    assert!(
-        matches!(refused, Err(EncodeError::AbsentField { version: 0, .. })),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(EncodeError::AbsentField { version: 0, .. })), "{refused:?}");
     assert_eq!(record.encode(&mut Encoder::new(), 2), Ok(()));
 }
 
 #[test]
 fn an_ignorable_field_is_left_out_where_the_version_lacks_it() {
-    let value = OffsetCommitValue {
-        offset: 5,
-        leader_epoch: 9,
-        ..Default::default()
-    };
+    let value = OffsetCommitValue { offset: 5, leader_epoch: 9, ..Default::default() };
     let bytes = written(|e| value.encode(e, 1).unwrap());
     let read = OffsetCommitValue::decode(&mut Decoder::new(bytes), 1).unwrap();
-    assert_eq!(
-        read,
-        OffsetCommitValue {
-            leader_epoch: -1,
-            ..value
-        }
-    );
+    assert_eq!(read, OffsetCommitValue { leader_epoch: -1, ..value });
 }
 
 #[test]
 fn unknown_tagged_fields_are_kept_and_stay_in_order() {
-    let unknown = |tag| RawTaggedField {
-        tag,
-        value: Bytes::from_static(b"x"),
-    };
-    let mut value = TransactionLogValue {
-        next_producer_epoch: 4,
-        ..Default::default()
-    };
+    let unknown = |tag| RawTaggedField { tag, value: Bytes::from_static(b"x") };
+    let mut value = TransactionLogValue { next_producer_epoch: 4, ..Default::default() };
     value.unknown_tagged_fields = vec![unknown(7), unknown(900)];
     let bytes = written(|e| value.encode(e, 1).unwrap());
-    assert_eq!(
-        TransactionLogValue::decode(&mut Decoder::new(bytes), 1),
-        Ok(value.clone())
-    );
+    assert_eq!(TransactionLogValue::decode(&mut Decoder::new(bytes), 1), Ok(value.clone()));
 
     value.unknown_tagged_fields.swap(0, 1);
-    assert_eq!(
-        value.encode(&mut Encoder::new(), 1),
-        Err(EncodeError::TagOrder(7))
-    );
+    assert_eq!(value.encode(&mut Encoder::new(), 1), Err(EncodeError::TagOrder(7)));
     value.unknown_tagged_fields = vec![unknown(3)];
-    assert_eq!(
-        value.encode(&mut Encoder::new(), 1),
-        Err(EncodeError::TagOrder(3))
-    );
-    assert!(matches!(
-        value.encode(&mut Encoder::new(), 0),
-        Err(EncodeError::AbsentField { .. })
-    ));
+    assert_eq!(value.encode(&mut Encoder::new(), 1), Err(EncodeError::TagOrder(3)));
+    assert!(matches!(value.encode(&mut Encoder::new(), 0), Err(EncodeError::AbsentField { .. })));
 }
 
 #[test]
 fn a_version_that_does_not_exist_is_refused() {
-    let error = DecodeError::UnsupportedVersion {
-        message: "PartitionRecord",
-        version: 3,
-    };
-    assert_eq!(
-        PartitionRecord::decode(&mut Decoder::new(Bytes::new()), 3),
-        Err(error)
-    );
-    let error = EncodeError::UnsupportedVersion {
-        message: "PartitionRecord",
-        version: -1,
-    };
-    assert_eq!(
-        PartitionRecord::default().encode(&mut Encoder::new(), -1),
-        Err(error)
-    );
+    let error = DecodeError::UnsupportedVersion { message: "PartitionRecord", version: 3 };
+    assert_eq!(PartitionRecord::decode(&mut Decoder::new(Bytes::new()), 3), Err(error));
+    let error = EncodeError::UnsupportedVersion { message: "PartitionRecord", version: -1 };
+    assert_eq!(PartitionRecord::default().encode(&mut Encoder::new(), -1), Err(error));
 }
 
 proptest! {

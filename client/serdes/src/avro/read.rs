@@ -20,10 +20,7 @@ fn name(text: &str, input: &mut Reader<'_>) -> Result<Value, Error> {
 
 /// Rejects a change of a decimal's scale or of a time's unit, which would change the meaning of the number.
 fn check_unit(read: &Node, written: &Node) -> Result<(), Error> {
-    match read
-        .property("logicalType")
-        .zip(written.property("logicalType"))
-    {
+    match read.property("logicalType").zip(written.property("logicalType")) {
         Some((ours, theirs)) if ours != theirs || read.scale() != written.scale() => {
             Err(Error::new(format!(
                 "the reader's {ours} has another unit or scale than the writer's {theirs:.100}"
@@ -35,10 +32,7 @@ fn check_unit(read: &Node, written: &Node) -> Result<(), Error> {
 
 impl<'a> Resolver<'a> {
     fn same(schema: &'a Schema) -> Self {
-        Self {
-            reader: schema,
-            writer: schema,
-        }
+        Self { reader: schema, writer: schema }
     }
 
     pub(super) fn value(
@@ -63,17 +57,11 @@ impl<'a> Resolver<'a> {
                 self.value(to, branches[input.index(branches.len())?], input, depth)?
             }
             (Kind::Union(branches), _) => {
-                let readable = branches
-                    .iter()
-                    .filter(|id| can_read(&self.reader[**id], written));
+                let readable = branches.iter().filter(|id| can_read(&self.reader[**id], written));
                 let branch = *readable
                     .min_by_key(|id| {
                         let label = self.reader[**id].label();
-                        (
-                            label != written.label(),
-                            label == "float",
-                            label == "double",
-                        )
+                        (label != written.label(), label == "float", label == "double")
                     })
                     .ok_or_else(mismatch)?;
                 let value = self.value(branch, from, input, outer)?;
@@ -109,23 +97,15 @@ impl<'a> Resolver<'a> {
             (Kind::Enum(known, default), Kind::Enum(symbols, _)) => {
                 let symbol = &symbols[input.index(symbols.len())?];
                 let unknown = || {
-                    Error::new(format!(
-                        "the reader's enum lacks {symbol:.100}, and has no default"
-                    ))
+                    Error::new(format!("the reader's enum lacks {symbol:.100}, and has no default"))
                 };
-                name(
-                    known.get(symbol).or(default.as_ref()).ok_or_else(unknown)?,
-                    input,
-                )?
+                name(known.get(symbol).or(default.as_ref()).ok_or_else(unknown)?, input)?
             }
             (Kind::Array(to), Kind::Array(from)) => {
                 Value::Array(input.items(|input| self.value(*to, *from, input, depth))?)
             }
             (Kind::Map(to), Kind::Map(from)) => Value::Map(input.items(|input| {
-                Ok((
-                    input.string()?.into(),
-                    self.value(*to, *from, input, depth)?,
-                ))
+                Ok((input.string()?.into(), self.value(*to, *from, input, depth)?))
             })?),
             (Kind::Record(to), Kind::Record(from)) => self.record(to, from, input, depth)?,
             _ => return Err(mismatch()),
@@ -149,9 +129,8 @@ impl<'a> Resolver<'a> {
                     .map_err(in_field(label))?;
                 continue;
             };
-            let value = self
-                .value(to[at].node, field.node, input, depth)
-                .map_err(in_field(label))?;
+            let value =
+                self.value(to[at].node, field.node, input, depth).map_err(in_field(label))?;
             if values[at].replace(value).is_some() {
                 return Err(in_field(label)(Error::new(
                     "several of the writer's fields match one of the reader's",
@@ -163,10 +142,8 @@ impl<'a> Resolver<'a> {
             let value = match (value, &field.default) {
                 (Some(value), _) => value,
                 (None, Some(default)) => {
-                    let bytes = self
-                        .reader
-                        .encode_default(field.node, default)
-                        .map_err(in_field(label))?;
+                    let bytes =
+                        self.reader.encode_default(field.node, default).map_err(in_field(label))?;
                     input.count(bytes.len() / 8)?;
                     Self::same(self.reader).value(
                         field.node,

@@ -22,10 +22,7 @@ pub(super) fn value(
         (Kind::Boolean, Value::Boolean(flag)) => out.push((*flag).into()),
         (Kind::Int, _) => write_long(
             out,
-            given
-                .as_i64()
-                .filter(|number| i32::try_from(*number).is_ok())
-                .ok_or_else(mismatch)?,
+            given.as_i64().filter(|number| i32::try_from(*number).is_ok()).ok_or_else(mismatch)?,
         ),
         (Kind::Long, _) => write_long(out, given.as_i64().ok_or_else(mismatch)?),
         (Kind::Float, Value::F32(number)) => out.extend(number.to_le_bytes()),
@@ -33,21 +30,15 @@ pub(super) fn value(
         (Kind::Double, Value::F64(number)) => out.extend(number.to_le_bytes()),
         (Kind::String, Value::String(text)) => write_bytes(out, text.as_bytes()),
         (Kind::Bytes, _) => write_bytes(out, &bytes(given).ok_or_else(mismatch)?),
-        (Kind::Fixed(size), _) => out.extend(
-            bytes(given)
-                .filter(|bytes| bytes.len() == *size)
-                .ok_or_else(mismatch)?,
-        ),
+        (Kind::Fixed(size), _) => {
+            out.extend(bytes(given).filter(|bytes| bytes.len() == *size).ok_or_else(mismatch)?)
+        }
         (Kind::Enum(symbols, _), _) => {
-            let at = given
-                .as_str()
-                .and_then(|symbol| symbols.get_index_of(symbol));
+            let at = given.as_str().and_then(|symbol| symbols.get_index_of(symbol));
             write_long(out, at.ok_or_else(mismatch)? as i64);
         }
         (Kind::Array(id), Value::Array(items)) => {
-            write_items(out, items.iter(), |out, item| {
-                value(schema, *id, item, depth, out)
-            })?;
+            write_items(out, items.iter(), |out, item| value(schema, *id, item, depth, out))?;
         }
         (Kind::Map(id), Value::Map(members)) => {
             write_items(out, members.iter(), |out, (key, member)| {
@@ -57,11 +48,7 @@ pub(super) fn value(
         }
         (Kind::Record(fields), Value::Map(members)) => record(schema, fields, members, depth, out)?,
         (Kind::Union(branches), _) => {
-            let find = |label| {
-                branches
-                    .iter()
-                    .position(|id| Some(schema[*id].label()) == label)
-            };
+            let find = |label| branches.iter().position(|id| Some(schema[*id].label()) == label);
             let (at, inner) = match (given, schema.only_branch(branches)) {
                 (Value::Nil, _) => (find(Some("null")), given),
                 (Value::Map(variant), None) if variant.len() == 1 => {
@@ -82,11 +69,7 @@ pub(super) fn value(
 fn bytes(given: &Value) -> Option<Vec<u8>> {
     match given {
         Value::Binary(bytes) => Some(bytes.clone()),
-        _ => given
-            .as_array()?
-            .iter()
-            .map(|byte| byte.as_u64()?.try_into().ok())
-            .collect(),
+        _ => given.as_array()?.iter().map(|byte| byte.as_u64()?.try_into().ok()).collect(),
     }
 }
 
@@ -106,9 +89,9 @@ fn record(
     for ((name, field), member) in fields.iter().zip(ordered) {
         let written = match (member, &field.default) {
             (Some(member), _) => value(schema, field.node, member, depth, out),
-            (None, Some(default)) => schema
-                .encode_default(field.node, default)
-                .map(|bytes| out.extend(bytes)),
+            (None, Some(default)) => {
+                schema.encode_default(field.node, default).map(|bytes| out.extend(bytes))
+            }
             (None, None) => Err(Error::new("it is missing, and has no default")),
         };
         written.map_err(in_field(name))?;

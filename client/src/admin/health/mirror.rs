@@ -198,11 +198,7 @@ impl Copies<'_> {
 fn line(symptom: &str, problem: &MirrorProblem) -> String {
     let topic = problem.topic.as_deref();
     let topic = topic.map_or_else(String::new, |name| format!(" (topic {})", clause(name)));
-    format!(
-        "{symptom}{topic}: {}. {}.",
-        clause(&problem.cause),
-        clause(&problem.remedy)
-    )
+    format!("{symptom}{topic}: {}. {}.", clause(&problem.cause), clause(&problem.remedy))
 }
 
 /// Shortens a text, and removes its final period.
@@ -214,9 +210,7 @@ fn clause(text: &str) -> String {
 fn limited(mut lines: Vec<String>, what: &str) -> Vec<String> {
     if lines.len() > MAX_LINES {
         lines.truncate(MAX_LINES);
-        lines.push(format!(
-            "The mirror has more {what}; `odeon mirror status` lists them."
-        ));
+        lines.push(format!("The mirror has more {what}; `odeon mirror status` lists them."));
     }
     lines
 }
@@ -292,10 +286,7 @@ mod tests {
     #[test]
     fn a_finished_migration_is_healthy() {
         let topics = [topic("t", "promoted", Some("diverged"))].into();
-        let old = MirrorReport {
-            problems: vec![denied("t", 900_000)],
-            ..report("a", 100_000, 1)
-        };
+        let old = MirrorReport { problems: vec![denied("t", 900_000)], ..report("a", 100_000, 1) };
         assert!(lines(&topics, &[old], NOW_MS).is_empty());
     }
 
@@ -304,11 +295,7 @@ mod tests {
         let topics = [topic("t", "copying", Some("diverged."))].into();
         let report = MirrorReport {
             round_held_by: Some(denied("held", 60_001)),
-            problems: vec![
-                denied("t", 90_000),
-                denied("new", 60_000),
-                denied("old", 60_001),
-            ],
+            problems: vec![denied("t", 90_000), denied("new", 60_000), denied("old", 60_001)],
             ..report("a", 0, 0)
         };
         let lines = lines(&topics, &[report], NOW_MS);

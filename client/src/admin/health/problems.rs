@@ -55,11 +55,7 @@ impl Observations<'_> {
         }
         let down = self.down_nodes();
         if !down.is_empty() {
-            let message = format!(
-                "{} down.{}",
-                subject("Node", &down),
-                self.quorum_margin(&down)
-            );
+            let message = format!("{} down.{}", subject("Node", &down), self.quorum_margin(&down));
             problems.push(problem(ProblemKind::NodeDown, message, down.clone()));
         }
         for (node, dirs) in self.log_dirs {
@@ -83,11 +79,7 @@ impl Observations<'_> {
             problems.push(problem(ProblemKind::VoterBehind, message, behind));
         }
         problems.extend(self.of_partitions());
-        problems.extend(
-            LossKind::ALL
-                .iter()
-                .filter_map(|kind| self.of_losses(*kind)),
-        );
+        problems.extend(LossKind::ALL.iter().filter_map(|kind| self.of_losses(*kind)));
         problems.extend(self.store_problems.iter().cloned());
         problems.sort_by_key(|one| std::cmp::Reverse(one.severity));
         problems
@@ -165,15 +157,10 @@ impl Observations<'_> {
                 ProblemKind::ReplicaConflict,
                 "Followers have committed records that their leaders lack",
             ),
-            _ => (
-                ProblemKind::DataLoss,
-                "Committed records were lost, or may have been",
-            ),
+            _ => (ProblemKind::DataLoss, "Committed records were lost, or may have been"),
         };
-        let message = format!(
-            "{symptom}: {}. `odeon partition accept-loss` lists them.",
-            list(&places)
-        );
+        let message =
+            format!("{symptom}: {}. `odeon partition accept-loss` lists them.", list(&places));
         (!places.is_empty()).then(|| HealthProblem {
             partitions: user_topics_first(Vec::from_iter(partitions)),
             ..problem(kind, message, Vec::from_iter(nodes))
@@ -217,10 +204,8 @@ impl Observations<'_> {
                 ProblemKind::UnderMinIsr,
                 "fewer in-sync replicas than min.insync.replicas, so writes with acks=all fail",
             ),
-            under_replicated.into_problem(
-                ProblemKind::UnderReplicated,
-                "a replica that is out of sync",
-            ),
+            under_replicated
+                .into_problem(ProblemKind::UnderReplicated, "a replica that is out of sync"),
         ];
         problems.into_iter().flatten().collect()
     }
@@ -241,10 +226,7 @@ impl Affected {
             list(&partitions),
             list(&nodes)
         );
-        Some(HealthProblem {
-            partitions,
-            ..problem(kind, message, nodes)
-        })
+        Some(HealthProblem { partitions, ..problem(kind, message, nodes) })
     }
 }
 

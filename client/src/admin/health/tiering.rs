@@ -234,10 +234,7 @@ impl Group<'_> {
             "{affected}. Node {node} reports{among}: {}. {remedy}",
             cause.trim_end_matches('.')
         );
-        HealthProblem {
-            partitions,
-            ..problem(self.kind, message, nodes)
-        }
+        HealthProblem { partitions, ..problem(self.kind, message, nodes) }
     }
 }
 
@@ -260,10 +257,8 @@ mod tests {
     fn failures_with_one_kind_and_cause_are_one_problem_and_the_worst_comes_first() {
         let stalled = |partitions| failure("upload_stalled", "denied", partitions);
         let unreadable = failure("history_unreadable", "denied", &[9]);
-        let problems = found([
-            (1, vec![stalled(&[0, 2, 4])]),
-            (2, vec![stalled(&[1, 3, 5]), unreadable]),
-        ]);
+        let problems =
+            found([(1, vec![stalled(&[0, 2, 4])]), (2, vec![stalled(&[1, 3, 5]), unreadable])]);
         let kinds: Vec<_> = problems.iter().map(|one| one.kind.name()).collect();
         assert_eq!(kinds, ["history_unreadable", "upload_stalled"]);
         let expected = format!(

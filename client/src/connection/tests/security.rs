@@ -22,10 +22,7 @@ const KEY: &[u8] = include_bytes!("broker.key");
 type Script = Vec<(&'static str, SaslAuthenticateResponse)>;
 
 fn hears(text: &'static str) -> SaslAuthenticateResponse {
-    SaslAuthenticateResponse {
-        auth_bytes: text.into(),
-        ..Default::default()
-    }
+    SaslAuthenticateResponse { auth_bytes: text.into(), ..Default::default() }
 }
 
 /// A broker with `PLAIN` and `OAUTHBEARER` that goes by a script.
@@ -66,10 +63,7 @@ async fn serve(mut socket: impl AsyncRead + AsyncWrite + Unpin, script: Script) 
 
 async fn listen(host: &str) -> (TcpListener, HostPort) {
     let listener = TcpListener::bind((host, 0)).await.unwrap();
-    let address = HostPort {
-        host: host.to_owned(),
-        port: listener.local_addr().unwrap().port(),
-    };
+    let address = HostPort { host: host.to_owned(), port: listener.local_addr().unwrap().port() };
     (listener, address)
 }
 
@@ -79,10 +73,7 @@ async fn authenticate(sasl: Sasl, script: Script) -> Result<Connection, ClientEr
         let (socket, _) = listener.accept().await.unwrap();
         serve(socket, script).await;
     });
-    let options = ConnectionOptions {
-        sasl: Some(sasl),
-        ..options()
-    };
+    let options = ConnectionOptions { sasl: Some(sasl), ..options() };
     Connection::open(&address, &options).await
 }
 
@@ -91,10 +82,7 @@ async fn a_client_shows_who_it_is_before_anything_else() {
     let tokens = || async { Ok::<_, std::io::Error>("t0ken".to_owned()) };
     for (sasl, said) in [
         (Sasl::plain("alice", "secret"), "\0alice\0secret"),
-        (
-            Sasl::oauth_bearer(tokens),
-            "n,,\x01auth=Bearer t0ken\x01\x01",
-        ),
+        (Sasl::oauth_bearer(tokens), "n,,\x01auth=Bearer t0ken\x01\x01"),
     ] {
         let connection = authenticate(sasl, vec![(said, hears(""))]).await.unwrap();
         connection.call(&MetadataRequest::default()).await.unwrap();
@@ -113,22 +101,11 @@ async fn who_is_refused_hears_why_and_does_not_try_again() {
     let failing = || async { Err::<String, _>("the provider is down") };
     let said = "\0alice\0wrong";
     for (sasl, script, reason) in [
-        (
-            Sasl::plain("alice", "wrong"),
-            vec![(said, refusal.clone())],
-            "no such user",
-        ),
-        (
-            Sasl::scram_sha_256("alice", "secret"),
-            vec![],
-            "the broker supports PLAIN, OAUTHBEARER",
-        ),
+        (Sasl::plain("alice", "wrong"), vec![(said, refusal.clone())], "no such user"),
+        (Sasl::scram_sha_256("alice", "secret"), vec![], "the broker supports PLAIN, OAUTHBEARER"),
         (
             Sasl::oauth_bearer(tokens),
-            vec![
-                ("n,,\x01auth=Bearer old\x01\x01", hears("invalid_token")),
-                ("\x01", refusal),
-            ],
+            vec![("n,,\x01auth=Bearer old\x01\x01", hears("invalid_token")), ("\x01", refusal)],
             "no such user",
         ),
         (Sasl::oauth_bearer(failing), vec![], "the provider is down"),
@@ -141,10 +118,7 @@ async fn who_is_refused_hears_why_and_does_not_try_again() {
 
 #[tokio::test]
 async fn a_connection_gives_way_before_the_broker_ends_it() {
-    let brief = SaslAuthenticateResponse {
-        session_lifetime_ms: 10,
-        ..Default::default()
-    };
+    let brief = SaslAuthenticateResponse { session_lifetime_ms: 10, ..Default::default() };
     let script = vec![("\0a\0b", brief)];
     let connection = authenticate(Sasl::plain("a", "b"), script).await.unwrap();
     while !connection.is_closed() {
@@ -171,18 +145,12 @@ async fn connect_by_tls(host: &str, config: &TlsConfig) -> Result<Connection, Cl
             serve(socket, Script::new()).await;
         }
     });
-    let options = ConnectionOptions {
-        tls: Some(Tls::new(config)?),
-        ..options()
-    };
+    let options = ConnectionOptions { tls: Some(Tls::new(config)?), ..options() };
     Connection::open(&address, &options).await
 }
 
 fn trusting(authorities: &[u8]) -> TlsConfig {
-    TlsConfig {
-        authorities: Some(authorities.to_vec()),
-        ..Default::default()
-    }
+    TlsConfig { authorities: Some(authorities.to_vec()), ..Default::default() }
 }
 
 #[tokio::test]
@@ -190,22 +158,18 @@ fn trusting(authorities: &[u8]) -> TlsConfig {
 async fn a_broker_is_trusted_by_its_certificate_and_its_host() {
     let trusts = trusting(AUTHORITY);
     let connection = connect_by_tls("127.0.0.1", &trusts).await.unwrap();
-    let pending: Vec<_> = (0..100)
-        .map(|_| connection.submit(&MetadataRequest::default(), 9).unwrap())
-        .collect();
+    let pending: Vec<_> =
+        (0..100).map(|_| connection.submit(&MetadataRequest::default(), 9).unwrap()).collect();
     for one in pending {
         one.wait(Duration::from_secs(5)).await.unwrap();
     }
     // As in Java, the broker's own certificate can be the trust store.
-    connect_by_tls("127.0.0.1", &trusting(CERTIFICATE))
-        .await
-        .unwrap();
+    connect_by_tls("127.0.0.1", &trusting(CERTIFICATE)).await.unwrap();
     let foreign = odeon_tls::Authority::generate("Foreign", 0..1).unwrap();
     // Another address of this machine, for which the certificate is not.
-    for (host, config) in [
-        ("127.0.0.2", &trusts),
-        ("127.0.0.1", &trusting(foreign.certificate().as_bytes())),
-    ] {
+    for (host, config) in
+        [("127.0.0.2", &trusts), ("127.0.0.1", &trusting(foreign.certificate().as_bytes()))]
+    {
         let error = connect_by_tls(host, config).await.unwrap_err();
         assert!(matches!(error, ClientError::Distrusted { .. }), "{error}");
         assert!(!error.is_retriable());
@@ -215,10 +179,7 @@ async fn a_broker_is_trusted_by_its_certificate_and_its_host() {
 #[test]
 fn what_is_no_certificate_is_named() {
     let own = |chain: &[u8], key: &[u8]| TlsConfig {
-        certificate: Some(ClientCertificate {
-            chain: chain.to_vec(),
-            key: key.to_vec(),
-        }),
+        certificate: Some(ClientCertificate { chain: chain.to_vec(), key: key.to_vec() }),
         ..trusting(AUTHORITY)
     };
     Tls::new(&own(CERTIFICATE, KEY)).unwrap();

@@ -170,10 +170,7 @@ impl<'a> Table<'a> {
                 let reader = readers.get(one);
                 reader.is_none_or(|reader| reader.member_id == member.member_id)
             };
-            (
-                member.member_id.clone(),
-                partitions.filter(is_free).collect(),
-            )
+            (member.member_id.clone(), partitions.filter(is_free).collect())
         });
         assignment.collect()
     }

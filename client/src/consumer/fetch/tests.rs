@@ -47,10 +47,7 @@ fn fetched(asked: i64, parts: &[Vec<u8>], aborted: &[(i64, i64)]) -> Fetched {
 }
 
 fn values(fetched: &Fetched, isolation: Isolation) -> (Vec<String>, i64) {
-    let config = ConsumerConfig {
-        isolation,
-        ..Default::default()
-    };
+    let config = ConsumerConfig { isolation, ..Default::default() };
     let read = read(fetched, &config, usize::MAX).unwrap();
     let values = read.records.into_iter().map(|record| {
         let value = record.value.unwrap();
@@ -88,15 +85,9 @@ fn aborted_transactions_are_for_readers_of_everything_only() {
     ];
     let fetched = fetched(0, &parts, &[(1, 0)]);
     let (all, next) = values(&fetched, Isolation::ReadUncommitted);
-    assert_eq!(
-        (all.join(" ").as_str(), next),
-        ("aborted committed plain later", 7)
-    );
+    assert_eq!((all.join(" ").as_str(), next), ("aborted committed plain later", 7));
     let (committed, next) = values(&fetched, Isolation::ReadCommitted);
-    assert_eq!(
-        (committed.join(" ").as_str(), next),
-        ("committed plain later", 7)
-    );
+    assert_eq!((committed.join(" ").as_str(), next), ("committed plain later", 7));
 }
 
 #[test]
@@ -112,10 +103,7 @@ fn a_damaged_batch_is_an_error() {
 fn each_partition_has_its_turn_to_be_the_first() {
     let names = [("a", 0), ("a", 1), ("b", 0)];
     let names = names.map(|(topic, partition)| TopicPartition::new(topic, partition));
-    let begin = Place {
-        offset: 0,
-        epoch: -1,
-    };
+    let begin = Place { offset: 0, epoch: -1 };
     let wanted: Wanted = names.iter().map(|one| (one.clone(), begin)).collect();
     let order = |served| {
         let (request, _) = build(&wanted, served, &Cluster::default(), &Default::default());
@@ -129,13 +117,7 @@ fn each_partition_has_its_turn_to_be_the_first() {
     };
     let [first, second, third] = names.clone();
     assert_eq!(order(None), names);
-    assert_eq!(
-        order(Some(&first)),
-        [second.clone(), third.clone(), first.clone()]
-    );
-    assert_eq!(
-        order(Some(&second)),
-        [third.clone(), first.clone(), second.clone()]
-    );
+    assert_eq!(order(Some(&first)), [second.clone(), third.clone(), first.clone()]);
+    assert_eq!(order(Some(&second)), [third.clone(), first.clone(), second.clone()]);
     assert_eq!(order(Some(&third)), names);
 }

@@ -16,10 +16,7 @@ pub(super) struct Attention {
 impl Attention {
     pub(super) fn new(clock: SharedClock) -> Self {
         let left_at = Some(clock.monotonic());
-        Self {
-            clock,
-            left_at: Arc::new(Mutex::new(left_at)),
-        }
+        Self { clock, left_at: Arc::new(Mutex::new(left_at)) }
     }
 
     /// A poll runs until this is dropped.

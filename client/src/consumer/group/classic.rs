@@ -44,10 +44,7 @@ pub(super) async fn take_part(mut seat: Seat) {
                     group = member.seat.config.group_id,
                     "failed to join the consumer group; retrying"
                 );
-                client
-                    .clock()
-                    .sleep(client.config().retry_backoff_max)
-                    .await;
+                client.clock().sleep(client.config().retry_backoff_max).await;
                 continue;
             }
             Err(error) => {
@@ -246,12 +243,8 @@ impl Member {
     /// `claimed`, which others are to have.
     async fn stay(&mut self, claimed: &BTreeSet<TopicPartition>) -> Word {
         let share = &self.standing.share;
-        let keeps = |one: &TopicPartition| {
-            share
-                .partitions
-                .as_ref()
-                .is_some_and(|all| all.contains(one))
-        };
+        let keeps =
+            |one: &TopicPartition| share.partitions.as_ref().is_some_and(|all| all.contains(one));
         let gives = !claimed.iter().all(keeps);
         let (mut held, mut word) = (self.seat.held.clone(), self.word.subscribe());
         let has_let_go = async {

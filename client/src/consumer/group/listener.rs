@@ -124,10 +124,7 @@ impl RebalanceListener {
         clock: &dyn Clock,
         limit: Duration,
     ) {
-        if clock::timeout(clock, limit, (self.0)(change))
-            .await
-            .is_err()
-        {
+        if clock::timeout(clock, limit, (self.0)(change)).await.is_err() {
             tracing::warn!(
                 group,
                 "rebalance listener did not finish within `rebalance_timeout`; the rebalance continues"

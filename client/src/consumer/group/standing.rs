@@ -33,10 +33,7 @@ impl Standing {
     /// Joins as if for the first time.
     pub(super) fn begin_anew(&mut self) {
         *self = Self {
-            share: Share {
-                life: self.share.life + 1,
-                partitions: None,
-            },
+            share: Share { life: self.share.life + 1, partitions: None },
             member_id: std::mem::take(&mut self.member_id),
             ..Self::default()
         };

@@ -75,9 +75,7 @@ impl Ties {
         let limit = client.config().request_timeout;
         let is_new = |now: &Standing| now.epoch != committer.generation || now.failure.is_some();
         let changed = standing.wait_for(is_new);
-        let is_over = clock::timeout(&**client.clock(), limit, changed)
-            .await
-            .is_err();
+        let is_over = clock::timeout(&**client.clock(), limit, changed).await.is_err();
         !is_over && self.is_member() && self.standing.borrow().failure.is_none()
     }
 }

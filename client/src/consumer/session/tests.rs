@@ -12,10 +12,7 @@ fn partitions(request: &FetchRequest) -> Partitions {
     let topics = request.topics.iter();
     let entries = topics.flat_map(|topic| {
         let key = |one: &FetchPartition| (topic.topic.clone(), topic.topic_id.0, one.partition);
-        topic
-            .partitions
-            .iter()
-            .map(move |one| (key(one), one.fetch_offset))
+        topic.partitions.iter().map(move |one| (key(one), one.fetch_offset))
     });
     entries.collect()
 }
@@ -47,31 +44,20 @@ impl Broker {
             let id = if has_room { self.last_id } else { NO_SESSION };
             return (response(id, ErrorCode::None), Some(partitions(request)));
         }
-        let Some((id, epoch, cached)) = self
-            .session
-            .as_mut()
-            .filter(|(id, ..)| *id == request.session_id)
+        let Some((id, epoch, cached)) =
+            self.session.as_mut().filter(|(id, ..)| *id == request.session_id)
         else {
-            return (
-                response(NO_SESSION, ErrorCode::FetchSessionIdNotFound),
-                None,
-            );
+            return (response(NO_SESSION, ErrorCode::FetchSessionIdNotFound), None);
         };
         assert_eq!(*epoch, request.session_epoch);
         *epoch += 1;
         for (key, offset) in partitions(request) {
-            assert_ne!(
-                cached.insert(key, offset),
-                Some(offset),
-                "an unchanged partition was sent"
-            );
+            assert_ne!(cached.insert(key, offset), Some(offset), "an unchanged partition was sent");
         }
         for topic in &request.forgotten_topics_data {
             for partition in &topic.partitions {
                 assert!(
-                    cached
-                        .remove(&(topic.topic.clone(), topic.topic_id.0, *partition))
-                        .is_some()
+                    cached.remove(&(topic.topic.clone(), topic.topic_id.0, *partition)).is_some()
                 );
             }
         }
@@ -94,25 +80,16 @@ fn full_request() -> impl Strategy<Value = FetchRequest> {
     let wanted = prop::collection::btree_map((0..2usize, 0..3), 0..2i64, 1..6);
     let id = || prop_oneof![18 => Just(1u8), 1 => Just(2), 1 => Just(0)];
     (wanted, [id(), id()], 0..6usize).prop_map(|(wanted, ids, first)| {
-        let topics = wanted
-            .into_iter()
-            .map(|((topic, partition), fetch_offset)| FetchTopic {
-                topic: topic.to_string(),
-                topic_id: Uuid([ids[topic]; 16]),
-                partitions: vec![FetchPartition {
-                    partition,
-                    fetch_offset,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            });
+        let topics = wanted.into_iter().map(|((topic, partition), fetch_offset)| FetchTopic {
+            topic: topic.to_string(),
+            topic_id: Uuid([ids[topic]; 16]),
+            partitions: vec![FetchPartition { partition, fetch_offset, ..Default::default() }],
+            ..Default::default()
+        });
         let mut topics: Vec<_> = topics.collect();
         let first = first % topics.len();
         topics.rotate_left(first);
-        FetchRequest {
-            topics,
-            ..Default::default()
-        }
+        FetchRequest { topics, ..Default::default() }
     })
 }
 
@@ -161,30 +138,16 @@ proptest! {
 
 #[test]
 fn the_epoch_wraps_to_one() {
-    let mut session = FetchSession {
-        id: 5,
-        epoch: i32::MAX,
-        ..Default::default()
-    };
-    session.complete(Some(&FetchResponse {
-        session_id: 5,
-        ..Default::default()
-    }));
+    let mut session = FetchSession { id: 5, epoch: i32::MAX, ..Default::default() };
+    session.complete(Some(&FetchResponse { session_id: 5, ..Default::default() }));
     assert_eq!(session.epoch, 1);
 }
 
 #[test]
 fn a_broker_that_rejects_full_requests_is_not_retried_without_a_backoff() {
     let error_code = ErrorCode::InvalidFetchSessionEpoch.code();
-    let response = FetchResponse {
-        error_code,
-        ..Default::default()
-    };
-    let mut session = FetchSession {
-        id: 5,
-        epoch: 3,
-        ..Default::default()
-    };
+    let response = FetchResponse { error_code, ..Default::default() };
+    let mut session = FetchSession { id: 5, epoch: 3, ..Default::default() };
     assert!(session.complete(Some(&response)));
     assert!(!session.complete(Some(&response)));
 }

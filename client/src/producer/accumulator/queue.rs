@@ -50,9 +50,7 @@ impl Queue {
         if first.is_sealed() || self.batches.len() > 1 || hurry {
             first.not_before
         } else {
-            first
-                .not_before
-                .max(first.created.saturating_add(rules.linger))
+            first.not_before.max(first.created.saturating_add(rules.linger))
         }
     }
 
@@ -100,8 +98,7 @@ impl Queue {
     pub(super) fn note_finished(&mut self, batch: &Batch) {
         self.finished_early.extend(batch.stamp.map(|_| batch.order));
         let oldest = self.oldest_unfinished();
-        self.finished_early
-            .retain(|order| oldest.is_some_and(|oldest| oldest < *order));
+        self.finished_early.retain(|order| oldest.is_some_and(|oldest| oldest < *order));
     }
 
     /// Takes the first batch out and into flight. A batch that was sent under this identity before, or may

@@ -8,11 +8,7 @@ const NODE: Target = Target::Node(1);
 const ME: Option<Identity> = Some(identity(7));
 
 const fn identity(producer_id: i64) -> Identity {
-    Identity {
-        producer_id,
-        epoch: 0,
-        transactions: None,
-    }
+    Identity { producer_id, epoch: 0, transactions: None }
 }
 
 fn written() -> Result<BatchWritten, ClientError> {
@@ -31,10 +27,7 @@ fn rules() -> Rules {
 
 /// Nothing lingers in it.
 fn in_a_hurry() -> Accumulator {
-    Accumulator {
-        urgent: 1,
-        ..Default::default()
-    }
+    Accumulator { urgent: 1, ..Default::default() }
 }
 
 fn ms(ms: u64) -> Duration {
@@ -86,19 +79,11 @@ fn a_batch_waits_for_more_records_until_it_lingered_or_is_full() {
     assert_eq!(sent[0].1.len(), 2);
 
     add(&mut accumulator, 1, 300, ms(10));
-    assert_eq!(
-        send(&mut accumulator, ms(10), None).len(),
-        1,
-        "a full batch does not linger"
-    );
+    assert_eq!(send(&mut accumulator, ms(10), None).len(), 1, "a full batch does not linger");
 
     add(&mut accumulator, 2, 10, ms(20));
     accumulator.urgent = 1;
-    assert_eq!(
-        send(&mut accumulator, ms(20), None).len(),
-        1,
-        "a flush does not linger"
-    );
+    assert_eq!(send(&mut accumulator, ms(20), None).len(), 1, "a flush does not linger");
 }
 
 #[test]
@@ -114,10 +99,7 @@ fn without_memory_no_batch_is_made() {
 
 #[test]
 fn a_batch_takes_more_memory_as_it_grows() {
-    let rules = Rules {
-        batch_bytes: 100_000,
-        ..rules()
-    };
+    let rules = Rules { batch_bytes: 100_000, ..rules() };
     let budget = ByteBudget::new(1 << 20);
     let (mut accumulator, record) = (Accumulator::default(), Record::to("t").value(vec![7; 1000]));
     let (mut room, mut taken) = (None, Vec::new());
@@ -125,9 +107,7 @@ fn a_batch_takes_more_memory_as_it_grows() {
         let mut append = || accumulator.append(0, &record, &rules, 0, &mut room);
         if let Ok(Appended::NeedsRoom(bytes)) = append() {
             taken.push(bytes);
-            room = budget
-                .try_acquire(bytes as u64)
-                .map(|permit| Room { permit, now: ms(0) });
+            room = budget.try_acquire(bytes as u64).map(|permit| Room { permit, now: ms(0) });
             let added = accumulator.append(0, &record, &rules, 0, &mut room);
             assert!(matches!(added, Ok(Appended::Done { .. })));
         }
@@ -173,10 +153,7 @@ fn batches_that_failed_go_again_in_order_and_one_at_a_time() {
     assert!(!accumulator.has_earlier(&flying[0].1));
     let third = flying.pop().unwrap().1;
     accumulator.requeue(third);
-    assert!(
-        send(&mut accumulator, ms(0), ME).is_empty(),
-        "two are still in flight"
-    );
+    assert!(send(&mut accumulator, ms(0), ME).is_empty(), "two are still in flight");
     let first = flying.remove(0).1;
     accumulator.requeue(first);
     let second = flying.remove(0).1;
@@ -187,10 +164,7 @@ fn batches_that_failed_go_again_in_order_and_one_at_a_time() {
         assert_eq!(sent.len(), 1);
         assert_eq!(sent[0].0, sequence, "the old numbers, in order");
         if sequence < 3 {
-            assert!(
-                send(&mut accumulator, ms(0), ME).is_empty(),
-                "alone in flight"
-            );
+            assert!(send(&mut accumulator, ms(0), ME).is_empty(), "alone in flight");
         }
         let (_, batch) = sent.remove(0);
         accumulator.finish(batch, written());
@@ -350,10 +324,7 @@ fn a_batch_that_finds_no_way_expires() {
 
 /// Adds records to partition 0 that have 109 bytes each, and have room in one batch.
 fn fill(accumulator: &mut Accumulator, count: usize) -> Vec<Delivery> {
-    let rules = Rules {
-        batch_bytes: 10_000,
-        ..rules()
-    };
+    let rules = Rules { batch_bytes: 10_000, ..rules() };
     let record = Record::to("t").value(vec![7; 100]);
     let added = (0..count).map(|_| {
         let permit = ByteBudget::new(1 << 20).try_acquire(10_000).unwrap();
@@ -428,9 +399,6 @@ fn a_transaction_without_one_of_its_batches_takes_no_more_records() {
     let record = Record::to("t").value("x");
     let refused = accumulator.append(0, &record, &rules(), 0, &mut None);
     for error in [queued.now().unwrap().unwrap_err(), refused.unwrap_err()] {
-        assert!(
-            matches!(error, ClientError::TransactionAborted { .. }),
-            "{error}"
-        );
+        assert!(matches!(error, ClientError::TransactionAborted { .. }), "{error}");
     }
 }

@@ -38,36 +38,25 @@ impl Sender {
     fn last_cause(&self, batch: &Batch, now: Duration) -> Option<String> {
         let (cluster, obstacles) = (self.client.cluster(), &self.obstacles);
         let partition = cluster.last_known_partition(&batch.partition);
-        let leader = cluster
-            .leader(&batch.partition.topic, batch.partition.partition)
-            .map(|(id, _)| id);
+        let leader =
+            cluster.leader(&batch.partition.topic, batch.partition.partition).map(|(id, _)| id);
         let obstacle = obstacles.identity.as_ref().or_else(|| match leader {
             Some(leader) => obstacles.brokers.get(&leader),
             // A failed connection makes the producer forget the leader.
             None => obstacles.topics.get(&batch.partition.topic).or_else(|| {
-                partition?
-                    .replicas
-                    .iter()
-                    .find_map(|replica| obstacles.brokers.get(replica))
+                partition?.replicas.iter().find_map(|replica| obstacles.brokers.get(replica))
             }),
         });
-        if let Some(cause) = obstacle
-            .map(ToString::to_string)
-            .or_else(|| batch.last_error.clone())
+        if let Some(cause) = obstacle.map(ToString::to_string).or_else(|| batch.last_error.clone())
         {
             return Some(cause);
         }
         let Some(leader) = leader else {
             return Some(ClientError::NoLeader(batch.partition.clone()).to_string());
         };
-        let connection = self
-            .nodes
-            .get(&leader)
-            .and_then(|node| node.connection.as_ref());
+        let connection = self.nodes.get(&leader).and_then(|node| node.connection.as_ref());
         match connection.is_some_and(|connection| connection.throttled_until() > now) {
-            true => Some(format!(
-                "broker {leader} throttles this client, which exceeds a quota"
-            )),
+            true => Some(format!("broker {leader} throttles this client, which exceeds a quota")),
             // The batch waited behind others.
             false => self.shared.lock().last_error.clone(),
         }

@@ -50,11 +50,7 @@ impl Sender {
         let code = verdict.code;
         // A double means that an earlier attempt was written, and only its answer was lost.
         if code.is_none() || code == ErrorCode::DuplicateSequenceNumber {
-            let base_offset = if code.is_none() {
-                verdict.base_offset
-            } else {
-                -1
-            };
+            let base_offset = if code.is_none() { verdict.base_offset } else { -1 };
             let written = BatchWritten::at(base_offset, verdict.append_time_ms);
             return self.shared.lock().finish(batch, Ok(written));
         }
@@ -156,10 +152,7 @@ fn is_about_replication(code: ErrorCode) -> bool {
 
 /// Whether a batch is larger than its topic, or a segment of it, takes.
 fn is_about_size(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge
-    )
+    matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
 }
 
 /// Whether a batch failed the validation before its append.

@@ -38,8 +38,6 @@ impl Transaction<'_> {
         if offsets.is_empty() {
             return Ok(());
         }
-        self.owner
-            .surely(self.owner.send_offsets(group, offsets))
-            .await
+        self.owner.surely(self.owner.send_offsets(group, offsets)).await
     }
 }

@@ -21,12 +21,7 @@ pub(in crate::producer) struct Ongoing {
 
 impl Ongoing {
     pub(in crate::producer) fn new(identity: Identity) -> Self {
-        Self {
-            identity,
-            added: HashSet::new(),
-            is_begun: false,
-            failure: None,
-        }
+        Self { identity, added: HashSet::new(), is_begun: false, failure: None }
     }
 
     /// It can only be aborted from here on. The first reason counts.
@@ -53,11 +48,7 @@ mod tests {
     use super::*;
 
     fn open(version: TransactionVersion) -> Ongoing {
-        Ongoing::new(Identity {
-            producer_id: 1,
-            epoch: 0,
-            transactions: Some(version),
-        })
+        Ongoing::new(Identity { producer_id: 1, epoch: 0, transactions: Some(version) })
     }
 
     #[test]
@@ -79,9 +70,6 @@ mod tests {
         transaction.fail(&ClientError::refused("write", 10, None));
         transaction.fail(&ClientError::TransactionAborted { cause: None });
         let refusal = transaction.refusal().unwrap();
-        assert_eq!(
-            refusal.code(),
-            Some(odeon_model::ErrorCode::MessageTooLarge)
-        );
+        assert_eq!(refusal.code(), Some(odeon_model::ErrorCode::MessageTooLarge));
     }
 }

@@ -138,14 +138,8 @@ pub(super) async fn commit_offsets(
     group: &GroupMetadata,
     offsets: &Offsets,
 ) -> Result<(), ClientError> {
-    let commit = CommitTopics::new(
-        offsets,
-        &group.topic_ids,
-        &group.coordinator.client.cluster(),
-    );
-    commit
-        .check(group.group_id())
-        .map_err(ClientError::aborts)?;
+    let commit = CommitTopics::new(offsets, &group.topic_ids, &group.coordinator.client.cluster());
+    commit.check(group.group_id()).map_err(ClientError::aborts)?;
     let newest = match identity.transactions {
         Some(TransactionVersion::Classic) => LAST_CLASSIC_COMMIT,
         _ => commit.newest_version(LAST_COMMIT_WITH_NAMES),
@@ -168,28 +162,23 @@ pub(super) async fn commit_offsets(
         let mut codes = partitions.map(|one| one.error_code);
         codes.find(|code| *code != 0).unwrap_or(0)
     };
-    let response = coordinator
-        .call_patiently::<TxnOffsetCommitRequest>(newest, request, code)
-        .await?;
+    let response =
+        coordinator.call_patiently::<TxnOffsetCommitRequest>(newest, request, code).await?;
     let what = || format!("commit offsets of group '{}'", group.group_id());
     classify(what, commit_code(code(&response)))?;
     let results = response.topics.iter().map(|one| one.partitions.len());
-    commit
-        .check_result_count(group.group_id(), results.sum())
-        .map_err(ClientError::aborts)
+    commit.check_result_count(group.group_id(), results.sum()).map_err(ClientError::aborts)
 }
 
 fn topics(commit: &CommitTopics<'_>) -> Vec<TxnOffsetCommitRequestTopic> {
     let topics = commit.topics.iter().map(|(&(name, topic_id), offsets)| {
-        let partitions = offsets
-            .iter()
-            .map(|(index, committed)| TxnOffsetCommitRequestPartition {
-                partition_index: *index,
-                committed_offset: committed.offset,
-                committed_leader_epoch: committed.leader_epoch,
-                committed_metadata: Some(committed.metadata.clone()),
-                ..Default::default()
-            });
+        let partitions = offsets.iter().map(|(index, committed)| TxnOffsetCommitRequestPartition {
+            partition_index: *index,
+            committed_offset: committed.offset,
+            committed_leader_epoch: committed.leader_epoch,
+            committed_metadata: Some(committed.metadata.clone()),
+            ..Default::default()
+        });
         TxnOffsetCommitRequestTopic {
             name: name.to_owned(),
             topic_id,
@@ -210,11 +199,7 @@ pub(super) fn end(
     Box::pin(async move {
         let id = coordinator.key.to_string();
         let is_classic = identity.transactions == Some(TransactionVersion::Classic);
-        let newest = if is_classic {
-            LAST_CLASSIC_END
-        } else {
-            i16::MAX
-        };
+        let newest = if is_classic { LAST_CLASSIC_END } else { i16::MAX };
         let request = |_| EndTxnRequest {
             transactional_id: id.clone(),
             producer_id: identity.producer_id,

@@ -65,10 +65,9 @@ fn answer(api: ApiKey) -> Box<dyn Any + Send> {
             }],
             ..Default::default()
         }),
-        ApiKey::InitProducerId => Box::new(InitProducerIdResponse {
-            producer_id: 7,
-            ..Default::default()
-        }),
+        ApiKey::InitProducerId => {
+            Box::new(InitProducerIdResponse { producer_id: 7, ..Default::default() })
+        }
         ApiKey::Produce => Box::new(ProduceResponse {
             responses: vec![TopicProduceResponse {
                 name: "t".to_owned(),
@@ -120,10 +119,7 @@ fn metadata() -> MetadataResponse {
         }],
         topics: vec![MetadataResponseTopic {
             name: Some("t".to_owned()),
-            partitions: vec![MetadataResponsePartition {
-                leader_id: 1,
-                ..Default::default()
-            }],
+            partitions: vec![MetadataResponsePartition { leader_id: 1, ..Default::default() }],
             ..Default::default()
         }],
         ..Default::default()
@@ -133,10 +129,7 @@ fn metadata() -> MetadataResponse {
 #[tokio::test]
 async fn a_transaction_of_which_nothing_was_taken_in_ends_without_its_coordinator() {
     let (says, mut asked) = mpsc::unbounded_channel();
-    let address = HostPort {
-        host: HOST.to_owned(),
-        port: PORT,
-    };
+    let address = HostPort { host: HOST.to_owned(), port: PORT };
     let config = ClientConfig {
         transport: Some(Arc::new(Broker(says))),
         ..ClientConfig::new(vec![address])

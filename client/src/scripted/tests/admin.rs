@@ -12,10 +12,7 @@ use crate::{
 };
 
 fn groups(ids: &[&str], code: ErrorCode) -> ListGroupsResponse {
-    let group = |id: &&str| ListedGroup {
-        group_id: (*id).to_owned(),
-        ..Default::default()
-    };
+    let group = |id: &&str| ListedGroup { group_id: (*id).to_owned(), ..Default::default() };
     ListGroupsResponse {
         error_code: code.code(),
         groups: ids.iter().map(group).collect(),
@@ -36,10 +33,7 @@ fn list_groups_waits_for_a_loading_coordinator_and_is_never_partial() {
         });
         let admin = brokers.client().await.admin();
         let listed = admin.list_groups().await.unwrap();
-        assert_eq!(
-            Vec::from_iter(listed.iter().map(|group| &*group.group_id)),
-            ["a", "b", "c"]
-        );
+        assert_eq!(Vec::from_iter(listed.iter().map(|group| &*group.group_id)), ["a", "b", "c"]);
 
         brokers
             .respond::<ListGroupsRequest>([groups(&["a"], ErrorCode::CoordinatorLoadInProgress)]);
@@ -52,19 +46,13 @@ fn list_groups_waits_for_a_loading_coordinator_and_is_never_partial() {
 fn a_throttled_connection_gets_no_request_and_is_not_replaced() {
     scripted(|brokers| async move {
         // Longer than the request timeout.
-        let throttled = ListGroupsResponse {
-            throttle_time_ms: 40_000,
-            ..Default::default()
-        };
+        let throttled = ListGroupsResponse { throttle_time_ms: 40_000, ..Default::default() };
         brokers.respond::<ListGroupsRequest>([throttled, ListGroupsResponse::default()]);
         let admin = brokers.client().await.admin();
         admin.list_groups().await.unwrap();
         admin.list_groups().await.unwrap();
         let sent = brokers.sent::<ListGroupsRequest>();
-        let same: Vec<_> = sent
-            .iter()
-            .filter(|one| one.broker == sent[0].broker)
-            .collect();
+        let same: Vec<_> = sent.iter().filter(|one| one.broker == sent[0].broker).collect();
         assert_eq!(same.len(), 2);
         assert!(same[1].at - same[0].at >= 40 * SECOND);
         assert_eq!(brokers.sent::<ApiVersionsRequest>().len(), 3);
@@ -81,26 +69,21 @@ fn created(
         error_message: Some("the broker's reason".to_owned()),
         ..Default::default()
     });
-    CreateTopicsResponse {
-        topics: topics.collect(),
-        ..Default::default()
-    }
+    CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
 }
 
 #[test]
 fn only_topics_over_the_mutation_quota_are_retried() {
     scripted(|brokers| async move {
         let clock = brokers.clock.clone();
-        brokers.on(
-            move |_, request: &CreateTopicsRequest| CreateTopicsResponse {
-                throttle_time_ms: 7_000,
-                ..created(request, |name| match name {
-                    "late" if clock.monotonic() < 7 * SECOND => ErrorCode::ThrottlingQuotaExceeded,
-                    "never" => ErrorCode::ThrottlingQuotaExceeded,
-                    _ => ErrorCode::None,
-                })
-            },
-        );
+        brokers.on(move |_, request: &CreateTopicsRequest| CreateTopicsResponse {
+            throttle_time_ms: 7_000,
+            ..created(request, |name| match name {
+                "late" if clock.monotonic() < 7 * SECOND => ErrorCode::ThrottlingQuotaExceeded,
+                "never" => ErrorCode::ThrottlingQuotaExceeded,
+                _ => ErrorCode::None,
+            })
+        });
         let admin = brokers.client().await.admin();
         let results = admin
             .create_topics(&["late", "now", "never"].map(NewTopic::named), false)
@@ -110,15 +93,9 @@ fn only_topics_over_the_mutation_quota_are_retried() {
             .iter()
             .map(|(name, result)| (&**name, result.as_ref().err().and_then(ClientError::code)));
         let over_quota = Some(ErrorCode::ThrottlingQuotaExceeded);
-        assert_eq!(
-            Vec::from_iter(codes),
-            [("now", None), ("late", None), ("never", over_quota)]
-        );
+        assert_eq!(Vec::from_iter(codes), [("now", None), ("late", None), ("never", over_quota)]);
         let sent = brokers.sent::<CreateTopicsRequest>();
-        assert_eq!(
-            Vec::from_iter(sent[..3].iter().map(|one| one.request.topics.len())),
-            [3, 2, 1]
-        );
+        assert_eq!(Vec::from_iter(sent[..3].iter().map(|one| one.request.topics.len())), [3, 2, 1]);
         assert!(brokers.now() <= 60 * SECOND);
     });
 }
@@ -137,10 +114,7 @@ fn a_call_that_times_out_reports_the_brokers_last_message() {
              too few brokers"
         );
         assert!(brokers.now() < 61 * SECOND);
-        let error = admin
-            .create_topics(&[NewTopic::named("a")], false)
-            .await
-            .unwrap_err();
+        let error = admin.create_topics(&[NewTopic::named("a")], false).await.unwrap_err();
         assert_mentions(&error, "NOT_CONTROLLER: the broker's reason");
     });
 }
@@ -151,11 +125,7 @@ fn a_coordinator_is_found_although_the_usual_broker_is_stale() {
         brokers.on(|broker, _: &FindCoordinatorRequest| coordinator(broker.min(2)));
         brokers.on(|broker, _: &OffsetFetchRequest| OffsetFetchResponse {
             groups: vec![Default::default()],
-            error_code: if broker == 1 {
-                ErrorCode::NotCoordinator.code()
-            } else {
-                0
-            },
+            error_code: if broker == 1 { ErrorCode::NotCoordinator.code() } else { 0 },
             ..Default::default()
         });
         let admin = brokers.client().await.admin();
@@ -177,13 +147,11 @@ fn metadata_without_brokers_is_ignored() {
         );
         assert_eq!(client.cluster().brokers.len(), 3);
 
-        brokers.on(move |broker, _: &MetadataRequest| {
-            if broker == 1 {
-                empty.clone()
-            } else {
-                metadata(2, 0)
-            }
-        });
+        brokers.on(
+            move |broker, _: &MetadataRequest| {
+                if broker == 1 { empty.clone() } else { metadata(2, 0) }
+            },
+        );
         assert_eq!(client.admin().cluster().await.unwrap().topics().len(), 1);
     });
 }
@@ -202,22 +170,9 @@ fn rebootstrap_required_sends_the_client_back_to_its_bootstrap_address() {
                 ..Default::default()
             },
         });
-        assert_eq!(
-            client
-                .admin()
-                .cluster()
-                .await
-                .unwrap()
-                .leader("t", 0)
-                .unwrap()
-                .0,
-            3
-        );
+        assert_eq!(client.admin().cluster().await.unwrap().leader("t", 0).unwrap().0, 3);
         let asked = brokers.sent::<MetadataRequest>();
-        assert_eq!(
-            Vec::from_iter(asked[2..].iter().map(|one| one.broker)),
-            [1, BOOTSTRAP]
-        );
+        assert_eq!(Vec::from_iter(asked[2..].iter().map(|one| one.broker)), [1, BOOTSTRAP]);
     });
 }
 
@@ -236,20 +191,12 @@ fn offsets_are_listed_by_the_newest_leader_in_its_epoch() {
             }],
             ..Default::default()
         });
-        let (admin, wanted) = (
-            brokers.client().await.admin(),
-            [(partition(), OffsetSpec::Latest)].into(),
-        );
-        let found = admin
-            .list_offsets(&wanted, Isolation::default())
-            .await
-            .unwrap();
+        let (admin, wanted) =
+            (brokers.client().await.admin(), [(partition(), OffsetSpec::Latest)].into());
+        let found = admin.list_offsets(&wanted, Isolation::default()).await.unwrap();
         assert_eq!(found[&partition()].unwrap().offset, 20);
         let sent = brokers.sent::<ListOffsetsRequest>();
-        assert_eq!(
-            sent[0].request.topics[0].partitions[0].current_leader_epoch,
-            1
-        );
+        assert_eq!(sent[0].request.topics[0].partitions[0].current_leader_epoch, 1);
     });
 }
 
@@ -260,23 +207,15 @@ fn a_missing_result_is_an_error_and_not_a_default() {
         brokers.respond::<ListOffsetsRequest>([ListOffsetsResponse {
             topics: vec![ListOffsetsTopicResponse {
                 name: "t".to_owned(),
-                partitions: vec![ListOffsetsPartitionResponse {
-                    offset: -1,
-                    ..Default::default()
-                }],
+                partitions: vec![ListOffsetsPartitionResponse { offset: -1, ..Default::default() }],
                 ..Default::default()
             }],
             ..Default::default()
         }]);
         let (admin, partitions) = (brokers.client().await.admin(), [partition()].into());
         assert_mentions(&admin.quorum().await.unwrap_err(), "no result");
-        let ends = admin
-            .resolve_offsets(&partitions, OffsetTarget::Latest)
-            .await;
-        assert_eq!(
-            ends.unwrap_err().code(),
-            Some(ErrorCode::OffsetNotAvailable)
-        );
+        let ends = admin.resolve_offsets(&partitions, OffsetTarget::Latest).await;
+        assert_eq!(ends.unwrap_err().code(), Some(ErrorCode::OffsetNotAvailable));
     });
 }
 
@@ -284,13 +223,11 @@ fn a_missing_result_is_an_error_and_not_a_default() {
 fn admin_calls_fail_if_the_response_omits_a_requested_item() {
     scripted(|brokers| async move {
         let mut with_new_groups = versions();
-        with_new_groups
-            .api_keys
-            .extend([77, 89, 90, 91, 92].map(|api_key| ApiVersion {
-                api_key,
-                max_version: 1,
-                ..Default::default()
-            }));
+        with_new_groups.api_keys.extend([77, 89, 90, 91, 92].map(|api_key| ApiVersion {
+            api_key,
+            max_version: 1,
+            ..Default::default()
+        }));
         brokers.respond::<ApiVersionsRequest>([with_new_groups]);
         let admin = brokers.client().await.admin();
         macro_rules! assert_no_result {
@@ -302,11 +239,7 @@ fn admin_calls_fail_if_the_response_omits_a_requested_item() {
         }
         let (partitions, offsets) = ([partition()], [(partition(), 0)].into());
         let acl = Acl::allow("User:u", AclOperation::Write, AclResourceType::Topic, "t");
-        let placement = Placement {
-            topic: "t".to_owned(),
-            partition: 0,
-            replicas: vec![1],
-        };
+        let placement = Placement { topic: "t".to_owned(), partition: 0, replicas: vec![1] };
         let open = OpenTransaction {
             partition: partition(),
             producer_id: 7,

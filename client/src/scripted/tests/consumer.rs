@@ -19,43 +19,24 @@ use super::*;
 use crate::{Consumer, ConsumerConfig, GroupConfig, GroupProtocol, OffsetReset, Start};
 
 fn fetched(data: PartitionData) -> FetchResponse {
-    let topic = FetchableTopicResponse {
-        topic_id: TOPIC_ID,
-        partitions: vec![data],
-        ..Default::default()
-    };
-    FetchResponse {
-        responses: vec![topic],
-        ..Default::default()
-    }
+    let topic =
+        FetchableTopicResponse { topic_id: TOPIC_ID, partitions: vec![data], ..Default::default() };
+    FetchResponse { responses: vec![topic], ..Default::default() }
 }
 
 fn record_at(offset: i64) -> FetchResponse {
     let mut batch = BatchBuilder::new().base_offset(offset);
     batch.push(1, None, Some(b"x"), &[]).unwrap();
-    fetched(PartitionData {
-        records: Some(batch.build().unwrap().into()),
-        ..Default::default()
-    })
+    fetched(PartitionData { records: Some(batch.build().unwrap().into()), ..Default::default() })
 }
 
 fn rejected(code: ErrorCode) -> FetchResponse {
-    fetched(PartitionData {
-        error_code: code.code(),
-        ..Default::default()
-    })
+    fetched(PartitionData { error_code: code.code(), ..Default::default() })
 }
 
 fn truncated_at(end_offset: i64) -> FetchResponse {
-    let diverging_epoch = EpochEndOffset {
-        epoch: 0,
-        end_offset,
-        ..Default::default()
-    };
-    fetched(PartitionData {
-        diverging_epoch,
-        ..Default::default()
-    })
+    let diverging_epoch = EpochEndOffset { epoch: 0, end_offset, ..Default::default() };
+    fetched(PartitionData { diverging_epoch, ..Default::default() })
 }
 
 /// Broker 1 has 10 records, and the others have 21.
@@ -122,10 +103,8 @@ async fn subscriber(brokers: &Brokers, protocol: GroupProtocol) -> Consumer {
 }
 
 pub(super) async fn reader(brokers: &Brokers, offset: i64, reset: OffsetReset) -> Consumer {
-    let mut consumer = brokers.client().await.consumer(ConsumerConfig {
-        reset,
-        ..Default::default()
-    });
+    let mut consumer =
+        brokers.client().await.consumer(ConsumerConfig { reset, ..Default::default() });
     consumer.assign([(partition(), Start::At(offset))]);
     consumer
 }
@@ -134,14 +113,7 @@ pub(super) async fn reader(brokers: &Brokers, offset: i64, reset: OffsetReset) -
 pub(super) async fn poll_for(brokers: &Brokers, consumer: &mut Consumer, seconds: u32) -> Vec<i64> {
     let (end, mut offsets) = (brokers.now() + seconds * SECOND, Vec::new());
     while brokers.now() < end {
-        offsets.extend(
-            consumer
-                .poll(SECOND)
-                .await
-                .unwrap()
-                .iter()
-                .map(|record| record.offset),
-        );
+        offsets.extend(consumer.poll(SECOND).await.unwrap().iter().map(|record| record.offset));
     }
     offsets
 }
@@ -156,10 +128,7 @@ fn a_deposed_leader_does_not_move_a_committed_offset_back() {
             assert_eq!(poll_for(&brokers, &mut consumer, 3).await, [20]);
             assert_eq!(consumer.position(&partition()), Some(21));
             let sent = brokers.sent::<FetchRequest>();
-            assert_eq!(
-                sent.iter().any(|one| one.broker == 1),
-                committed_epoch == -1
-            );
+            assert_eq!(sent.iter().any(|one| one.broker == 1), committed_epoch == -1);
             assert_eq!(
                 sent.last().unwrap().request.topics[0].partitions[0].current_leader_epoch,
                 1
@@ -172,10 +141,7 @@ fn a_deposed_leader_does_not_move_a_committed_offset_back() {
 fn an_assigned_topic_is_read_although_the_usual_broker_does_not_know_it() {
     scripted(|brokers| async move {
         brokers.on(|broker, _: &MetadataRequest| match broker {
-            1 => MetadataResponse {
-                topics: Vec::new(),
-                ..metadata(2, 1)
-            },
+            1 => MetadataResponse { topics: Vec::new(), ..metadata(2, 1) },
             _ => metadata(2, 1),
         });
         serve_logs(&brokers);
@@ -238,20 +204,15 @@ fn truncation_is_believed_only_from_the_newest_leader() {
         assert_eq!(consumer.poll(10 * SECOND).await.unwrap()[0].offset, 15);
 
         let mut strict = reader(&brokers, 20, OffsetReset::Error).await;
-        assert_mentions(
-            &strict.poll(10 * SECOND).await.unwrap_err(),
-            "truncated at offset 15",
-        );
+        assert_mentions(&strict.poll(10 * SECOND).await.unwrap_err(), "truncated at offset 15");
     });
 }
 
 #[test]
 fn errors_of_a_whole_fetch_are_retried_unless_they_are_permanent() {
     scripted(|brokers| async move {
-        let failed = |code: ErrorCode| FetchResponse {
-            error_code: code.code(),
-            ..Default::default()
-        };
+        let failed =
+            |code: ErrorCode| FetchResponse { error_code: code.code(), ..Default::default() };
         let transient = [
             ErrorCode::UnknownServerError,
             ErrorCode::FetchSessionIdNotFound,
@@ -262,10 +223,7 @@ fn errors_of_a_whole_fetch_are_retried_unless_they_are_permanent() {
         brokers.respond::<FetchRequest>(responses.chain([record_at(0), failed(permanent)]));
         let mut consumer = reader(&brokers, 0, OffsetReset::Error).await;
         assert_eq!(consumer.poll(10 * SECOND).await.unwrap().len(), 1);
-        assert_eq!(
-            consumer.poll(10 * SECOND).await.unwrap_err().code(),
-            Some(permanent)
-        );
+        assert_eq!(consumer.poll(10 * SECOND).await.unwrap_err().code(), Some(permanent));
     });
 }
 
@@ -284,10 +242,7 @@ fn a_corrupt_log_is_reported() {
 #[test]
 fn a_throttled_consumer_waits_and_keeps_its_connection() {
     scripted(|brokers| async move {
-        let throttled = FetchResponse {
-            throttle_time_ms: 45_000,
-            ..Default::default()
-        };
+        let throttled = FetchResponse { throttle_time_ms: 45_000, ..Default::default() };
         brokers.respond::<FetchRequest>([throttled, record_at(0)]);
         let mut consumer = reader(&brokers, 0, OffsetReset::Error).await;
         assert_eq!(consumer.poll(60 * SECOND).await.unwrap().len(), 1);
@@ -299,32 +254,20 @@ fn a_throttled_consumer_waits_and_keeps_its_connection() {
 #[test]
 fn an_idle_session_lists_no_partitions_and_is_closed_with_the_consumer() {
     scripted(|brokers| async move {
-        let full = fetched(PartitionData {
-            high_watermark: 5,
-            ..Default::default()
-        });
+        let full = fetched(PartitionData { high_watermark: 5, ..Default::default() });
         let responses = [full, FetchResponse::default()];
-        brokers.respond::<FetchRequest>(responses.map(|response| FetchResponse {
-            session_id: 42,
-            ..response
-        }));
+        brokers.respond::<FetchRequest>(
+            responses.map(|response| FetchResponse { session_id: 42, ..response }),
+        );
         let mut consumer = reader(&brokers, 5, OffsetReset::Error).await;
         poll_for(&brokers, &mut consumer, 1).await;
         consumer.seek(&partition(), Start::At(5));
         poll_for(&brokers, &mut consumer, 1).await;
-        assert_eq!(
-            consumer.lag(&partition()),
-            Some(0),
-            "the session remembers the high watermark"
-        );
+        assert_eq!(consumer.lag(&partition()), Some(0), "the session remembers the high watermark");
         consumer.close().await.unwrap();
-        let sent = brokers
-            .sent::<FetchRequest>()
-            .into_iter()
-            .map(|one| one.request);
-        let sent: Vec<_> = sent
-            .map(|one| (one.session_id, one.session_epoch, one.topics.len()))
-            .collect();
+        let sent = brokers.sent::<FetchRequest>().into_iter().map(|one| one.request);
+        let sent: Vec<_> =
+            sent.map(|one| (one.session_id, one.session_epoch, one.topics.len())).collect();
         assert_eq!(sent[..3], [(0, 0, 1), (42, 1, 0), (42, 2, 0)]);
         assert!(sent.contains(&(42, -1, 0)));
     });
@@ -369,10 +312,7 @@ fn a_commit_that_timed_out_at_the_coordinator_is_retried() {
         assert!(consumer.coordinator_error().is_none());
         let sent = brokers.sent::<OffsetCommitRequest>();
         let last = &sent[1].request.topics[0].partitions[0];
-        assert_eq!(
-            (last.committed_offset, last.committed_leader_epoch),
-            (20, 1)
-        );
+        assert_eq!((last.committed_offset, last.committed_leader_epoch), (20, 1));
     });
 }
 
@@ -419,9 +359,7 @@ fn polled_batches_advance_the_position_and_lag_ends_at_the_last_stable_offset() 
         assert_eq!(consumer.readable_lag(&partition()), Some(2));
 
         let mut offsets = Vec::new();
-        batches
-            .read_batch(|record| offsets.push(record.offset))
-            .unwrap();
+        batches.read_batch(|record| offsets.push(record.offset)).unwrap();
         assert_eq!((offsets, batches.position()), (vec![3], 4));
         assert!(batches.is_exhausted());
         consumer.remove_partition(&partition()).unwrap();

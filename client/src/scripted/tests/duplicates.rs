@@ -66,11 +66,7 @@ impl Log {
 }
 
 fn serve(brokers: &Brokers) -> Arc<Mutex<Log>> {
-    let log = Arc::new(Mutex::new(Log {
-        remembered: 5,
-        max_bytes: 1_000,
-        ..Default::default()
-    }));
+    let log = Arc::new(Mutex::new(Log { remembered: 5, max_bytes: 1_000, ..Default::default() }));
     let (served, mut producer_id) = (log.clone(), 0);
     brokers.on(move |_, request: &ProduceRequest| {
         let batch = request.topic_data[0].partition_data[0].records.as_ref();
@@ -78,10 +74,7 @@ fn serve(brokers: &Brokers) -> Arc<Mutex<Log>> {
     });
     brokers.on(move |_, _: &InitProducerIdRequest| {
         producer_id += 1;
-        InitProducerIdResponse {
-            producer_id,
-            ..Default::default()
-        }
+        InitProducerIdResponse { producer_id, ..Default::default() }
     });
     log
 }
@@ -155,10 +148,7 @@ fn a_split_batch_that_was_not_stored_loses_only_its_oversized_record() {
 fn stored_batches_that_a_restarted_broker_has_forgotten_fail_and_are_not_duplicated() {
     scripted(|brokers| async move {
         let log = serve(&brokers);
-        let config = ProducerConfig {
-            batch_bytes: 1,
-            ..Default::default()
-        };
+        let config = ProducerConfig { batch_bytes: 1, ..Default::default() };
         let producer = known_producer(&brokers, config).await;
         log.lock().unwrap().remembered = 1;
         log.lock().unwrap().faults = vec![Fault::AfterAppend(ErrorCode::RequestTimedOut); 3];

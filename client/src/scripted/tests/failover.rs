@@ -9,10 +9,7 @@ use crate::{OffsetReset, TransactionalConfig};
 
 /// The metadata after broker 1 was fenced.
 fn without_broker_1() -> MetadataResponse {
-    let mut response = MetadataResponse {
-        controller_id: 2,
-        ..metadata(2, 1)
-    };
+    let mut response = MetadataResponse { controller_id: 2, ..metadata(2, 1) };
     response.brokers.remove(0);
     response
 }
@@ -22,9 +19,7 @@ async fn after_hang<T>(brokers: &Brokers, work: impl Future<Output = T>) -> T {
     brokers.make_unresponsive(1);
     brokers.respond::<MetadataRequest>([without_broker_1()]);
     brokers.respond::<FindCoordinatorRequest>([coordinator(2)]);
-    odeon_kernel::clock::timeout(&brokers.clock, 8 * SECOND, Box::pin(work))
-        .await
-        .unwrap()
+    odeon_kernel::clock::timeout(&brokers.clock, 8 * SECOND, Box::pin(work)).await.unwrap()
 }
 
 #[test]
@@ -42,12 +37,9 @@ fn the_producer_leaves_a_hung_leader() {
 fn a_batch_in_flight_to_the_old_leader_is_not_duplicated_on_the_new_one() {
     scripted(|brokers| async move {
         brokers.respond::<ProduceRequest>([produced(ErrorCode::None)]);
-        brokers.respond::<InitProducerIdRequest>([7, 8].map(|producer_id| {
-            InitProducerIdResponse {
-                producer_id,
-                ..Default::default()
-            }
-        }));
+        brokers.respond::<InitProducerIdRequest>(
+            [7, 8].map(|producer_id| InitProducerIdResponse { producer_id, ..Default::default() }),
+        );
         let client = brokers.client().await;
         let producer = client.producer(Default::default()).unwrap();
         producer.send(record()).await.unwrap();
@@ -125,10 +117,7 @@ fn group_and_transaction_requests_leave_a_hung_coordinator() {
         let both = async {
             brokers.respond::<FindCoordinatorRequest>([1, 1, 2].map(coordinator));
             let (admin, config) = (client.admin(), TransactionalConfig::new("id"));
-            tokio::try_join!(
-                admin.group_offsets("g"),
-                client.transactional_producer(config)
-            )
+            tokio::try_join!(admin.group_offsets("g"), client.transactional_producer(config))
         };
         after_hang(&brokers, both).await.unwrap();
         assert_eq!(brokers.sent::<OffsetFetchRequest>()[0].broker, 2);
@@ -155,9 +144,7 @@ fn a_new_client_skips_a_hung_bootstrap_server() {
             bootstrap: crate::parse_addresses("broker:1,broker:2").unwrap(),
             ..brokers.client().await.config().clone()
         };
-        let client = after_hang(&brokers, Client::with_config(config))
-            .await
-            .unwrap();
+        let client = after_hang(&brokers, Client::with_config(config)).await.unwrap();
         assert_eq!(client.cluster().controller, Some(2));
     });
 }
@@ -166,18 +153,11 @@ fn a_new_client_skips_a_hung_bootstrap_server() {
 fn a_broker_that_names_no_controller_is_not_asked_again() {
     scripted(|brokers| async move {
         brokers.on(|broker, _: &MetadataRequest| match broker {
-            1 => MetadataResponse {
-                controller_id: -1,
-                ..metadata(-1, 0)
-            },
+            1 => MetadataResponse { controller_id: -1, ..metadata(-1, 0) },
             _ => without_broker_1(),
         });
         let cluster = brokers.client().await.admin().cluster().await.unwrap();
         assert_eq!(cluster.leader("t", 0).unwrap().0, 2);
-        assert!(
-            brokers.sent::<MetadataRequest>()[1..]
-                .iter()
-                .all(|sent| sent.broker != 1)
-        );
+        assert!(brokers.sent::<MetadataRequest>()[1..].iter().all(|sent| sent.broker != 1));
     });
 }

@@ -28,10 +28,7 @@ pub(super) fn record() -> Record {
 #[test]
 fn throttled_requests_do_not_time_out_and_are_sent_once() {
     scripted(|brokers| async move {
-        let throttled = ProduceResponse {
-            throttle_time_ms: 35_000,
-            ..produced(ErrorCode::None)
-        };
+        let throttled = ProduceResponse { throttle_time_ms: 35_000, ..produced(ErrorCode::None) };
         brokers.respond::<ProduceRequest>([throttled]);
         let config = ProducerConfig {
             acks: Acks::Leader,
@@ -76,10 +73,7 @@ fn the_producer_leaves_a_deposed_leader_that_cannot_replicate() {
 fn a_record_that_was_never_sent_expires_with_the_reason() {
     type Fault = fn(&Brokers);
     let faults: [(Fault, &str); 3] = [
-        (
-            |brokers| brokers.respond::<MetadataRequest>([metadata(-1, 1)]),
-            "has no leader",
-        ),
+        (|brokers| brokers.respond::<MetadataRequest>([metadata(-1, 1)]), "has no leader"),
         (
             |brokers| {
                 brokers.respond::<MetadataRequest>([metadata(2, 1)]);
@@ -118,16 +112,12 @@ fn only_a_definite_error_of_a_commit_is_reported_as_an_abort() {
     ] {
         scripted(|brokers| async move {
             brokers.respond::<ProduceRequest>([produced(ErrorCode::None)]);
-            let ended = |code: ErrorCode| EndTxnResponse {
-                error_code: code.code(),
-                ..Default::default()
-            };
+            let ended =
+                |code: ErrorCode| EndTxnResponse { error_code: code.code(), ..Default::default() };
             brokers.respond::<EndTxnRequest>([code, ErrorCode::None].map(ended));
             let client = brokers.client().await;
-            let mut producer = client
-                .transactional_producer(TransactionalConfig::new("id"))
-                .await
-                .unwrap();
+            let mut producer =
+                client.transactional_producer(TransactionalConfig::new("id")).await.unwrap();
             let transaction = producer.begin().await.unwrap();
             transaction.send(record()).await.unwrap();
             let error = transaction.commit().await.unwrap_err();
@@ -136,11 +126,7 @@ fn only_a_definite_error_of_a_commit_is_reported_as_an_abort() {
                 is_aborted,
                 "{error}"
             );
-            assert_eq!(
-                error.to_string().contains("outcome unknown"),
-                !is_aborted,
-                "{error}"
-            );
+            assert_eq!(error.to_string().contains("outcome unknown"), !is_aborted, "{error}");
             drop(producer.begin().await.unwrap());
             let sent = brokers.sent::<EndTxnRequest>();
             assert_eq!(
@@ -179,10 +165,7 @@ fn a_response_without_a_requested_partition_aborts_the_transaction() {
             };
             assert_mentions(&sent.unwrap_err(), "no result");
             let error = transaction.commit().await.unwrap_err();
-            assert!(
-                matches!(error, ClientError::TransactionAborted { .. }),
-                "{error}"
-            );
+            assert!(matches!(error, ClientError::TransactionAborted { .. }), "{error}");
         }
         let ended = brokers.sent::<EndTxnRequest>();
         let committed = Vec::from_iter(ended.iter().map(|one| one.request.committed));

@@ -11,8 +11,7 @@ impl State {
     /// Renews a lock until its record is acknowledged. Returns `false` if the lock is lost.
     pub(crate) fn hold(&mut self, id: LockId, now: Duration) -> bool {
         let lock = self.lock(id).filter(|lock| now < lock.expires_at);
-        lock.map(|lock| lock.taken_at = Some(Duration::MAX))
-            .is_some()
+        lock.map(|lock| lock.taken_at = Some(Duration::MAX)).is_some()
     }
 
     /// Releases a record, and asks the broker not to count this delivery. Does nothing if the lock is lost.
@@ -51,10 +50,7 @@ impl State {
 
     /// The partitions to fetch. The group has no state for any before the first assignment.
     pub(in crate::share) fn partitions(&self) -> BTreeSet<PartitionKey> {
-        let unstarted = self
-            .unstarted
-            .iter()
-            .filter(|_| !self.assignment.is_empty());
+        let unstarted = self.unstarted.iter().filter(|_| !self.assignment.is_empty());
         self.assignment.iter().chain(unstarted).copied().collect()
     }
 

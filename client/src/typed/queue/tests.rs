@@ -22,9 +22,7 @@ fn queue(concurrency: usize) -> Queue {
 /// The queue of the next owner, which reads the commit of this one, and the committed offset.
 fn hand_over(queue: &Queue, concurrency: usize) -> (Queue, Offset) {
     let offset = queue.unfinished_offset().unwrap_or(queue.next_offset);
-    let metadata = queue
-        .finished(queue.next_offset)
-        .encode(offset, MAX_METADATA_BYTES);
+    let metadata = queue.finished(queue.next_offset).encode(offset, MAX_METADATA_BYTES);
     let inherited = Finished::decode(&metadata, offset).unwrap_or_default();
     (Queue::new(concurrency, offset, inherited), offset)
 }
@@ -58,10 +56,7 @@ fn random_schedules_and_handovers_handle_each_record_once_and_each_key_in_order(
                 6..40 if !running.is_empty() => {
                     let (number, offset) = running.swap_remove(pick);
                     queue.finish(number);
-                    assert!(
-                        open.remove(&offset).is_some(),
-                        "seed {seed} repeats {offset}"
-                    );
+                    assert!(open.remove(&offset).is_some(), "seed {seed} repeats {offset}");
                 }
                 _ => {
                     if let Some((offset, key)) = log.range(queue.next_offset..).next() {
@@ -79,10 +74,7 @@ fn random_schedules_and_handovers_handle_each_record_once_and_each_key_in_order(
             if queue.is_drained() {
                 assert!(running.is_empty());
                 (queue, offset) = hand_over(&queue, 1 + rng.below(6) as usize);
-                assert!(
-                    open.range(..offset).next().is_none(),
-                    "seed {seed} skips a record"
-                );
+                assert!(open.range(..offset).next().is_none(), "seed {seed} skips a record");
             }
         }
         assert_eq!(queue.bytes(), 0);
@@ -91,12 +83,9 @@ fn random_schedules_and_handovers_handle_each_record_once_and_each_key_in_order(
 
 #[test]
 fn the_window_ends_where_a_commit_could_no_longer_name_the_finished_records() {
-    for (distance, period, window) in [
-        (1, 2, 10_000),
-        (1, 4, 10_000),
-        (2, 2, 5_000),
-        (1 << 30, 2, 323),
-    ] {
+    for (distance, period, window) in
+        [(1, 2, 10_000), (1, 4, 10_000), (2, 2, 5_000), (1 << 30, 2, 323)]
+    {
         let (mut queue, mut started) = (queue(usize::MAX), 0);
         queue.fetch_below = usize::MAX;
         for index in 0..12_000 {
@@ -144,10 +133,6 @@ fn finished_offsets_are_skipped_only_for_records_of_the_same_or_an_earlier_leade
         let (mut next, _) = hand_over(&first, 2);
         next.enter_epoch(epoch);
         (0..2).for_each(|offset| next.push(record(offset, None)));
-        assert_eq!(
-            std::iter::from_fn(|| next.start()).count(),
-            handled,
-            "{epoch}"
-        );
+        assert_eq!(std::iter::from_fn(|| next.start()).count(), handled, "{epoch}");
     }
 }

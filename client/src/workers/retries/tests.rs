@@ -7,11 +7,8 @@ use crate::share::LockId;
 use crate::subscription::BlockedRecords;
 
 const SECOND: Duration = Duration::from_secs(1);
-const GROUP: GroupSettings = GroupSettings {
-    delivery_limit: 5,
-    has_dead_letters: false,
-    starts_at_earliest: false,
-};
+const GROUP: GroupSettings =
+    GroupSettings { delivery_limit: 5, has_dead_letters: false, starts_at_earliest: false };
 
 fn acquired(offset: Offset, delivery_count: u16) -> AcquiredRecord {
     let record = ConsumedRecord {
@@ -22,11 +19,7 @@ fn acquired(offset: Offset, delivery_count: u16) -> AcquiredRecord {
         value: None,
         headers: Vec::new(),
     };
-    AcquiredRecord {
-        record,
-        delivery_count,
-        lock: LockId::of_offset(offset),
-    }
+    AcquiredRecord { record, delivery_count, lock: LockId::of_offset(offset) }
 }
 
 #[test]

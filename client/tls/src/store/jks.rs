@@ -42,10 +42,7 @@ pub(super) fn key_entry(
     let first = entries.find_map(|entry| Some((entry.encrypted_key?, entry.certificates)));
     let (encrypted, certificates) = first.ok_or(StoreError::NoKey)?;
     let key = decrypt(encrypted, &utf16(key_password.unwrap_or_default()))?;
-    Ok(KeyEntry {
-        key: PrivateKeyDer::Pkcs8(key.into()),
-        certificates,
-    })
+    Ok(KeyEntry { key: PrivateKeyDer::Pkcs8(key.into()), certificates })
 }
 
 pub(super) fn trusted(
@@ -53,9 +50,7 @@ pub(super) fn trusted(
     password: Option<&str>,
 ) -> Result<Vec<Certificate>, StoreError> {
     let entries = entries(bytes, password)?.into_iter();
-    Ok(entries
-        .filter_map(|entry| entry.certificates.into_iter().next())
-        .collect())
+    Ok(entries.filter_map(|entry| entry.certificates.into_iter().next()).collect())
 }
 
 /// Decrypts an `EncryptedPrivateKeyInfo`. Its data is a salt, the key XORed with a chain of digests, and a checksum.
@@ -67,18 +62,12 @@ fn decrypt(encrypted: &[u8], password: &[u8]) -> Result<Vec<u8>, StoreError> {
             Ok((algorithm.oid, data.as_bytes()))
         })
     });
-    let (_, data) = info
-        .ok()
-        .filter(|(oid, _)| *oid == KEY_PROTECTOR)
-        .ok_or(CORRUPT)?;
+    let (_, data) = info.ok().filter(|(oid, _)| *oid == KEY_PROTECTOR).ok_or(CORRUPT)?;
     let (salt, rest) = data.split_first_chunk::<DIGEST_BYTES>().ok_or(CORRUPT)?;
     let (key, checksum) = rest.split_last_chunk::<DIGEST_BYTES>().ok_or(CORRUPT)?;
     let (mut key, mut pad) = (key.to_vec(), sha1(&[password, salt]));
     for block in key.chunks_mut(DIGEST_BYTES) {
-        block
-            .iter_mut()
-            .zip(pad.as_ref())
-            .for_each(|(byte, mask)| *byte ^= mask);
+        block.iter_mut().zip(pad.as_ref()).for_each(|(byte, mask)| *byte ^= mask);
         pad = sha1(&[password, pad.as_ref()]);
     }
     let is_valid = sha1(&[password, &key]).as_ref() == checksum;
@@ -109,9 +98,7 @@ struct Reader<'a>(&'a [u8]);
 impl<'a> Reader<'a> {
     fn store(&mut self) -> Option<Vec<Entry<'a>>> {
         let (_magic, version, count) = (self.u32()?, self.u32()?, self.u32()?);
-        let entries = (0..count)
-            .map(|_| self.entry(version))
-            .collect::<Option<_>>()?;
+        let entries = (0..count).map(|_| self.entry(version)).collect::<Option<_>>()?;
         (matches!(version, 1 | 2) && self.0.is_empty()).then_some(entries)
     }
 
@@ -123,10 +110,7 @@ impl<'a> Reader<'a> {
             _ => return None,
         };
         let certificates = (0..count).map(|_| self.certificate(version));
-        Some(Entry {
-            encrypted_key,
-            certificates: certificates.collect::<Option<_>>()?,
-        })
+        Some(Entry { encrypted_key, certificates: certificates.collect::<Option<_>>()? })
     }
 
     fn certificate(&mut self, version: u32) -> Option<Certificate> {

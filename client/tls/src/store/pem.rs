@@ -12,9 +12,7 @@ const BEGIN: &str = "-----BEGIN ";
 const CORRUPT: StoreError = StoreError::Corrupt("PEM");
 
 pub(super) fn is_pem(bytes: &[u8]) -> bool {
-    bytes
-        .windows(BEGIN.len())
-        .any(|window| window == BEGIN.as_bytes())
+    bytes.windows(BEGIN.len()).any(|window| window == BEGIN.as_bytes())
 }
 
 /// Returns the label and content of each section whose label is `wanted`. Text between sections is ignored.
@@ -32,10 +30,7 @@ pub fn sections(
     for section in String::from_utf8_lossy(bytes).split(BEGIN).skip(1) {
         let (label, rest) = section.split_once("-----").ok_or(CORRUPT)?;
         let (body, end) = rest.split_once("-----END ").ok_or(CORRUPT)?;
-        if !end
-            .strip_prefix(label)
-            .is_some_and(|rest| rest.starts_with("-----"))
-        {
+        if !end.strip_prefix(label).is_some_and(|rest| rest.starts_with("-----")) {
             return Err(CORRUPT);
         }
         if !wanted(label) {
@@ -47,18 +42,13 @@ pub fn sections(
             ));
         }
         let base64: String = body.split_whitespace().collect();
-        found.push((
-            label.to_owned(),
-            STANDARD.decode(base64).map_err(|_| CORRUPT)?,
-        ));
+        found.push((label.to_owned(), STANDARD.decode(base64).map_err(|_| CORRUPT)?));
     }
     Ok(found)
 }
 
 pub(super) fn certificates(bytes: &[u8]) -> Result<Vec<Certificate>, StoreError> {
-    let found = sections(bytes, |label| {
-        matches!(label, "CERTIFICATE" | "X509 CERTIFICATE")
-    })?;
+    let found = sections(bytes, |label| matches!(label, "CERTIFICATE" | "X509 CERTIFICATE"))?;
     Ok(found.into_iter().map(|(_, der)| der.into()).collect())
 }
 
@@ -79,16 +69,10 @@ pub(super) fn private_key(
 /// Returns one PEM section.
 pub fn encode(label: &str, content: &[u8]) -> String {
     // 48 bytes make a line of 64 characters.
-    let lines: String = content
-        .chunks(48)
-        .map(|line| STANDARD.encode(line) + "\n")
-        .collect();
+    let lines: String = content.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
     format!("{BEGIN}{label}-----\n{lines}-----END {label}-----\n")
 }
 
 pub(super) fn encode_certificates(certificates: &[Certificate]) -> String {
-    certificates
-        .iter()
-        .map(|der| encode("CERTIFICATE", der))
-        .collect()
+    certificates.iter().map(|der| encode("CERTIFICATE", der)).collect()
 }

@@ -51,12 +51,7 @@ pub(super) fn trusted(
     let is_trusted = |bag: &&CertificateBag| {
         archive.keys.is_empty() || bag.trusted || bag.local_key_id.is_some()
     };
-    Ok(archive
-        .certs
-        .iter()
-        .filter(is_trusted)
-        .map(certificate)
-        .collect())
+    Ok(archive.certs.iter().filter(is_trusted).map(certificate).collect())
 }
 
 /// Decrypts a PKCS#8 `EncryptedPrivateKeyInfo`.

@@ -21,14 +21,11 @@ fn shake(
     client: ClientConfig,
     host: &'static str,
 ) -> Result<Connection, String> {
-    let server = ServerConnection::new(Arc::new(
-        server.server_config(server.client_auth()).unwrap(),
-    ));
+    let server =
+        ServerConnection::new(Arc::new(server.server_config(server.client_auth()).unwrap()));
     let client = ClientConnection::new(Arc::new(client), host.try_into().unwrap());
-    let (mut client, mut server) = (
-        Connection::from(client.unwrap()),
-        Connection::from(server.unwrap()),
-    );
+    let (mut client, mut server) =
+        (Connection::from(client.unwrap()), Connection::from(server.unwrap()));
     while client.is_handshaking() || server.is_handshaking() {
         transfer(&mut client, &mut server)?;
         transfer(&mut server, &mut client)?;
@@ -53,15 +50,9 @@ fn transfer(from: &mut Connection, to: &mut Connection) -> Result<(), String> {
 /// Returns the client's principal, or the explanation of the failure.
 fn outcome(server: Pairs<'_>, client: Pairs<'_>, host: &'static str) -> String {
     let server = load(server).unwrap();
-    match shake(
-        &server,
-        load(client).unwrap().client_config().unwrap(),
-        host,
-    ) {
+    match shake(&server, load(client).unwrap().client_config().unwrap(), host) {
         Ok(end) => match end.peer_certificates() {
-            Some(chain) => server
-                .principal(&CertificateInfo::read(&chain[0]).unwrap())
-                .unwrap(),
+            Some(chain) => server.principal(&CertificateInfo::read(&chain[0]).unwrap()).unwrap(),
             None => "anonymous".to_owned(),
         },
         Err(explanation) => explanation,
@@ -74,32 +65,17 @@ fn assert_has(text: String, part: &str) {
 }
 
 fn inline(issued: &Issued) -> [(&str, &str); 2] {
-    [
-        ("ssl.keystore.key", &issued.key),
-        ("ssl.keystore.certificate.chain", &issued.certificate),
-    ]
+    [("ssl.keystore.key", &issued.key), ("ssl.keystore.certificate.chain", &issued.certificate)]
 }
 
 #[test]
 fn client_certificates_are_checked_for_issuer_dates_and_usage() {
-    let (authority, foreign) = (
-        Authority::generate("CA", VALID).unwrap(),
-        Authority::generate("CA", VALID).unwrap(),
-    );
+    let (authority, foreign) =
+        (Authority::generate("CA", VALID).unwrap(), Authority::generate("CA", VALID).unwrap());
     let cases = [
         (&authority, Usage::Client, VALID, "User:CN=alice"),
-        (
-            &authority,
-            Usage::Client,
-            0..1_600_000_000,
-            "expired at 2020-09-13T12:26:40Z",
-        ),
-        (
-            &authority,
-            Usage::Client,
-            4_600_000_000..VALID.end,
-            "not valid before 2115-",
-        ),
+        (&authority, Usage::Client, 0..1_600_000_000, "expired at 2020-09-13T12:26:40Z"),
+        (&authority, Usage::Client, 4_600_000_000..VALID.end, "not valid before 2115-"),
         (&authority, Usage::Server, VALID, "extended key usage"),
         (&foreign, Usage::Client, VALID, "not issued by an authority"),
     ];
@@ -115,15 +91,9 @@ fn client_certificates_are_checked_for_issuer_dates_and_usage() {
             let [key, chain] = inline(&issued);
             assert_has(outcome(&server, &[CA, key, chain], "localhost"), expected);
             if std::ptr::eq(issuer, &authority) {
-                let trusts_it = [
-                    SERVER,
-                    REQUIRED,
-                    ("ssl.truststore.certificates", &issued.certificate),
-                ];
-                assert_has(
-                    outcome(&trusts_it, &[CA, key, chain], "localhost"),
-                    expected,
-                );
+                let trusts_it =
+                    [SERVER, REQUIRED, ("ssl.truststore.certificates", &issued.certificate)];
+                assert_has(outcome(&trusts_it, &[CA, key, chain], "localhost"), expected);
             }
         }
     }
@@ -137,17 +107,8 @@ fn version_1_and_self_signed_certificates_work_at_both_ends() {
             ("@version1-ec.pem", "@ca.crt"),
             ("@self-signed.pem", "@self-signed.pem"),
         ] {
-            let both = [
-                (KEY, key),
-                (TRUST, trust),
-                REQUIRED,
-                ("ssl.enabled.protocols", version),
-            ];
-            assert_eq!(
-                outcome(&both, &both, "localhost"),
-                "User:CN=localhost",
-                "{key} {version}"
-            );
+            let both = [(KEY, key), (TRUST, trust), REQUIRED, ("ssl.enabled.protocols", version)];
+            assert_eq!(outcome(&both, &both, "localhost"), "User:CN=localhost", "{key} {version}");
             assert_has(outcome(&both, &both, "other"), "not for other");
         }
     }
@@ -160,50 +121,29 @@ fn the_exceptions_do_not_admit_other_issuers() {
         ("@self-signed.pem", "@ca.crt"),
         ("@issued-by-leaf.pem", "@leaf.pem"),
     ] {
-        let rejected = outcome(
-            &[SERVER, REQUIRED, (TRUST, trust)],
-            &[CA, (KEY, key)],
-            "localhost",
-        );
+        let rejected = outcome(&[SERVER, REQUIRED, (TRUST, trust)], &[CA, (KEY, key)], "localhost");
         assert_has(rejected, "the peer's certificate");
     }
-    let constrained = outcome(
-        &[(KEY, "@constrained.pem")],
-        &[(TRUST, "@constrained-ca.crt")],
-        "localhost",
-    );
+    let constrained =
+        outcome(&[(KEY, "@constrained.pem")], &[(TRUST, "@constrained-ca.crt")], "localhost");
     assert_has(constrained, "not for localhost");
 }
 
 #[test]
 fn a_trusted_certificate_without_its_key_is_rejected() {
-    let certified = |name| {
-        KeyStore::read(&fixture(name), None, None)
-            .unwrap()
-            .certified
-    };
+    let certified = |name| KeyStore::read(&fixture(name), None, None).unwrap().certified;
     for version in VERSIONS {
-        for (name, trust) in [
-            ("version1-ec.pem", "@ca.crt"),
-            ("self-signed.pem", "@self-signed.pem"),
-        ] {
-            let server = load(&[
-                SERVER,
-                REQUIRED,
-                (TRUST, trust),
-                ("ssl.enabled.protocols", version),
-            ])
-            .unwrap();
+        for (name, trust) in
+            [("version1-ec.pem", "@ca.crt"), ("self-signed.pem", "@self-signed.pem")]
+        {
+            let server =
+                load(&[SERVER, REQUIRED, (TRUST, trust), ("ssl.enabled.protocols", version)])
+                    .unwrap();
             let mut client = load(&[CA]).unwrap().client_config().unwrap();
-            let stolen = CertifiedKey::new(
-                certified(name).cert.clone(),
-                certified("leaf.pem").key.clone(),
-            );
+            let stolen =
+                CertifiedKey::new(certified(name).cert.clone(), certified("leaf.pem").key.clone());
             client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(stolen));
-            assert_has(
-                shake(&server, client, "localhost").unwrap_err(),
-                "the peer's certificate",
-            );
+            assert_has(shake(&server, client, "localhost").unwrap_err(), "the peer's certificate");
         }
     }
 }
@@ -214,49 +154,25 @@ fn the_host_name_is_checked_unless_the_algorithm_is_empty() {
     assert_has(outcome(&[SERVER], &[CA], "server"), "not for server");
     let unchecked = ("ssl.endpoint.identification.algorithm", "");
     assert_eq!(outcome(&[SERVER], &[CA, unchecked], "server"), "anonymous");
-    assert_has(
-        outcome(&[SERVER], &[(TRUST, "@leaf.pem"), unchecked], "server"),
-        "not issued by",
-    );
+    assert_has(outcome(&[SERVER], &[(TRUST, "@leaf.pem"), unchecked], "server"), "not issued by");
 }
 
 #[test]
 fn protocols_and_suites_narrow_the_choice() {
     let suites = "TLS_RSA_WITH_AES_128_CBC_SHA, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
     let server = load(&[SERVER, ("ssl.cipher.suites", suites)]).unwrap();
-    assert_has(
-        server.warnings(None, VALID.end).concat(),
-        "disabled: TLS_RSA_WITH_AES_128_CBC_SHA",
-    );
-    let end = shake(
-        &server,
-        load(&[CA]).unwrap().client_config().unwrap(),
-        "localhost",
-    )
-    .unwrap();
+    assert_has(server.warnings(None, VALID.end).concat(), "disabled: TLS_RSA_WITH_AES_128_CBC_SHA");
+    let end = shake(&server, load(&[CA]).unwrap().client_config().unwrap(), "localhost").unwrap();
     assert_eq!(end.protocol_version(), Some(ProtocolVersion::TLSv1_2));
     let suite = end.negotiated_cipher_suite().unwrap().suite();
-    assert_eq!(
-        suite.as_str(),
-        Some("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256")
-    );
+    assert_eq!(suite.as_str(), Some("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"));
     let new = ("ssl.cipher.suites", "TLS_AES_128_GCM_SHA256");
     assert_has(
-        outcome(
-            &[SERVER, new],
-            &[CA, ("ssl.enabled.protocols", "TLSv1.2")],
-            "localhost",
-        ),
+        outcome(&[SERVER, new], &[CA, ("ssl.enabled.protocols", "TLSv1.2")], "localhost"),
         "none of",
     );
     let unfit = load(&[(KEY, "@leaf.pem"), ("ssl.cipher.suites", suites)]).unwrap();
-    assert_has(
-        unfit
-            .server_config(ClientAuth::None)
-            .unwrap_err()
-            .to_string(),
-        "ECDSA key",
-    );
+    assert_has(unfit.server_config(ClientAuth::None).unwrap_err().to_string(), "ECDSA key");
 }
 
 #[test]
@@ -268,32 +184,16 @@ fn a_replacement_keeps_the_subject_and_names_unless_allowed() {
         load(&[key, chain, (allow, "true")]).unwrap()
     };
     let old = context("a", &["x", "y"], "");
-    assert_eq!(
-        context("a", &["z", "y", "x"], "").check_replaces(&old),
-        Ok(())
-    );
-    for (name, hosts, key) in [
-        ("b", &["x", "y"][..], "ssl.allow.dn.changes"),
-        ("a", &["x"], "ssl.allow.san.changes"),
-    ] {
-        assert_has(
-            context(name, hosts, "")
-                .check_replaces(&old)
-                .unwrap_err()
-                .to_string(),
-            key,
-        );
+    assert_eq!(context("a", &["z", "y", "x"], "").check_replaces(&old), Ok(()));
+    for (name, hosts, key) in
+        [("b", &["x", "y"][..], "ssl.allow.dn.changes"), ("a", &["x"], "ssl.allow.san.changes")]
+    {
+        assert_has(context(name, hosts, "").check_replaces(&old).unwrap_err().to_string(), key);
         assert_eq!(context(name, hosts, key).check_replaces(&old), Ok(()));
     }
     assert_eq!(old.warnings(Some("x"), VALID.start), [""; 0]);
-    assert_has(
-        old.warnings(Some("z"), VALID.start).concat(),
-        "advertised host z",
-    );
-    assert_has(
-        old.warnings(None, VALID.end - 86_400).concat(),
-        "within 30 days",
-    );
+    assert_has(old.warnings(Some("z"), VALID.start).concat(), "advertised host z");
+    assert_has(old.warnings(None, VALID.end - 86_400).concat(), "within 30 days");
 }
 
 #[test]
@@ -340,11 +240,7 @@ fn a_certificate_with_critical_policies_is_rejected_if_any_byte_changes() {
     let now = rustls::pki_types::UnixTime::since_unix_epoch(std::time::Duration::from_secs(
         4_000_000_000,
     ));
-    assert!(
-        verifier
-            .verify_client_cert(leaf, intermediates, now)
-            .is_ok()
-    );
+    assert!(verifier.verify_client_cert(leaf, intermediates, now).is_ok());
     for index in 0..leaf.len() {
         let mut changed = leaf.to_vec();
         changed[index] ^= 1 << (index % 8);

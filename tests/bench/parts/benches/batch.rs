@@ -26,10 +26,7 @@ fn benches(criterion: &mut Criterion) {
         group.bench_function(format!("records/{name}"), |bench| {
             let limits = odeon_records::Limits::default();
             bench.iter(|| {
-                records(black_box(&bytes), limits)
-                    .map(|one| one.is_ok())
-                    .filter(|ok| *ok)
-                    .count()
+                records(black_box(&bytes), limits).map(|one| one.is_ok()).filter(|ok| *ok).count()
             });
         });
         group.bench_function(format!("build/{name}"), |bench| {

@@ -23,12 +23,7 @@ fn produce(partitions: i32) -> ProduceRequest {
         partition_data: data.collect(),
         ..Default::default()
     };
-    ProduceRequest {
-        acks: -1,
-        timeout_ms: 30_000,
-        topic_data: vec![topic],
-        ..Default::default()
-    }
+    ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() }
 }
 
 fn fetch(partitions: i32) -> FetchRequest {
@@ -42,11 +37,7 @@ fn fetch(partitions: i32) -> FetchRequest {
         partitions: asked.collect(),
         ..Default::default()
     };
-    FetchRequest {
-        max_wait_ms: 500,
-        topics: vec![topic],
-        ..Default::default()
-    }
+    FetchRequest { max_wait_ms: 500, topics: vec![topic], ..Default::default() }
 }
 
 fn frame<R: Request>(version: i16, request: &R) -> Bytes {

@@ -23,16 +23,10 @@ pub fn batch(records: usize, size_bytes: usize, codec: Compression) -> Bytes {
                 state ^= state << 13;
                 state ^= state >> 7;
                 state ^= state << 17;
-                if (at / 16) % 2 == 0 {
-                    state as u8
-                } else {
-                    b'z'
-                }
+                if (at / 16) % 2 == 0 { state as u8 } else { b'z' }
             })
             .collect();
-        builder
-            .push(1_000, None, Some(&value), &[])
-            .expect("it is small");
+        builder.push(1_000, None, Some(&value), &[]).expect("it is small");
     }
     builder.build().expect("a batch has records").into()
 }
@@ -67,10 +61,7 @@ pub fn log(manager: &LogManager) -> (Log, LogWriter) {
     let partition = TopicPartition::new("parts", 0);
     let log = manager.create(&partition, Uuid([7; 16]), LogConfig::default());
     let log = log.expect("it is new");
-    let lease = Lease {
-        leader_epoch: 1,
-        incarnation: 0,
-    };
+    let lease = Lease { leader_epoch: 1, incarnation: 0 };
     let mut writer = log.take_lease(lease).expect("the first");
     writer.begin_epoch().expect("the first");
     (log, writer)

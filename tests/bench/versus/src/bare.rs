@@ -31,10 +31,7 @@ pub(crate) fn run(pace: &Pace) -> Result<()> {
     let threads = [
         thread::spawn(move || pass(from_relay, |stamp| Ok(to_application.send(stamp)?))),
         thread::spawn(move || pass(from_sender, |stamp| Ok(to_receiver.write_all(&stamp)?))),
-        thread::spawn(move || {
-            sent.iter()
-                .try_for_each(|stamp| Ok(to_relay.write_all(&stamp)?))
-        }),
+        thread::spawn(move || sent.iter().try_for_each(|stamp| Ok(to_relay.write_all(&stamp)?))),
         thread::spawn({
             let pace = *pace;
             move || pace.each(began, |stamp| Ok(to_sender.send(stamp)?))

@@ -42,25 +42,15 @@ pub(crate) fn run() -> Result<()> {
         let (labels, panels) = root.split_horizontally(LABELS_PX);
         for (at, line) in lines.iter().enumerate() {
             let y = 46 + i32::try_from(at)? * i32::try_from(LINE_PX)?;
-            labels.draw_text(
-                &line.name,
-                &("sans-serif", 13).into_font().color(&BLACK),
-                (8, y),
-            )?;
+            labels.draw_text(&line.name, &("sans-serif", 13).into_font().color(&BLACK), (8, y))?;
         }
         let panels = panels.split_evenly((1, 3));
         let rates = lines.iter().map(|line| line.rate).collect::<Vec<_>>();
-        panel(&panels[0], "rate: more is better", &rates, |ratio| {
-            ratio >= 1.0
-        })?;
+        panel(&panels[0], "rate: more is better", &rates, |ratio| ratio >= 1.0)?;
         let p99s = lines.iter().map(|line| line.p99).collect::<Vec<_>>();
-        panel(&panels[1], "p99: less is better", &p99s, |ratio| {
-            ratio <= 1.0
-        })?;
+        panel(&panels[1], "p99: less is better", &p99s, |ratio| ratio <= 1.0)?;
         let cpus = lines.iter().map(|line| line.cpu).collect::<Vec<_>>();
-        panel(&panels[2], "CPU per GB: less is better", &cpus, |ratio| {
-            ratio <= 1.0
-        })?;
+        panel(&panels[2], "CPU per GB: less is better", &cpus, |ratio| ratio <= 1.0)?;
         Ok(())
     })
 }
@@ -91,29 +81,16 @@ fn panel(
         let ratio = (*ratio)?;
         let y = rows - at as f64;
         let inside = |x: f64| x.clamp(SCALE.start, SCALE.end);
-        let color = if is_better(ratio.median) {
-            BETTER
-        } else {
-            WORSE
-        };
-        let bar = Rectangle::new(
-            [(1.0, y - 0.25), (inside(ratio.median), y - 0.75)],
-            color.filled(),
-        );
-        let spread = [
-            (inside(ratio.least), y - 0.5),
-            (inside(ratio.most), y - 0.5),
-        ];
+        let color = if is_better(ratio.median) { BETTER } else { WORSE };
+        let bar =
+            Rectangle::new([(1.0, y - 0.25), (inside(ratio.median), y - 0.75)], color.filled());
+        let spread = [(inside(ratio.least), y - 0.5), (inside(ratio.most), y - 0.5)];
         Some((bar, PathElement::new(spread, BLACK)))
     });
     let (bars, spreads): (Vec<_>, Vec<_>) = bars.unzip();
     chart.draw_series(bars).map_err(|error| error.to_string())?;
-    chart
-        .draw_series(spreads)
-        .map_err(|error| error.to_string())?;
+    chart.draw_series(spreads).map_err(|error| error.to_string())?;
     let kafka = PathElement::new([(1.0, 0.0), (1.0, rows)], BLACK);
-    chart
-        .draw_series([kafka])
-        .map_err(|error| error.to_string())?;
+    chart.draw_series([kafka]).map_err(|error| error.to_string())?;
     Ok(())
 }

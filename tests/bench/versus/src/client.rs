@@ -64,12 +64,7 @@ pub(crate) struct Acks {
 
 impl Acks {
     fn new() -> Self {
-        Self {
-            acknowledged: 0,
-            failed: 0,
-            error: None,
-            latencies: Latencies::new(Duration::ZERO),
-        }
+        Self { acknowledged: 0, failed: 0, error: None, latencies: Latencies::new(Duration::ZERO) }
     }
 }
 

@@ -49,9 +49,7 @@ fn read<C: Consumer>(arguments: &Arguments) -> Result<()> {
     let mut open = consumer.partitions();
     while figures.records < arguments.records && open > 0 && began.elapsed() < limit {
         let before = figures.records;
-        let due = arguments
-            .rate
-            .map(|rate| figures.size_bytes as f64 / 1e6 / rate);
+        let due = arguments.rate.map(|rate| figures.size_bytes as f64 / 1e6 / rate);
         if let Some(due) = due
             && began.elapsed().as_secs_f64() < due
         {

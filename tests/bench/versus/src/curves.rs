@@ -39,10 +39,8 @@ pub(crate) fn run() -> Result<()> {
 /// Both curves, on logarithmic scales.
 fn panel(area: &Area<'_>, what: &str, curve: &Curve, of: fn(&Point) -> f64) -> Result<()> {
     let line = |points: &[Point]| points.iter().map(|point| (point.0, of(point))).collect();
-    let lines: [Line; 2] = [
-        ("Odeon", ODEON, line(&curve.odeon)),
-        ("Apache Kafka", KAFKA, line(&curve.kafka)),
-    ];
+    let lines: [Line; 2] =
+        [("Odeon", ODEON, line(&curve.odeon)), ("Apache Kafka", KAFKA, line(&curve.kafka))];
     let counts = curve.kafka.iter().chain(&curve.odeon).map(|point| point.0);
     let across = 1.0..counts.fold(1.0, f64::max) * 1.5;
     let figures = lines::extent(&lines);

@@ -74,12 +74,7 @@ impl Latencies {
             let bounds = Histogram::new_with_bounds(1, 600_000_000, 3);
             bounds.expect("the bounds are in order")
         };
-        Self {
-            began: Instant::now(),
-            warm,
-            start: empty(),
-            steady: empty(),
-        }
+        Self { began: Instant::now(), warm, start: empty(), steady: empty() }
     }
 
     /// Something that was due then has come now.

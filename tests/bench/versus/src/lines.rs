@@ -30,12 +30,7 @@ pub(crate) fn picture(size: (u32, u32), draw: impl FnOnce(&Area<'_>) -> Result<(
 
 /// The least and the greatest of the lines' figures; 1 where there are none.
 pub(crate) fn extent(lines: &[Line]) -> Range<f64> {
-    let figures = || {
-        lines
-            .iter()
-            .flat_map(|(_, _, points)| points)
-            .map(|at| at.1)
-    };
+    let figures = || lines.iter().flat_map(|(_, _, points)| points).map(|at| at.1);
     let (least, most) = (figures().reduce(f64::min), figures().reduce(f64::max));
     least.unwrap_or(1.0)..most.unwrap_or(1.0)
 }
@@ -65,10 +60,7 @@ where
         let corners = [(part.start, up.start), (part.end, up.end)];
         Rectangle::new(corners, SHADE.filled())
     }))?;
-    chart
-        .configure_mesh()
-        .light_line_style(TRANSPARENT)
-        .draw()?;
+    chart.configure_mesh().light_line_style(TRANSPARENT).draw()?;
     for (name, color, points) in lines {
         let style = color.stroke_width(2);
         chart

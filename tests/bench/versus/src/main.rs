@@ -26,10 +26,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug, Parser)]
-#[command(
-    name = "odeon-versus",
-    about = "Loads a Kafka broker with librdkafka or with our client"
-)]
+#[command(name = "odeon-versus", about = "Loads a Kafka broker with librdkafka or with our client")]
 struct Arguments {
     #[command(subcommand)]
     load: Load,

@@ -182,8 +182,7 @@ async fn pour(mut link: Link, load: &Load, depth: usize) -> Result<Seen> {
             // With more connections than turns each waits for its own; with fewer there are enough.
             let turn = load.turns.acquire().await?;
             let partition = load.next.fetch_add(1, Ordering::Relaxed) % load.partitions;
-            link.send(PRODUCE_VERSION, &load.request(partition)?)
-                .await?;
+            link.send(PRODUCE_VERSION, &load.request(partition)?).await?;
             waiting.push_back((Instant::now(), turn));
             continue;
         }
@@ -206,8 +205,7 @@ async fn each_once(mut link: Link, load: &Load) -> Result<Seen> {
         }
         let since = Instant::now();
         loop {
-            link.send(PRODUCE_VERSION, &load.request(partition)?)
-                .await?;
+            link.send(PRODUCE_VERSION, &load.request(partition)?).await?;
             if link.acknowledged().await? {
                 break;
             }
@@ -227,8 +225,7 @@ async fn find_coordinator(link: &mut Link) -> Result<()> {
         ..Default::default()
     };
     link.send(COORDINATOR_VERSION, &request).await?;
-    link.receive::<FindCoordinatorRequest>(COORDINATOR_VERSION)
-        .await?;
+    link.receive::<FindCoordinatorRequest>(COORDINATOR_VERSION).await?;
     Ok(())
 }
 
@@ -286,11 +283,7 @@ impl Load {
 
 impl Seen {
     fn new() -> Self {
-        Self {
-            acknowledged: 0,
-            failed: 0,
-            latencies: Latencies::new(Duration::ZERO),
-        }
+        Self { acknowledged: 0, failed: 0, latencies: Latencies::new(Duration::ZERO) }
     }
 
     fn count(&mut self, is_taken: bool, since: Instant) {
@@ -319,10 +312,7 @@ async fn dial(target: &Target, count: usize) -> Result<Vec<Link>> {
         while let Some(stream) = dialling.join_next().await {
             let stream = stream??;
             stream.set_nodelay(true)?;
-            links.push(Link {
-                stream,
-                correlation_id: 0,
-            });
+            links.push(Link { stream, correlation_id: 0 });
         }
     }
     Ok(links)

@@ -11,10 +11,8 @@ use crate::figures::{self, Figures, Latencies};
 use crate::{Result, Target};
 
 /// Enough not to stand idle, as a user with a fast producer sets it.
-const QUEUE: [(&str, &str); 2] = [
-    ("queue.buffering.max.messages", "1000000"),
-    ("queue.buffering.max.kbytes", "262144"),
-];
+const QUEUE: [(&str, &str); 2] =
+    [("queue.buffering.max.messages", "1000000"), ("queue.buffering.max.kbytes", "262144")];
 /// Quick to find a broker that has just started.
 const EAGER: [(&str, &str); 9] = [
     ("acks", "all"),
@@ -90,9 +88,7 @@ fn flood<P: Producer>(arguments: &Arguments) -> Result<()> {
         warm: Duration::from_secs_f64(arguments.warm),
         seconds: Duration::from_secs_f64(arguments.warm + arguments.seconds),
         records: arguments.records / u64::from(arguments.clients.max(1)),
-        pause: arguments
-            .rate
-            .map(|rate| f64::from(arguments.clients) / rate),
+        pause: arguments.rate.map(|rate| f64::from(arguments.clients) / rate),
         every: arguments.every.map(Duration::from_secs_f64),
     };
     let start = Barrier::new(producers.len() + 1);

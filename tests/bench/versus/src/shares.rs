@@ -9,10 +9,7 @@ const PARTS: [(&str, &[&str]); 11] = [
     ("writing back", &["writepages", "fsync", "sync_file_range"]),
     ("receiving", &["recv"]),
     ("sending", &["writev", "sendto", "sendfile"]),
-    (
-        "between nodes",
-        &["odeon_mesh", "ractor_cluster", "replication"],
-    ),
+    ("between nodes", &["odeon_mesh", "ractor_cluster", "replication"]),
     ("log: places, producers, epochs", &["odeon_log"]),
     (
         "gateway: requests, rights, quotas, order",

@@ -1,8 +1,5 @@
 //! The `odeon` binary with a connector that misbehaves on request, for `cargo xtask connect isolation`.
-#![expect(
-    clippy::disallowed_methods,
-    reason = "the connector measures real time"
-)]
+#![expect(clippy::disallowed_methods, reason = "the connector measures real time")]
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -47,11 +44,7 @@ impl Source for Unruly {
 
     async fn open(Config { behaviour }: Config, _: &TaskContext) -> Result<Self> {
         let (opened, polls) = (Instant::now(), 0);
-        Ok(Self {
-            behaviour,
-            opened,
-            polls,
-        })
+        Ok(Self { behaviour, opened, polls })
     }
 
     async fn poll(&mut self) -> Result<SourceBatch> {

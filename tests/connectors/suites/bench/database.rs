@@ -82,10 +82,7 @@ impl Database {
 
     /// Inserts `count` rows after the id `after`, in transactions of [`ROWS_PER_TRANSACTION`].
     pub(super) fn small_transactions(&self, table: &str, after: u64, count: u64) -> String {
-        let (last, insert) = (
-            after + count - 1,
-            self.insert(table, "n + 1", ROWS_PER_TRANSACTION),
-        );
+        let (last, insert) = (after + count - 1, self.insert(table, "n + 1", ROWS_PER_TRANSACTION));
         match self {
             Self::Postgres(_) => format!(
                 "do $$ begin for n in {after}..{last} by {ROWS_PER_TRANSACTION} loop {insert}; commit; end loop; end $$"
@@ -104,9 +101,6 @@ impl Database {
         };
         let cleanup =
             format!("select pg_drop_replication_slot('{name}'); drop schema {name} cascade");
-        wait_for("the slot to be dropped", async || {
-            server.try_sql(&cleanup).await
-        })
-        .await;
+        wait_for("the slot to be dropped", async || server.try_sql(&cleanup).await).await;
     }
 }

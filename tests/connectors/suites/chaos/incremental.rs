@@ -23,30 +23,19 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(180);
 #[ignore = "needs servers"]
 async fn postgres_under_pgbench() {
     let rows = env_number("ODEON_ROWS", 10_000);
-    check(
-        Workload::pgbench(rows, env_number("ODEON_RATE", 500)).await,
-        rows,
-    )
-    .await;
+    check(Workload::pgbench(rows, env_number("ODEON_RATE", 500)).await, rows).await;
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn mysql_under_sysbench() {
     let rows = env_number("ODEON_ROWS", 10_000);
-    check(
-        Workload::sysbench(rows, env_number("ODEON_RATE", 500)).await,
-        rows,
-    )
-    .await;
+    check(Workload::sysbench(rows, env_number("ODEON_RATE", 500)).await, rows).await;
 }
 
 async fn check(mut workload: Workload, rows: u64) {
     workload.tables = &workload.tables[..1];
-    let (table, kills) = (
-        &workload.tables[0],
-        env_number("ODEON_KILLS", MAX_KILLS).min(MAX_KILLS),
-    );
+    let (table, kills) = (&workload.tables[0], env_number("ODEON_KILLS", MAX_KILLS).min(MAX_KILLS));
     let (mut odeon, topic) = (Odeon::start().await, workload.topic(table));
     odeon.create_topic(&topic, 1).await;
     let source = json!({
@@ -54,24 +43,15 @@ async fn check(mut workload: Workload, rows: u64) {
         "incremental.snapshot.chunk.size": rows / CHUNKS,
         "errors.retry.delay.max.ms": 1000,
     });
-    odeon
-        .create(
-            SOURCE,
-            merged(workload.source(workload.database.port()), source),
-        )
-        .await;
+    odeon.create(SOURCE, merged(workload.source(workload.database.port()), source)).await;
     let sink = json!({"topics": topic, "errors.retry.delay.max.ms": 1000});
     odeon.create("sql", merged(workload.sql_sink(), sink)).await;
-    wait_until("the first position", async || {
-        !odeon.offsets(SOURCE).await.is_empty()
-    })
-    .await;
+    wait_until("the first position", async || !odeon.offsets(SOURCE).await.is_empty()).await;
 
     let (mut consumer, mut seen) = (odeon.consumer(&topic).await, Seen::default());
     let (key, start_ms, mut last_kill_ms) = (table.columns[0], now_ms(), 0);
     workload.writer.spawn();
-    seen.read_until(&mut consumer, key, |seen| !seen.written.is_empty())
-        .await;
+    seen.read_until(&mut consumer, key, |seen| !seen.written.is_empty()).await;
     let name = workload.database.qualified(table.name);
     run(Command::new(Odeon::binary()).args([
         "connector",
@@ -93,39 +73,25 @@ async fn check(mut workload: Workload, rows: u64) {
             _ => odeon.restart(0).await,
         }
     }
-    seen.read_until(&mut consumer, key, |seen| seen.rows.len() as u64 == rows)
-        .await;
-    assert!(
-        workload.writer.is_running(),
-        "the load generator has exited"
-    );
+    seen.read_until(&mut consumer, key, |seen| seen.rows.len() as u64 == rows).await;
+    assert!(workload.writer.is_running(), "the load generator has exited");
     workload.writer.kill();
-    assert!(
-        seen.last_read_ms > last_kill_ms,
-        "the snapshot ended before the last kill"
-    );
+    assert!(seen.last_read_ms > last_kill_ms, "the snapshot ended before the last kill");
 
     wait_for("the copy to equal the table", async || {
         odeon.wait_caught_up("sql").await;
-        let copy = workload
-            .rows(table, &format!("copy_{}", table.name))
-            .await?;
+        let copy = workload.rows(table, &format!("copy_{}", table.name)).await?;
         compare(&workload.rows(table, table.name).await?, &copy)
     })
     .await;
-    let (unwritten, seconds) = (
-        rows - seen.written.len() as u64,
-        (seen.last_read_ms - start_ms) as f64 / 1000.0,
-    );
+    let (unwritten, seconds) =
+        (rows - seen.written.len() as u64, (seen.last_read_ms - start_ms) as f64 / 1000.0);
     println!(
         "{kills} kills in a snapshot of {seconds:.0} s under {:.0} transactions a second, outages included; \
          {unwritten} of {rows} rows came only from the snapshot",
         seen.transactions.len() as f64 / seconds
     );
-    assert!(
-        unwritten > rows / 10,
-        "the copy hardly depends on the snapshot"
-    );
+    assert!(unwritten > rows / 10, "the copy hardly depends on the snapshot");
 }
 
 /// What the table's topic has had so far.
@@ -160,29 +126,20 @@ impl Seen {
             let records = consumer.poll(Duration::from_millis(200)).await.unwrap();
             for value in records.into_iter().filter_map(|record| record.value) {
                 // Parsing each record's schema would take much of the machine.
-                let (_, payload) = str::from_utf8(&value)
-                    .unwrap()
-                    .rsplit_once(r#""payload":"#)
-                    .unwrap();
-                self.add(
-                    key,
-                    &serde_json::from_str(&payload[..payload.len() - 1]).unwrap(),
-                );
+                let (_, payload) =
+                    str::from_utf8(&value).unwrap().rsplit_once(r#""payload":"#).unwrap();
+                self.add(key, &serde_json::from_str(&payload[..payload.len() - 1]).unwrap());
             }
         }
     }
 
     fn add(&mut self, key: &str, event: &Value) {
         let (after, source) = (&event["after"], &event["source"]);
-        let id = after[key]
-            .as_u64()
-            .or(event["before"][key].as_u64())
-            .unwrap();
+        let id = after[key].as_u64().or(event["before"][key].as_u64()).unwrap();
         let previous = self.rows.insert(id, after.clone());
         if event["op"] != "r" {
             self.written.insert(id);
-            self.transactions
-                .insert(format!("{} {}", source["txId"], source["gtid"]));
+            self.transactions.insert(format!("{} {}", source["txId"], source["gtid"]));
             return;
         }
         assert_eq!(source["snapshot"], "incremental");

@@ -22,16 +22,8 @@ impl Pipeline {
     pub(super) async fn start(workload: &mut Workload, source_port: u16) -> Self {
         let (search, minio) = tokio::join!(OpenSearch::shared(), Minio::start());
         minio.create_bucket(BUCKET).await;
-        let pipeline = Self {
-            odeon: Odeon::start_with(3, &[]).await,
-            minio,
-            search,
-        };
-        let topics: Vec<_> = workload
-            .tables
-            .iter()
-            .map(|table| workload.topic(table))
-            .collect();
+        let pipeline = Self { odeon: Odeon::start_with(3, &[]).await, minio, search };
+        let topics: Vec<_> = workload.tables.iter().map(|table| workload.topic(table)).collect();
         for topic in &topics {
             pipeline.odeon.create_topic(topic, PARTITIONS).await;
         }
@@ -45,16 +37,10 @@ impl Pipeline {
             ("search", pipeline.search_sink(workload)),
             ("s3", pipeline.s3_sink()),
         ] {
-            pipeline
-                .odeon
-                .create(name, merged(common.clone(), config))
-                .await;
+            pipeline.odeon.create(name, merged(common.clone(), config)).await;
         }
         workload.writer.spawn();
-        pipeline
-            .odeon
-            .create(SOURCE, merged(backoff, workload.source(source_port)))
-            .await;
+        pipeline.odeon.create(SOURCE, merged(backoff, workload.source(source_port))).await;
         pipeline
     }
 
@@ -136,8 +122,7 @@ impl Pipeline {
             line
         });
         let expected = sorted(lines);
-        self.wait_equal("s3", async || compare(&expected, &self.archived().await))
-            .await;
+        self.wait_equal("s3", async || compare(&expected, &self.archived().await)).await;
         for name in [SOURCE, "sql", "search", "s3"] {
             self.odeon.wait_state(name, "RUNNING").await;
         }
@@ -145,24 +130,19 @@ impl Pipeline {
     }
 
     async fn wait_equal(&self, sink: &str, mut check: impl AsyncFnMut() -> Result<(), String>) {
-        wait_for(
-            &format!("the target of the sink {sink} to be right"),
-            async || {
-                let Err(difference) = check().await else {
-                    return Ok(());
-                };
-                let (source, sink) = (
-                    self.odeon.describe(SOURCE).await,
-                    self.odeon.describe(sink).await,
-                );
-                // Comparing whole tables at a high rate would slow the pipeline down.
-                tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-                Err(format!(
-                    "{difference}; source: {}; sink: lag {}, {}",
-                    source["tasks"], sink["lag"], sink["tasks"]
-                ))
-            },
-        )
+        wait_for(&format!("the target of the sink {sink} to be right"), async || {
+            let Err(difference) = check().await else {
+                return Ok(());
+            };
+            let (source, sink) =
+                (self.odeon.describe(SOURCE).await, self.odeon.describe(sink).await);
+            // Comparing whole tables at a high rate would slow the pipeline down.
+            tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+            Err(format!(
+                "{difference}; source: {}; sink: lag {}, {}",
+                source["tasks"], sink["lag"], sink["tasks"]
+            ))
+        })
         .await;
     }
 
@@ -170,17 +150,9 @@ impl Pipeline {
     async fn indexed(&self, workload: &Workload, table: &Table) -> Rows {
         let mut documents = Vec::from_iter(self.search.documents(&workload.topic(table)).await);
         documents.sort_by_key(|(id, _)| id.parse::<i64>().unwrap());
-        let text = |value: &Value| {
-            value
-                .as_str()
-                .map_or_else(|| value.to_string(), str::to_owned)
-        };
+        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let row = |(_, document): (_, Value)| {
-            table
-                .columns
-                .iter()
-                .map(|column| text(&document[column]))
-                .collect()
+            table.columns.iter().map(|column| text(&document[column])).collect()
         };
         documents.into_iter().map(row).collect()
     }
@@ -188,9 +160,7 @@ impl Pipeline {
     /// The lines of all objects.
     async fn archived(&self) -> Vec<Value> {
         let objects = self.minio.objects(BUCKET).await;
-        let lines = objects
-            .values()
-            .flat_map(|object| str::from_utf8(object).unwrap().lines());
+        let lines = objects.values().flat_map(|object| str::from_utf8(object).unwrap().lines());
         sorted(lines.map(|line| serde_json::from_str(line).unwrap()))
     }
 }
@@ -198,11 +168,7 @@ impl Pipeline {
 fn sorted(lines: impl Iterator<Item = Value>) -> Vec<Value> {
     let mut lines: Vec<_> = lines.collect();
     lines.sort_by_cached_key(|line| {
-        (
-            line["topic"].to_string(),
-            line["partition"].as_i64(),
-            line["offset"].as_i64(),
-        )
+        (line["topic"].to_string(), line["partition"].as_i64(), line["offset"].as_i64())
     });
     lines
 }
@@ -210,15 +176,13 @@ fn sorted(lines: impl Iterator<Item = Value>) -> Vec<Value> {
 /// Describes the first difference.
 pub(super) fn compare<T: PartialEq + Debug>(expected: &[T], found: &[T]) -> Result<(), String> {
     let differs = |position: &usize| expected.get(*position) != found.get(*position);
-    (0..expected.len().max(found.len()))
-        .find(differs)
-        .map_or(Ok(()), |position| {
-            Err(format!(
-                "expected {} entries and found {}; entry {position} should be {:?}, but is {:?}",
-                expected.len(),
-                found.len(),
-                expected.get(position),
-                found.get(position)
-            ))
-        })
+    (0..expected.len().max(found.len())).find(differs).map_or(Ok(()), |position| {
+        Err(format!(
+            "expected {} entries and found {}; entry {position} should be {:?}, but is {:?}",
+            expected.len(),
+            found.len(),
+            expected.get(position),
+            found.get(position)
+        ))
+    })
 }

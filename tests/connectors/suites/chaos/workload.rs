@@ -25,53 +25,27 @@ pub(super) struct Workload {
 impl Workload {
     pub(super) async fn pgbench(rows: u64, rate: u64) -> Self {
         let server = Postgres::start().await;
-        run(server
-            .client("pgbench")
-            .args(["--initialize", "--quiet", "--no-vacuum"]));
+        run(server.client("pgbench").args(["--initialize", "--quiet", "--no-vacuum"]));
         let trim = format!("DELETE FROM pgbench_accounts WHERE aid > {rows}");
         server
-            .sql(&format!(
-                "{trim}; ALTER TABLE pgbench_history ADD hid serial PRIMARY KEY"
-            ))
+            .sql(&format!("{trim}; ALTER TABLE pgbench_history ADD hid serial PRIMARY KEY"))
             .await;
         // The built-in script, limited to every second account that remains. Only a snapshot delivers the others.
-        let script = server
-            .client("pgbench")
-            .arg("--show-script=tpcb-like")
-            .output()
+        let script =
+            server.client("pgbench").arg("--show-script=tpcb-like").output().unwrap().stderr;
+        let script = String::from_utf8(script)
             .unwrap()
-            .stderr;
-        let script = String::from_utf8(script).unwrap().replace(
-            "random(1, 100000 * :scale)",
-            &format!("2 * random(1, {})", rows / 2),
-        );
+            .replace("random(1, 100000 * :scale)", &format!("2 * random(1, {})", rows / 2));
         let script = server.directory.write("pgbench.sql", script);
-        let mut writer = Process::new(
-            &installed("postgresql/bin/pgbench"),
-            server.directory.path(),
-        );
+        let mut writer =
+            Process::new(&installed("postgresql/bin/pgbench"), server.directory.path());
         writer.env = server.client_env();
-        writer.add_args([
-            "--no-vacuum",
-            "--client=2",
-            "--time=86400",
-            "--file",
-            &script,
-        ]);
+        writer.add_args(["--no-vacuum", "--client=2", "--time=86400", "--file", &script]);
         writer.add_args(["--rate", &rate.to_string()]);
         let tables = &[
-            Table {
-                name: "pgbench_accounts",
-                columns: &["aid", "bid", "abalance"],
-            },
-            Table {
-                name: "pgbench_tellers",
-                columns: &["tid", "tbalance"],
-            },
-            Table {
-                name: "pgbench_history",
-                columns: &["hid", "aid", "delta"],
-            },
+            Table { name: "pgbench_accounts", columns: &["aid", "bid", "abalance"] },
+            Table { name: "pgbench_tellers", columns: &["tid", "tbalance"] },
+            Table { name: "pgbench_history", columns: &["hid", "aid", "delta"] },
         ];
         Self {
             writer,
@@ -84,43 +58,20 @@ impl Workload {
     pub(super) async fn sysbench(rows: u64, rate: u64) -> Self {
         let server = MySql::start(Flavor::MySql).await;
         let scripts = installed("sysbench/usr/share/sysbench");
-        let mut writer = Process::new(
-            &installed("sysbench/usr/bin/sysbench"),
-            server.directory.path(),
-        );
+        let mut writer =
+            Process::new(&installed("sysbench/usr/bin/sysbench"), server.directory.path());
         let libraries = debian_libraries("sysbench");
         writer
             .set_env("LD_LIBRARY_PATH", &libraries)
             .set_env("LUA_PATH", &format!("{scripts}/?.lua"));
-        writer.set_env(
-            "MARIADB_PLUGIN_DIR",
-            &format!("{libraries}/libmariadb3/plugin"),
-        );
-        writer.add_args([
-            format!("{scripts}/oltp_write_only.lua"),
-            format!("--table-size={rows}"),
-        ]);
-        writer.add_args([
-            format!("--mysql-port={}", server.port),
-            format!("--mysql-db={USER}"),
-        ]);
-        writer.add_args([
-            "--db-driver=mysql",
-            "--mysql-host=127.0.0.1",
-            "--mysql-user=root",
-        ]);
+        writer.set_env("MARIADB_PLUGIN_DIR", &format!("{libraries}/libmariadb3/plugin"));
+        writer.add_args([format!("{scripts}/oltp_write_only.lua"), format!("--table-size={rows}")]);
+        writer.add_args([format!("--mysql-port={}", server.port), format!("--mysql-db={USER}")]);
+        writer.add_args(["--db-driver=mysql", "--mysql-host=127.0.0.1", "--mysql-user=root"]);
         run(writer.command().arg("prepare"));
         writer.add_args([&format!("--rate={rate}"), "--threads=2", "--time=0", "run"]);
-        let tables = &[Table {
-            name: "sbtest1",
-            columns: &["id", "k", "c", "pad"],
-        }];
-        Self {
-            writer,
-            database: SourceDatabase::MySql(server),
-            tables,
-            snapshot_bytes: rows * 180,
-        }
+        let tables = &[Table { name: "sbtest1", columns: &["id", "k", "c", "pad"] }];
+        Self { writer, database: SourceDatabase::MySql(server), tables, snapshot_bytes: rows * 180 }
     }
 
     /// Kills the database and starts it again. The writer does not reconnect, so it is restarted too.
@@ -145,15 +96,9 @@ impl Workload {
 
     /// The source's configuration, which connects to `port`.
     pub(super) fn source(&self, port: u16) -> Value {
-        let tables: Vec<_> = self
-            .tables
-            .iter()
-            .map(|table| self.database.qualified(table.name))
-            .collect();
-        merged(
-            self.database.source("bench", port),
-            json!({"table.include.list": tables.join(",")}),
-        )
+        let tables: Vec<_> =
+            self.tables.iter().map(|table| self.database.qualified(table.name)).collect();
+        merged(self.database.source("bench", port), json!({"table.include.list": tables.join(",")}))
     }
 
     /// The SQL sink's configuration, which copies each table to `copy_TABLE` on the same server. One database has

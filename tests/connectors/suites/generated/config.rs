@@ -41,11 +41,7 @@ pub(super) fn config(script: &Script, seed: u64) -> Value {
             "transforms.route.replacement": name,
         })
     };
-    let output = if script.is_copied {
-        converters(seed)
-    } else {
-        one_topic()
-    };
+    let output = if script.is_copied { converters(seed) } else { one_topic() };
     let own = match script.dialect {
         Dialect::Postgres => json!({
             "database.dbname": name,

@@ -15,26 +15,10 @@ use crate::harness::{PASSWORD, SourceDatabase, SqlSession, USER, merged};
 
 /// Each converter, with the settings under which it keeps nulls.
 const FORMATS: [(&str, &str, &str); 4] = [
-    (
-        "org.apache.kafka.connect.json.JsonConverter",
-        "replace.null.with.default",
-        "false",
-    ),
-    (
-        "io.confluent.connect.avro.AvroConverter",
-        "ignore.default.for.nullables",
-        "true",
-    ),
-    (
-        "io.confluent.connect.protobuf.ProtobufConverter",
-        "ignore.default.for.nullables",
-        "true",
-    ),
-    (
-        "io.confluent.connect.json.JsonSchemaConverter",
-        "ignore.default.for.nullables",
-        "true",
-    ),
+    ("org.apache.kafka.connect.json.JsonConverter", "replace.null.with.default", "false"),
+    ("io.confluent.connect.avro.AvroConverter", "ignore.default.for.nullables", "true"),
+    ("io.confluent.connect.protobuf.ProtobufConverter", "ignore.default.for.nullables", "true"),
+    ("io.confluent.connect.json.JsonSchemaConverter", "ignore.default.for.nullables", "true"),
 ];
 
 /// Consecutive seeds take turns at the formats.
@@ -58,11 +42,9 @@ impl Target {
     pub(super) async fn new(seed: u64, script: &Script, database: &SourceDatabase) -> Self {
         // PostgreSQL's database `test` is a template, which must have no sessions.
         let (name, url, user) = match database {
-            SourceDatabase::Postgres(server) => (
-                "postgres",
-                server.jdbc_url().replace(USER, "postgres"),
-                "postgres",
-            ),
+            SourceDatabase::Postgres(server) => {
+                ("postgres", server.jdbc_url().replace(USER, "postgres"), "postgres")
+            }
             SourceDatabase::MySql(server) => (USER, server.jdbc_url(), USER),
         };
         let mut session = database.session(name).await;
@@ -83,45 +65,28 @@ impl Target {
             "batch.size": script.random.pick(&[1, 3, 500]),
             "errors.retry.delay.max.ms": 1000,
         });
-        Self {
-            session,
-            namespace,
-            config: merged(config, converters(seed)),
-        }
+        Self { session, namespace, config: merged(config, converters(seed)) }
     }
 
     pub(super) async fn reconnect(&mut self, database: &SourceDatabase) {
         let is_postgres = matches!(database, SourceDatabase::Postgres(_));
-        self.session = database
-            .session(if is_postgres { "postgres" } else { USER })
-            .await;
+        self.session = database.session(if is_postgres { "postgres" } else { USER }).await;
     }
 
     pub(super) async fn empty(&mut self, table: &str) {
-        self.session
-            .sql(&format!("DELETE FROM {}.{table}", self.namespace))
-            .await;
+        self.session.sql(&format!("DELETE FROM {}.{table}", self.namespace)).await;
     }
 
     pub(super) async fn has_mark(&mut self, mark: u64) -> bool {
-        let query = format!(
-            "SELECT id FROM {}.zz_marks WHERE id = {mark}",
-            self.namespace
-        );
-        self.session
-            .try_sql(&query)
-            .await
-            .is_ok_and(|rows| !rows.is_empty())
+        let query = format!("SELECT id FROM {}.zz_marks WHERE id = {mark}", self.namespace);
+        self.session.try_sql(&query).await.is_ok_and(|rows| !rows.is_empty())
     }
 
     /// Describes the first difference between a table and its copy.
     pub(super) async fn compare(&mut self, table: &Table, source: &Contents) -> Result<(), String> {
         let copy = Contents::read(&mut self.session, &self.namespace, &table.name).await?;
         for (id, row) in &source.rows {
-            let copied = copy
-                .rows
-                .get(id)
-                .ok_or_else(|| format!("row {id} is missing"))?;
+            let copied = copy.rows.get(id).ok_or_else(|| format!("row {id} is missing"))?;
             for column in &table.columns {
                 let expected = &row[&column.name];
                 let found = copied.get(&column.name).map_or("NULL", String::as_str);
@@ -145,11 +110,7 @@ impl Target {
 }
 
 pub(super) fn topics(script: &Script) -> Vec<String> {
-    let names = script
-        .tables
-        .iter()
-        .map(|table| &*table.name)
-        .chain(["zz_marks"]);
+    let names = script.tables.iter().map(|table| &*table.name).chain(["zz_marks"]);
     Vec::from_iter(names.map(|name| format!("{0}.{0}.{name}", script.namespace)))
 }
 
@@ -194,16 +155,9 @@ impl Contents {
         });
         let query = format!("SELECT id, {} FROM {namespace}.{table}", list(texts));
         let mut rows = BTreeMap::new();
-        for row in session
-            .try_sql(&query)
-            .await
-            .map_err(|failure| failure.message)?
-        {
+        for row in session.try_sql(&query).await.map_err(|failure| failure.message)? {
             let values = types.keys().cloned().zip(row[1..].iter().cloned());
-            if rows
-                .insert(row[0].parse().unwrap(), values.collect())
-                .is_some()
-            {
+            if rows.insert(row[0].parse().unwrap(), values.collect()).is_some() {
                 return Err(format!("row {} has two keys", row[0]));
             }
         }
@@ -226,13 +180,9 @@ fn is_same(kind: &str, expected: &str, found: &str) -> bool {
     if expected == found {
         true
     } else if is_any(&["json", "ARRAY"]) {
-        expected
-            .parse::<Value>()
-            .is_ok_and(|value| found.parse().ok() == Some(value))
+        expected.parse::<Value>().is_ok_and(|value| found.parse().ok() == Some(value))
     } else if is_any(&["real", "float", "double"]) {
-        expected
-            .parse::<f64>()
-            .is_ok_and(|value| found.parse() == Ok(value))
+        expected.parse::<f64>().is_ok_and(|value| found.parse() == Ok(value))
     } else {
         is_any(&["numeric", "decimal", "date", "time"]) && trimmed(expected) == trimmed(found)
     }

@@ -54,19 +54,10 @@ pub(super) struct Replica {
 impl Replica {
     /// Applies an event by its key. Returns whether the copy gained a row or a column.
     pub(super) fn apply(&mut self, key: &Value, event: &Value) -> bool {
-        let (operation, source, after) = (
-            event["op"].as_str().unwrap(),
-            &event["source"],
-            &event["after"],
-        );
-        let summary = format!(
-            "{operation} {} key {key} step {}",
-            source["table"], after["step"]
-        );
-        let summary = format!(
-            "{summary} snapshot {} at {}",
-            source["snapshot"], event["ts_ms"]
-        );
+        let (operation, source, after) =
+            (event["op"].as_str().unwrap(), &event["source"], &event["after"]);
+        let summary = format!("{operation} {} key {key} step {}", source["table"], after["step"]);
+        let summary = format!("{summary} snapshot {} at {}", source["snapshot"], event["ts_ms"]);
         if operation == "t" {
             self.rows.clear();
             self.history.push((None, summary));
@@ -77,10 +68,7 @@ impl Replica {
         if operation != "r" {
             let position = list(["table", "lsn", "file", "pos", "row"].map(|name| &source[name]));
             let change = format!("{operation} of {key} (id {id}) at {position}");
-            assert!(
-                self.streamed.insert(change.clone()),
-                "a change came twice: {change}"
-            );
+            assert!(self.streamed.insert(change.clone()), "a change came twice: {change}");
         }
         let old = match key.as_object() {
             Some(key) => {
@@ -91,22 +79,16 @@ impl Replica {
             }
         };
         let Some(after) = after.as_object() else {
-            self.history
-                .push((old.as_ref().map(|row| row.number("id")), summary));
+            self.history.push((old.as_ref().map(|row| row.number("id")), summary));
             self.deleted = old;
             return false;
         };
-        let is_gain = old
-            .as_ref()
-            .is_none_or(|old| after.keys().any(|name| old.get(name).is_none()));
+        let is_gain =
+            old.as_ref().is_none_or(|old| after.keys().any(|name| old.get(name).is_none()));
         let mut row = Row {
             fields: fields(
                 after,
-                self.deleted
-                    .take()
-                    .filter(|_| operation == "c")
-                    .as_ref()
-                    .or(old.as_ref()),
+                self.deleted.take().filter(|_| operation == "c").as_ref().or(old.as_ref()),
             ),
             names_seen: old.map(|old| old.names_seen).unwrap_or_default(),
         };
@@ -114,17 +96,10 @@ impl Replica {
         let key_columns = key.as_object().into_iter().flat_map(Map::keys);
         let latest = self
             .keys
-            .entry(
-                key_columns
-                    .map(|name| column_identity(name).to_owned())
-                    .collect(),
-            )
+            .entry(key_columns.map(|name| column_identity(name).to_owned()).collect())
             .or_default();
         *latest = row.number("step").max(*latest);
-        self.history.push((
-            Some(row.number("id")),
-            format!("{summary}: {}", list(after.keys())),
-        ));
+        self.history.push((Some(row.number("id")), format!("{summary}: {}", list(after.keys()))));
         if operation != "r" {
             self.versions.insert((row.number("step"), row.number("id")));
         }
@@ -138,11 +113,7 @@ impl Replica {
 
     /// Notes the types in the schema of an envelope.
     pub(super) fn add_schema(&mut self, schema: &Value) {
-        for field in schema["fields"][1]["fields"]
-            .as_array()
-            .into_iter()
-            .flatten()
-        {
+        for field in schema["fields"][1]["fields"].as_array().into_iter().flatten() {
             let column = column_identity(field["field"].as_str().unwrap()).to_owned();
             self.types
                 .entry(column)
@@ -155,10 +126,7 @@ impl Replica {
     pub(super) fn compare(&self, table: &Table, selected: &Rows) -> Result<(), String> {
         self.compare_definitions(table)?;
         let fail = |id: usize, problem: &str| {
-            let events = self
-                .history
-                .iter()
-                .filter(|(row, _)| row.is_none_or(|row| row == id));
+            let events = self.history.iter().filter(|(row, _)| row.is_none_or(|row| row == id));
             let events = Vec::from_iter(events.map(|(_, summary)| &**summary)).join("\n  ");
             format!("row {id} {problem}; its events, and those of unknown rows:\n  {events}")
         };
@@ -168,12 +136,7 @@ impl Replica {
                 return Err(fail(row.number("id"), "is in the copy under two keys"));
             }
         }
-        assert_eq!(
-            selected.len(),
-            table.ids.len(),
-            "the script has lost track of {}",
-            table.name
-        );
+        assert_eq!(selected.len(), table.ids.len(), "the script has lost track of {}", table.name);
         for values in selected {
             let id = values[0].parse().unwrap();
             let row = rows.remove(&id).ok_or_else(|| fail(id, "is missing"))?;
@@ -201,11 +164,7 @@ impl Replica {
 
     fn compare_definitions(&self, table: &Table) -> Result<(), String> {
         for (columns, step) in &self.keys {
-            let mut keys = table
-                .former_keys
-                .iter()
-                .copied()
-                .chain([(table.key, usize::MAX)]);
+            let mut keys = table.former_keys.iter().copied().chain([(table.key, usize::MAX)]);
             let is_known = keys.any(|(key, replaced_at)| {
                 let names = key
                     .iter()
@@ -213,19 +172,14 @@ impl Replica {
                 *step < replaced_at && BTreeSet::from_iter(names) == *columns
             });
             if !is_known {
-                return Err(format!(
-                    "a row of step {step} has the wrong key columns {columns:?}"
-                ));
+                return Err(format!("a row of step {step} has the wrong key columns {columns:?}"));
             }
         }
         for column in &table.columns {
             if let Some(types) = self.types.get(column_identity(&column.name))
                 && types.len() > 1 + usize::from(column.is_retyped)
             {
-                return Err(format!(
-                    "events disagree on the type of {}: {types:?}",
-                    column.name
-                ));
+                return Err(format!("events disagree on the type of {}: {types:?}", column.name));
             }
         }
         Ok(())
@@ -237,19 +191,13 @@ fn fields(after: &Map<String, Value>, old: Option<&Row>) -> BTreeMap<String, (St
     let field = |(name, value): (&String, &Value)| {
         let is_unchanged = value == PLACEHOLDER || value[0] == PLACEHOLDER;
         let kept = old.filter(|_| is_unchanged).and_then(|old| old.get(name));
-        (
-            column_identity(name).to_owned(),
-            (name.clone(), kept.unwrap_or(value).clone()),
-        )
+        (column_identity(name).to_owned(), (name.clone(), kept.unwrap_or(value).clone()))
     };
     after.iter().map(field).collect()
 }
 
 fn compared(table: &Table) -> impl Iterator<Item = &Column> {
-    table
-        .columns
-        .iter()
-        .filter(|column| column.kind.expected != "-")
+    table.columns.iter().filter(|column| column.kind.expected != "-")
 }
 
 /// Selects each row's id, and then its values as events must have them.
@@ -268,10 +216,7 @@ fn compare_field(table: &Table, column: &Column, row: &Row, expected: &str) -> R
         Some((name, value)) if *name == column.name || current_at < column.named_at => value,
         None if current_at < column.added_at => return Ok(()),
         _ => {
-            return Err(format!(
-                "ends on an event without the column {}",
-                definition()
-            ));
+            return Err(format!("ends on an event without the column {}", definition()));
         }
     };
     let is_equal = match value {

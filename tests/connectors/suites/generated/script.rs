@@ -65,19 +65,14 @@ impl Script {
                 Dialect::MySql => format!("CREATE DATABASE {name} CHARSET {}", script.charset),
             });
         }
-        script.ddl(format!(
-            "CREATE TABLE {namespace}.zz_marks (id int PRIMARY KEY)"
-        ));
+        script.ddl(format!("CREATE TABLE {namespace}.zz_marks (id int PRIMARY KEY)"));
         script.dml(format!("INSERT INTO {namespace}.zz_marks VALUES (0)"));
         script.ddl(format!(
             "CREATE TABLE {namespace}.signals (id varchar(42) PRIMARY KEY, type varchar(32), data varchar(2048))"
         ));
-        for (name, is_padded) in [
-            (&namespace, true),
-            (&namespace, false),
-            (&namespace, false),
-            (&late, false),
-        ] {
+        for (name, is_padded) in
+            [(&namespace, true), (&namespace, false), (&namespace, false), (&late, false)]
+        {
             if !is_copied || (!is_padded && *name == namespace) {
                 script.add_table(name, is_padded);
             }
@@ -127,20 +122,14 @@ impl Script {
 
     /// Repeats an application's first statements, which do nothing, with definitions that are out of date.
     pub(super) fn repeat_setup(&mut self) {
-        self.ddl(format!(
-            "CREATE SCHEMA IF NOT EXISTS {}_late",
-            self.namespace
-        ));
+        self.ddl(format!("CREATE SCHEMA IF NOT EXISTS {}_late", self.namespace));
         for table in self.tables.clone() {
             let columns = table
                 .columns
                 .iter()
                 .map(|column| format!("old{}", column.definition(column.charset)));
             let columns = super::table::list(columns).replace("(id ", "(oldid ");
-            self.ddl(format!(
-                "CREATE TABLE IF NOT EXISTS {} ({columns})",
-                table.path()
-            ));
+            self.ddl(format!("CREATE TABLE IF NOT EXISTS {} ({columns})", table.path()));
         }
     }
 
@@ -152,11 +141,7 @@ impl Script {
             self.add_column(table);
             table.snapshot_at = self.step;
             names.push(table.path());
-            names.extend(
-                table
-                    .listed_child()
-                    .map(|child| format!("{}.{child}", table.namespace)),
-            );
+            names.extend(table.listed_child().map(|child| format!("{}.{child}", table.namespace)));
         }
         self.tables = tables;
         names

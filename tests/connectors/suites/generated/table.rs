@@ -42,11 +42,7 @@ impl Column {
         };
         let kind =
             self.kind.definitions[usize::from(self.is_retyped)].replace(" {charset}", &charset);
-        let required = if self.kind.role.is_for_keys() {
-            " NOT NULL"
-        } else {
-            ""
-        };
+        let required = if self.kind.role.is_for_keys() { " NOT NULL" } else { "" };
         format!("{} {kind}{required}", self.name)
     }
 }
@@ -103,15 +99,11 @@ impl Table {
 
     /// The child by `INHERITS`, if the connector's list names it. Otherwise its events have the parent's name.
     pub(super) fn listed_child(&self) -> Option<&String> {
-        self.parts
-            .first()
-            .filter(|name| table_identity(name).is_some())
+        self.parts.first().filter(|name| table_identity(name).is_some())
     }
 
     pub(super) fn writable(&self) -> impl Iterator<Item = &Column> {
-        self.columns
-            .iter()
-            .filter(|column| !column.kind.values.is_empty())
+        self.columns.iter().filter(|column| !column.kind.values.is_empty())
     }
 
     pub(super) fn writable_names(&self) -> String {

@@ -40,18 +40,9 @@ impl Topic {
 
     /// Applies the next committed events, after a short wait if there are none.
     pub(super) async fn poll(&mut self) {
-        for record in self
-            .consumer
-            .poll(Duration::from_millis(600))
-            .await
-            .unwrap()
-        {
+        for record in self.consumer.poll(Duration::from_millis(600)).await.unwrap() {
             let Event { key, value, .. } = record.into();
-            self.apply(
-                &key,
-                value.get("payload").unwrap_or(&value),
-                &value["schema"],
-            );
+            self.apply(&key, value.get("payload").unwrap_or(&value), &value["schema"]);
         }
     }
 
@@ -61,9 +52,7 @@ impl Topic {
         let is_read = event["op"] == "r";
         if table == "zz_marks" {
             self.mark = self.mark.max(key["id"].as_u64());
-            self.streamed_mark = self
-                .streamed_mark
-                .max(key["id"].as_u64().filter(|_| !is_read));
+            self.streamed_mark = self.streamed_mark.max(key["id"].as_u64().filter(|_| !is_read));
         }
         let Some(identity) = table_identity(table) else {
             return;

@@ -225,10 +225,7 @@ impl Trial {
     async fn execute(&mut self, mut count: usize) {
         while !self.execute_until_locked(std::mem::take(&mut count)).await {
             let sql = &self.script.statements[self.executed].sql;
-            assert!(
-                self.phase_start.elapsed() < PHASE_TIMEOUT,
-                "a lock still blocks {sql}"
-            );
+            assert!(self.phase_start.elapsed() < PHASE_TIMEOUT, "a lock still blocks {sql}");
         }
     }
 
@@ -237,11 +234,7 @@ impl Trial {
         self.script.extend(count);
         while let Some(statement) = self.script.statements.get(self.executed) {
             if let Err(failure) = self.session.try_sql(&statement.sql).await {
-                assert!(
-                    failure.is_lock_timeout,
-                    "{}\nin {}",
-                    failure.message, statement.sql
-                );
+                assert!(failure.is_lock_timeout, "{}\nin {}", failure.message, statement.sql);
                 self.session.sql("ROLLBACK").await;
                 return false;
             }
@@ -266,10 +259,7 @@ impl Trial {
         let task = odeon.describe(connector).await["tasks"][0].clone();
         let is_fatal = task["state"] == "FAILED" && task["retrying"] == false;
         assert!(!is_fatal, "{STOPPED}: {}", task["trace"]);
-        assert!(
-            self.phase_start.elapsed() < PHASE_TIMEOUT,
-            "timed out: {task}"
-        );
+        assert!(self.phase_start.elapsed() < PHASE_TIMEOUT, "timed out: {task}");
     }
 
     /// Waits until the connector has streamed a row that is written now.
@@ -278,10 +268,7 @@ impl Trial {
         let first = Some(self.marks + 1);
         while self.topic.streamed_mark < first {
             self.marks += 1;
-            self.script.dml(format!(
-                "INSERT INTO {}.zz_marks VALUES ({})",
-                self.name, self.marks
-            ));
+            self.script.dml(format!("INSERT INTO {}.zz_marks VALUES ({})", self.name, self.marks));
             self.execute(0).await;
             while self.topic.mark < Some(self.marks) {
                 self.poll(odeon).await;
@@ -292,9 +279,7 @@ impl Trial {
     /// Waits until every copy equals its table. The connector may still be reading a table again.
     async fn compare(&mut self, odeon: &Odeon) {
         self.catch_up(odeon).await;
-        self.streamed_since
-            .entry(self.name.clone())
-            .or_insert(self.script.step);
+        self.streamed_since.entry(self.name.clone()).or_insert(self.script.step);
         for table in self.script.tables.clone() {
             let Some(&since) = self.streamed_since.get(&table.namespace) else {
                 continue;
@@ -309,11 +294,7 @@ impl Trial {
                 };
                 let (events, start) = (self.topic.events, Instant::now());
                 while self.topic.events == events {
-                    assert!(
-                        start.elapsed() < REPAIR_TIME,
-                        "{}: {difference}",
-                        table.path()
-                    );
+                    assert!(start.elapsed() < REPAIR_TIME, "{}: {difference}", table.path());
                     self.poll(odeon).await;
                 }
             }
@@ -333,13 +314,10 @@ impl Trial {
         self.note(&changes.to_string());
         odeon.create_topic(&format!("{name}-signals"), 1).await;
         odeon.stop_connector(&name).await;
-        odeon
-            .create(&name, merged(self.config.clone(), changes))
-            .await;
+        odeon.create(&name, merged(self.config.clone(), changes)).await;
         odeon.resume_connector(&name).await;
         self.catch_up(odeon).await;
-        self.streamed_since
-            .insert(format!("{name}_late"), self.script.step);
+        self.streamed_since.insert(format!("{name}_late"), self.script.step);
         self.script.repeat_setup();
         self.execute(4).await;
     }
@@ -351,10 +329,7 @@ impl Trial {
         self.catch_up(odeon).await;
         self.topic.incremental_reads.clear();
         self.proxy.allow_responses(BATCH_BYTES);
-        let (name, signal) = (
-            self.name.clone(),
-            json!({"type": "execute-snapshot", "data": data}),
-        );
+        let (name, signal) = (self.name.clone(), json!({"type": "execute-snapshot", "data": data}));
         match self.script.random.below(3) {
             0 => {
                 self.script.dml(format!(
@@ -375,10 +350,7 @@ impl Trial {
             _ => {
                 self.note(&format!("by REST: {signal}"));
                 let path = format!("/connectors/{name}/signals");
-                tokio::join!(
-                    odeon.expect("POST", &path, Some(signal)),
-                    self.wait_accepted(odeon)
-                );
+                tokio::join!(odeon.expect("POST", &path, Some(signal)), self.wait_accepted(odeon));
             }
         }
     }
@@ -387,9 +359,8 @@ impl Trial {
     async fn wait_accepted(&mut self, odeon: &Odeon) {
         loop {
             let offsets = odeon.offsets(&self.name).await;
-            if let Some(found) = offsets
-                .iter()
-                .find(|offset| offset["partition"]["odeon.signals"].is_string())
+            if let Some(found) =
+                offsets.iter().find(|offset| offset["partition"]["odeon.signals"].is_string())
             {
                 return assert!(
                     found["offset"]["error"].is_null(),

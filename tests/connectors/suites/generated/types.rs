@@ -45,11 +45,7 @@ impl Dialect {
     }
 
     pub(super) fn types(self, is_copied: bool) -> Vec<ColumnType> {
-        let (own, other) = if is_copied {
-            ("copy ", "events ")
-        } else {
-            ("events ", "copy ")
-        };
+        let (own, other) = if is_copied { ("copy ", "events ") } else { ("events ", "copy ") };
         let text = self.fixture("types");
         let lines = text
             .lines()

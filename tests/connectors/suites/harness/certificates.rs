@@ -29,12 +29,8 @@ impl Certificates {
     pub(crate) fn for_hosts(hosts: &[&str]) -> Self {
         let validity = || 1_700_000_000..4_000_000_000;
         let authority = Authority::generate("Test CA", validity()).unwrap();
-        let server = authority
-            .issue(hosts[0], hosts, Usage::Server, validity())
-            .unwrap();
-        let client = authority
-            .issue(USER, &[], Usage::Client, validity())
-            .unwrap();
+        let server = authority.issue(hosts[0], hosts, Usage::Server, validity()).unwrap();
+        let client = authority.issue(USER, &[], Usage::Client, validity()).unwrap();
         let directory = Scratch::new();
         let certificates = Self {
             ca: directory.write("ca.pem", authority.certificate()),

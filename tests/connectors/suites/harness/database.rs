@@ -108,24 +108,22 @@ impl SqlSession {
     pub(crate) async fn try_sql(&mut self, statements: &str) -> Result<Rows, SqlFailure> {
         match self {
             Self::Postgres(client) => {
-                postgres::query(client, statements)
-                    .await
-                    .map_err(|error| SqlFailure {
-                        message: error
-                            .as_db_error()
-                            .map_or_else(|| error.to_string(), ToString::to_string),
-                        is_lock_timeout: error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE),
-                    })
+                postgres::query(client, statements).await.map_err(|error| SqlFailure {
+                    message: error
+                        .as_db_error()
+                        .map_or_else(|| error.to_string(), ToString::to_string),
+                    is_lock_timeout: error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE),
+                })
             }
-            Self::MySql(session) => mysql::query(session, statements).await.map_err(|error| {
-                SqlFailure {
+            Self::MySql(session) => {
+                mysql::query(session, statements).await.map_err(|error| SqlFailure {
                     message: error.to_string(),
                     is_lock_timeout: matches!(
                         error,
                         mysql_async::Error::Server(error) if error.code == MYSQL_LOCK_WAIT_TIMEOUT
                     ),
-                }
-            }),
+                })
+            }
         }
     }
 }

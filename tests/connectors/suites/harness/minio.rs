@@ -38,9 +38,7 @@ impl Minio {
         let mut process = Process::server(&installed("minio/bin/minio"), &directory);
         process.set_env("MINIO_ROOT_USER", Self::ACCESS_KEY);
         process.set_env("MINIO_ROOT_PASSWORD", Self::SECRET_KEY);
-        process
-            .set_env("MINIO_UPDATE", "off")
-            .set_env("MINIO_BROWSER", "off");
+        process.set_env("MINIO_UPDATE", "off").set_env("MINIO_BROWSER", "off");
         let certificates = tls.map_or_else(|| directory.file("certs"), Certificates::directory);
         process.add_args(["server", "--certs-dir", &certificates]);
         process.add_args(["--address", &format!("127.0.0.1:{port}")]);
@@ -52,14 +50,7 @@ impl Minio {
         }
         let scheme = if tls.is_some() { "https" } else { "http" };
         let (url, http) = (format!("{scheme}://127.0.0.1:{port}"), http_client(tls));
-        let mut server = Self {
-            process,
-            port,
-            url,
-            http,
-            options,
-            _directory: directory,
-        };
+        let mut server = Self { process, port, url, http, options, _directory: directory };
         server.restart().await;
         server
     }
@@ -68,9 +59,7 @@ impl Minio {
     pub(crate) async fn restart(&mut self) {
         self.process.spawn();
         let (http, url) = (&self.http, format!("{}/minio/health/cluster", self.url));
-        self.process
-            .wait_ready(async || http.get(&url).send().await?.error_for_status())
-            .await;
+        self.process.wait_ready(async || http.get(&url).send().await?.error_for_status()).await;
     }
 
     /// A client of one bucket.
@@ -108,9 +97,7 @@ impl Minio {
             secret_key: Self::SECRET_KEY.into(),
             token: None,
         };
-        AwsAuthorizer::new(&keys, service, Self::REGION)
-            .try_authorize(&mut request, None)
-            .unwrap();
+        AwsAuthorizer::new(&keys, service, Self::REGION).try_authorize(&mut request, None).unwrap();
         let (head, body) = self.http.call(request).await.unwrap().into_parts();
         let text = String::from_utf8(body.bytes().await.unwrap().into()).unwrap();
         assert!(head.status.is_success(), "{method} {path}: {text}");

@@ -24,22 +24,14 @@ impl Mosquitto {
         }
         if let Some(tls) = tls {
             config.push(format!("listener {tls_port} 127.0.0.1\ncafile {}", tls.ca));
-            config.push(format!(
-                "certfile {}\nkeyfile {}",
-                tls.server_certificate, tls.server_key
-            ));
+            config.push(format!("certfile {}\nkeyfile {}", tls.server_certificate, tls.server_key));
         }
         config.extend(lines.iter().map(ToString::to_string));
         let file = directory.write("mosquitto.conf", config.join("\n") + "\n");
         directory.give_to_server();
         let mut process = Process::server(&installed("mosquitto/sbin/mosquitto"), &directory);
         process.add_args(["-c", &file]);
-        let mut server = Self {
-            process,
-            port,
-            tls_port,
-            directory,
-        };
+        let mut server = Self { process, port, tls_port, directory };
         server.restart().await;
         server
     }
@@ -48,8 +40,6 @@ impl Mosquitto {
     pub(crate) async fn restart(&mut self) {
         self.process.spawn();
         let address = ("127.0.0.1", self.port);
-        self.process
-            .wait_ready(async || TcpStream::connect(address).await)
-            .await;
+        self.process.wait_ready(async || TcpStream::connect(address).await).await;
     }
 }

@@ -41,18 +41,12 @@ impl MySql {
         };
         let (mut process, port) = (server_process(flavor, &directory), free_port());
         process.add_args([format!("--port={port}"), format!("--server-id={port}")]);
-        process.add_args([
-            "--bind-address=127.0.0.1",
-            "--socket=socket",
-            "--log-bin=binlog",
-        ]);
+        process.add_args(["--bind-address=127.0.0.1", "--socket=socket", "--log-bin=binlog"]);
         process.add_args(["--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0"]);
         process.add_args(match flavor {
-            Flavor::MySql => &[
-                "--mysqlx=OFF",
-                "--gtid-mode=ON",
-                "--enforce-gtid-consistency=ON",
-            ][..],
+            Flavor::MySql => {
+                &["--mysqlx=OFF", "--gtid-mode=ON", "--enforce-gtid-consistency=ON"][..]
+            }
             Flavor::MariaDb => &["--binlog-format=ROW"],
         });
         if let Some(tls) = tls {
@@ -63,12 +57,7 @@ impl MySql {
             ]);
         }
         process.add_args(args);
-        let mut server = Self {
-            process,
-            port,
-            flavor,
-            directory,
-        };
+        let mut server = Self { process, port, flavor, directory };
         server.restart().await;
         server
     }
@@ -77,9 +66,7 @@ impl MySql {
     pub(crate) async fn restart(&mut self) {
         self.process.spawn();
         let port = self.port;
-        self.process
-            .wait_ready(async || connect(port).await?.disconnect().await)
-            .await;
+        self.process.wait_ready(async || connect(port).await?.disconnect().await).await;
     }
 
     pub(crate) fn jdbc_url(&self) -> String {
@@ -119,12 +106,7 @@ impl MySql {
         if self.flavor == Flavor::MariaDb {
             command.env("LD_LIBRARY_PATH", debian_libraries("mariadb"));
         }
-        command.args([
-            "--no-defaults",
-            "--default-character-set=utf8mb4",
-            "-h",
-            "127.0.0.1",
-        ]);
+        command.args(["--no-defaults", "--default-character-set=utf8mb4", "-h", "127.0.0.1"]);
         command.args(["-P", &self.port.to_string(), "-u", "root", USER]);
         command
     }
@@ -139,33 +121,21 @@ pub(super) async fn query(session: &mut Conn, statements: &str) -> Result<Rows, 
     let mut results = session.query_iter(statements).await?;
     while !results.is_empty() {
         let result: Vec<Row> = results.collect().await?;
-        rows.extend(
-            result
-                .into_iter()
-                .map(|row| row.unwrap().into_iter().map(text).collect()),
-        );
+        rows.extend(result.into_iter().map(|row| row.unwrap().into_iter().map(text).collect()));
     }
     results.drop_result().await?;
     Ok(rows)
 }
 
 async fn connect(port: u16) -> Result<Conn, Error> {
-    let options = OptsBuilder::default()
-        .ip_or_hostname("127.0.0.1")
-        .tcp_port(port);
-    let options = options
-        .user(Some("root"))
-        .db_name(Some(USER))
-        .prefer_socket(false);
+    let options = OptsBuilder::default().ip_or_hostname("127.0.0.1").tcp_port(port);
+    let options = options.user(Some("root")).db_name(Some(USER)).prefer_socket(false);
     Conn::new(options).await
 }
 
 /// The directory of the shared libraries among the Debian packages that were unpacked into `prefix`.
 pub(crate) fn debian_libraries(prefix: &str) -> String {
-    installed(&format!(
-        "{prefix}/usr/lib/{}-linux-gnu",
-        std::env::consts::ARCH
-    ))
+    installed(&format!("{prefix}/usr/lib/{}-linux-gnu", std::env::consts::ARCH))
 }
 
 /// The server with the arguments that its initialisation needs too.
@@ -184,10 +154,7 @@ fn add_common_args(process: &mut Process, flavor: Flavor, directory: &Scratch) {
         "--character-set-server=utf8mb4",
         "--default-time-zone=+00:00",
     ]);
-    process.add_args([
-        "--innodb-buffer-pool-size=32M",
-        "--innodb-use-native-aio=OFF",
-    ]);
+    process.add_args(["--innodb-buffer-pool-size=32M", "--innodb-use-native-aio=OFF"]);
     process.add_args([format!("--datadir={}", directory.file("data"))]);
     process.add_args([format!("--tmpdir={}", directory.file(""))]);
     if flavor == Flavor::MySql {
@@ -218,11 +185,7 @@ fn initialise_mysql(directory: &Scratch) {
 fn initialise_mariadb(directory: &Scratch) {
     let mut install = Process::server(&installed("mariadb/usr/bin/mariadb-install-db"), directory);
     add_common_args(&mut install, Flavor::MariaDb, directory);
-    install.add_args([
-        "--auth-root-authentication-method=normal",
-        "--skip-test-db",
-        "--force",
-    ]);
+    install.add_args(["--auth-root-authentication-method=normal", "--skip-test-db", "--force"]);
     run(&mut install.command());
     // A bootstrapping server has not loaded the privilege tables.
     let script = fs::File::open(setup_script(directory, "FLUSH PRIVILEGES;\n")).unwrap();

@@ -132,13 +132,7 @@ impl Odeon {
         bootstrap: String,
         directory: Scratch,
     ) -> Self {
-        let mut odeon = Self {
-            nodes,
-            urls,
-            bootstrap,
-            http: http_client(None),
-            directory,
-        };
+        let mut odeon = Self { nodes, urls, bootstrap, http: http_client(None), directory };
         for index in 0..odeon.nodes.len() {
             odeon.wait_ready(index).await;
         }
@@ -164,9 +158,7 @@ impl Odeon {
         let is_kafka = self.nodes[node].program == "java";
         let path = if is_kafka { "health" } else { "connectors" };
         let (http, url) = (&self.http, format!("{}/{path}", self.urls[node]));
-        self.nodes[node]
-            .wait_ready(async || http.get(&url).send().await?.error_for_status())
-            .await;
+        self.nodes[node].wait_ready(async || http.get(&url).send().await?.error_for_status()).await;
     }
 
     /// The logs of all nodes.
@@ -200,39 +192,24 @@ impl Odeon {
 
     /// Creates a connector, or replaces its configuration.
     pub(crate) async fn create(&self, name: &str, config: Value) {
-        self.expect("PUT", &format!("/connectors/{name}/config"), Some(config))
-            .await;
+        self.expect("PUT", &format!("/connectors/{name}/config"), Some(config)).await;
     }
 
     pub(crate) async fn delete(&self, name: &str) {
-        self.expect("DELETE", &format!("/connectors/{name}"), None)
-            .await;
+        self.expect("DELETE", &format!("/connectors/{name}"), None).await;
     }
 
     /// Validates a configuration. Returns a line `KEY: MESSAGE` for each error, so nothing if it is valid.
     pub(crate) async fn validate(&self, config: Value) -> String {
         let class = config["connector.class"].as_str().unwrap();
         let path = format!("/connector-plugins/{class}/config/validate");
-        let result = self
-            .expect(
-                "PUT",
-                &path,
-                Some(merged(json!({"name": "validated"}), config)),
-            )
-            .await;
+        let result =
+            self.expect("PUT", &path, Some(merged(json!({"name": "validated"}), config))).await;
         let mut lines = String::new();
-        for value in result["configs"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|key| &key["value"])
-        {
+        for value in result["configs"].as_array().unwrap().iter().map(|key| &key["value"]) {
             for error in value["errors"].as_array().into_iter().flatten() {
-                lines += &format!(
-                    "{}: {}\n",
-                    value["name"].as_str().unwrap(),
-                    error.as_str().unwrap()
-                );
+                lines +=
+                    &format!("{}: {}\n", value["name"].as_str().unwrap(), error.as_str().unwrap());
             }
         }
         lines
@@ -240,16 +217,12 @@ impl Odeon {
 
     /// Kafka Connect's status of a connector.
     pub(crate) async fn status(&self, name: &str) -> Value {
-        self.rest("GET", &format!("/connectors/{name}/status"), None)
-            .await
-            .1
+        self.rest("GET", &format!("/connectors/{name}/status"), None).await.1
     }
 
     /// What `odeon connector describe` shows: the lag, the counters, the warnings and the last error.
     pub(crate) async fn describe(&self, name: &str) -> Value {
-        self.rest("GET", &format!("/odeon/connectors/{name}"), None)
-            .await
-            .1
+        self.rest("GET", &format!("/odeon/connectors/{name}"), None).await.1
     }
 
     /// Waits until the connector has tasks, and all are in `state`. Returns the first task's trace, if any.
@@ -268,19 +241,13 @@ impl Odeon {
 
     /// Waits until a task has failed and is not retried. Returns its trace.
     pub(crate) async fn wait_fatal(&self, name: &str) -> String {
-        wait_for(
-            &format!("a task of {name} to fail permanently"),
-            async || {
-                let details = self.describe(name).await;
-                let mut tasks = details["tasks"].as_array().into_iter().flatten();
-                let failed =
-                    tasks.find(|task| task["state"] == "FAILED" && task["retrying"] == false);
-                let trace = failed.and_then(|task| task["trace"].as_str());
-                trace
-                    .map(str::to_owned)
-                    .ok_or_else(|| details["tasks"].to_string())
-            },
-        )
+        wait_for(&format!("a task of {name} to fail permanently"), async || {
+            let details = self.describe(name).await;
+            let mut tasks = details["tasks"].as_array().into_iter().flatten();
+            let failed = tasks.find(|task| task["state"] == "FAILED" && task["retrying"] == false);
+            let trace = failed.and_then(|task| task["trace"].as_str());
+            trace.map(str::to_owned).ok_or_else(|| details["tasks"].to_string())
+        })
         .await
     }
 
@@ -297,16 +264,13 @@ impl Odeon {
 
     /// The committed offsets, each as `{"partition": ..., "offset": ...}`.
     pub(crate) async fn offsets(&self, name: &str) -> Vec<Value> {
-        let offsets = self
-            .expect("GET", &format!("/connectors/{name}/offsets"), None)
-            .await;
+        let offsets = self.expect("GET", &format!("/connectors/{name}/offsets"), None).await;
         offsets["offsets"].as_array().unwrap().clone()
     }
 
     /// Stops a connector, so that its offsets can be changed, and waits until its tasks are gone.
     pub(crate) async fn stop_connector(&self, name: &str) {
-        self.expect("PUT", &format!("/connectors/{name}/stop"), None)
-            .await;
+        self.expect("PUT", &format!("/connectors/{name}/stop"), None).await;
         wait_for(&format!("{name} to stop"), async || {
             let status = self.status(name).await;
             let is_stopped =
@@ -317,7 +281,6 @@ impl Odeon {
     }
 
     pub(crate) async fn resume_connector(&self, name: &str) {
-        self.expect("PUT", &format!("/connectors/{name}/resume"), None)
-            .await;
+        self.expect("PUT", &format!("/connectors/{name}/resume"), None).await;
     }
 }

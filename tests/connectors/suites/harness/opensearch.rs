@@ -29,50 +29,26 @@ impl OpenSearch {
 
     pub(crate) async fn start() -> Self {
         let (directory, port) = (Scratch::new(), free_port());
-        let elasticsearch = std::env::var("ODEON_ELASTICSEARCH")
-            .ok()
-            .map(|major| major.parse().unwrap());
+        let elasticsearch =
+            std::env::var("ODEON_ELASTICSEARCH").ok().map(|major| major.parse().unwrap());
         let (program, env, prefix, home) = match elasticsearch {
-            Some(major) => (
-                "elasticsearch",
-                "ES",
-                format!("elasticsearch-{major}"),
-                "server",
-            ),
-            None => (
-                "opensearch",
-                "OPENSEARCH",
-                "opensearch".to_owned(),
-                "libexec/opensearch",
-            ),
+            Some(major) => ("elasticsearch", "ES", format!("elasticsearch-{major}"), "server"),
+            None => ("opensearch", "OPENSEARCH", "opensearch".to_owned(), "libexec/opensearch"),
         };
         let home = installed(&format!("{prefix}/{home}"));
         for name in ["config", "tmp"] {
             fs::create_dir(directory.file(name)).unwrap();
         }
-        for name in [
-            "jvm.options",
-            "log4j2.properties",
-            &format!("{program}.yml"),
-        ] {
+        for name in ["jvm.options", "log4j2.properties", &format!("{program}.yml")] {
             let text = fs::read_to_string(format!("{home}/config/{name}")).unwrap();
             // The JVM's own logs would go into the installation, which is read-only.
-            let lines: Vec<_> = text
-                .lines()
-                .filter(|line| !line.contains("logs/"))
-                .collect();
+            let lines: Vec<_> = text.lines().filter(|line| !line.contains("logs/")).collect();
             let lines = lines.into_iter().filter(|line| !line.contains("G1"));
-            directory.write(
-                &format!("config/{name}"),
-                lines.collect::<Vec<_>>().join("\n"),
-            );
+            directory.write(&format!("config/{name}"), lines.collect::<Vec<_>>().join("\n"));
         }
         directory.give_to_server();
         let mut process = Process::server(&format!("{home}/bin/{program}"), &directory);
-        process.set_env(
-            &format!("{env}_JAVA_HOME"),
-            &installed(&format!("{prefix}/lib/jvm")),
-        );
+        process.set_env(&format!("{env}_JAVA_HOME"), &installed(&format!("{prefix}/lib/jvm")));
         process.set_env(&format!("{env}_PATH_CONF"), &directory.file("config"));
         process.set_env(&format!("{env}_TMPDIR"), &directory.file("tmp"));
         // A short-lived JVM uses much less CPU time without the optimizing compiler and with the simplest collector.
@@ -95,13 +71,7 @@ impl OpenSearch {
             ]);
         }
         let url = format!("http://127.0.0.1:{port}");
-        let mut server = Self {
-            process,
-            port,
-            url,
-            elasticsearch,
-            _directory: directory,
-        };
+        let mut server = Self { process, port, url, elasticsearch, _directory: directory };
         server.restart().await;
         server
     }
@@ -111,9 +81,7 @@ impl OpenSearch {
         self.process.spawn();
         let url = format!("{}/_cluster/health?wait_for_status=yellow", self.url);
         let http = http_client(None);
-        self.process
-            .wait_ready(async || http.get(&url).send().await?.error_for_status())
-            .await;
+        self.process.wait_ready(async || http.get(&url).send().await?.error_for_status()).await;
     }
 
     /// Returns the status and the body of the response.
@@ -124,9 +92,7 @@ impl OpenSearch {
         body: Option<Value>,
     ) -> (u16, Value) {
         let url = format!("{}{path}", self.url);
-        request_json(&http_client(None), method, &url, body.as_ref())
-            .await
-            .unwrap()
+        request_json(&http_client(None), method, &url, body.as_ref()).await.unwrap()
     }
 
     /// Sends a request that must succeed, and returns the body of the response.
@@ -138,8 +104,7 @@ impl OpenSearch {
 
     /// The documents of an index by their ids. A missing index has none.
     pub(crate) async fn documents(&self, index: &str) -> BTreeMap<String, Value> {
-        self.request("POST", &format!("/{index}/_refresh"), None)
-            .await;
+        self.request("POST", &format!("/{index}/_refresh"), None).await;
         let mut documents = BTreeMap::new();
         let mut query = json!({"size": 5000, "sort": ["_id"]});
         loop {
@@ -150,12 +115,8 @@ impl OpenSearch {
                 return documents;
             };
             query["search_after"] = last["sort"].clone();
-            let entry = |hit: &Value| {
-                (
-                    hit["_id"].as_str().unwrap().to_owned(),
-                    hit["_source"].clone(),
-                )
-            };
+            let entry =
+                |hit: &Value| (hit["_id"].as_str().unwrap().to_owned(), hit["_source"].clone());
             documents.extend(hits.iter().map(entry));
         }
     }

@@ -50,24 +50,11 @@ impl Postgres {
         directory.give_to_server();
         let source = |port| format!("host=127.0.0.1 port={port} user=postgres dbname=postgres");
         let mut backup = Process::server(&installed("postgresql/bin/pg_basebackup"), &directory);
-        backup.add_args([
-            "-D",
-            "data",
-            "-d",
-            &source(self.port),
-            "--checkpoint=fast",
-            "--no-sync",
-        ]);
+        backup.add_args(["-D", "data", "-d", &source(self.port), "--checkpoint=fast", "--no-sync"]);
         backup.add_args(["--write-recovery-conf", "--create-slot", "--slot=standby"]);
         run(&mut backup.command());
         let primary = format!("primary_conninfo={}", source(port));
-        Self::start_in(
-            "postgresql",
-            directory,
-            &[settings, &[&primary]].concat(),
-            None,
-        )
-        .await
+        Self::start_in("postgresql", directory, &[settings, &[&primary]].concat(), None).await
     }
 
     async fn start_in(
@@ -77,43 +64,23 @@ impl Postgres {
         tls: Option<&Certificates>,
     ) -> Self {
         let port = free_port();
-        let mut process = Process::server(
-            &installed(&format!("{installation}/bin/postgres")),
-            &directory,
-        );
+        let mut process =
+            Process::server(&installed(&format!("{installation}/bin/postgres")), &directory);
         // A fast shutdown does not wait for clients, and an immediate one still releases shared memory.
         (process.stop_signal, process.drop_signal) = ("INT", "QUIT");
-        process.add_args([
-            "-D",
-            "data",
-            "-h",
-            "127.0.0.1",
-            "-k",
-            "",
-            "-p",
-            &port.to_string(),
-        ]);
-        let mut all = ["wal_level=logical", "fsync=off", "shared_buffers=32MB"]
-            .map(String::from)
-            .to_vec();
+        process.add_args(["-D", "data", "-h", "127.0.0.1", "-k", "", "-p", &port.to_string()]);
+        let mut all =
+            ["wal_level=logical", "fsync=off", "shared_buffers=32MB"].map(String::from).to_vec();
         if let Some(tls) = tls {
             all.push("ssl=on".to_owned());
             all.push(format!("ssl_cert_file={}", tls.server_certificate));
             all.push(format!("ssl_key_file={}", tls.server_key));
             all.push(format!("ssl_ca_file={}", tls.ca));
         }
-        for setting in all
-            .iter()
-            .map(String::as_str)
-            .chain(settings.iter().copied())
-        {
+        for setting in all.iter().map(String::as_str).chain(settings.iter().copied()) {
             process.add_args(["-c", setting]);
         }
-        let mut server = Self {
-            process,
-            port,
-            directory,
-        };
+        let mut server = Self { process, port, directory };
         server.restart().await;
         server
     }
@@ -122,9 +89,7 @@ impl Postgres {
     pub(crate) async fn restart(&mut self) {
         self.process.spawn();
         let port = self.port;
-        self.process
-            .wait_ready(async || connect(port, "postgres").await)
-            .await;
+        self.process.wait_ready(async || connect(port, "postgres").await).await;
     }
 
     pub(crate) fn jdbc_url(&self) -> String {
@@ -160,8 +125,7 @@ impl Postgres {
             ("PGUSER", "postgres"),
             ("PGDATABASE", USER),
         ];
-        env.map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .to_vec()
+        env.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
     }
 
     /// A client program, such as `psql` or `pgbench`, for [`run`].
@@ -186,11 +150,7 @@ pub(super) async fn query(client: &Client, statements: &str) -> Result<Rows, Err
 
 async fn connect(port: u16, database: &str) -> Result<Client, Error> {
     let mut config = tokio_postgres::Config::new();
-    config
-        .host("127.0.0.1")
-        .port(port)
-        .user("postgres")
-        .dbname(database);
+    config.host("127.0.0.1").port(port).user("postgres").dbname(database);
     let (client, connection) = config.connect(NoTls).await?;
     tokio::spawn(connection);
     Ok(client)
@@ -199,23 +159,13 @@ async fn connect(port: u16, database: &str) -> Result<Client, Error> {
 fn initialise(directory: &Scratch) {
     let mut initdb = Process::server(&installed("postgresql/bin/initdb"), directory);
     initdb.add_args(["-D", "data", "-U", "postgres", "-A", "trust", "-E", "UTF8"]);
-    run(&mut initdb
-        .add_args(["--no-locale", "--no-sync", "-c", "timezone=UTC"])
-        .command());
+    run(&mut initdb.add_args(["--no-locale", "--no-sync", "-c", "timezone=UTC"]).command());
     directory.write("data/pg_hba.conf", ACCESS_RULES);
     let setup = format!(
         "CREATE ROLE {USER} SUPERUSER LOGIN REPLICATION PASSWORD '{PASSWORD}'\nCREATE DATABASE {USER} OWNER {USER}\n"
     );
     let setup = File::open(directory.write("setup.sql", setup)).unwrap();
     let mut single = Process::server(&installed("postgresql/bin/postgres"), directory);
-    single.add_args([
-        "--single",
-        "-F",
-        "-D",
-        "data",
-        "-c",
-        "exit_on_error=on",
-        "postgres",
-    ]);
+    single.add_args(["--single", "-F", "-D", "data", "-c", "exit_on_error=on", "postgres"]);
     run(single.command().stdin(setup));
 }

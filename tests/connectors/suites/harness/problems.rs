@@ -15,13 +15,9 @@ pub(crate) fn printed_commands(message: &str) -> Vec<&str> {
 
 /// The settings that a message has in the form `dotted.key=value`.
 pub(crate) fn printed_settings(message: &str) -> Value {
-    let words = message
-        .split_whitespace()
-        .map(|word| word.trim_matches(['.', ',', '(', ')']));
+    let words = message.split_whitespace().map(|word| word.trim_matches(['.', ',', '(', ')']));
     let pairs = Vec::from_iter(
-        words
-            .filter_map(|word| word.split_once('='))
-            .filter(|(key, _)| key.contains('.')),
+        words.filter_map(|word| word.split_once('=')).filter(|(key, _)| key.contains('.')),
     );
     assert!(!pairs.is_empty(), "no setting in {message:?}");
     pairs.into_iter().collect()
@@ -49,9 +45,7 @@ impl Odeon {
     pub(crate) async fn wait_unreported(&self, name: &str, part: &str) {
         wait_for(&format!("the end of the problem {part:?}"), async || {
             let problems = self.task_problems(name).await;
-            (!problems.iter().any(|problem| problem.contains(part)))
-                .then_some(())
-                .ok_or(problems)
+            (!problems.iter().any(|problem| problem.contains(part))).then_some(()).ok_or(problems)
         })
         .await;
     }
@@ -59,11 +53,7 @@ impl Odeon {
     /// Waits for a line of the log that contains `part`, and returns it.
     pub(crate) async fn wait_logged(&self, part: &str) -> String {
         wait_for(part, async || {
-            self.log()
-                .lines()
-                .find(|line| line.contains(part))
-                .map(str::to_owned)
-                .ok_or(())
+            self.log().lines().find(|line| line.contains(part)).map(str::to_owned).ok_or(())
         })
         .await
     }
@@ -74,14 +64,9 @@ impl Odeon {
         let mut shell = Command::new("sh");
         shell.args([
             "-c",
-            &format!(
-                r#"odeon() {{ "$0" "$@" --url {}; }}; {commands}"#,
-                self.urls[0]
-            ),
+            &format!(r#"odeon() {{ "$0" "$@" --url {}; }}; {commands}"#, self.urls[0]),
             &Self::binary(),
         ]);
-        tokio::task::spawn_blocking(move || run(&mut shell))
-            .await
-            .unwrap();
+        tokio::task::spawn_blocking(move || run(&mut shell)).await.unwrap();
     }
 }

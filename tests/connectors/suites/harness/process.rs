@@ -45,11 +45,7 @@ pub(crate) fn run(command: &mut Command) -> String {
     let output = command.output();
     let output = output.unwrap_or_else(|error| panic!("{command:?}: {error}"));
     let [out, errors] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
-    assert!(
-        output.status.success(),
-        "{command:?}: {}\n{out}{errors}",
-        output.status
-    );
+    assert!(output.status.success(), "{command:?}: {}\n{out}{errors}", output.status);
     out.into_owned()
 }
 
@@ -67,10 +63,7 @@ fn spawn_from_lasting_thread(command: Command, log: PathBuf) -> Child {
     });
     let (reply, child) = mpsc::channel();
     JOBS.send((command, log, reply)).unwrap();
-    child
-        .recv()
-        .unwrap()
-        .expect("failed to run setpriv, which is part of util-linux")
+    child.recv().unwrap().expect("failed to run setpriv, which is part of util-linux")
 }
 
 /// A program with its arguments, which may be running. Changes of the public fields apply at the next start.
@@ -112,8 +105,7 @@ impl Process {
     }
 
     pub(crate) fn add_args(&mut self, args: impl IntoIterator<Item = impl ToString>) -> &mut Self {
-        self.args
-            .extend(args.into_iter().map(|arg| arg.to_string()));
+        self.args.extend(args.into_iter().map(|arg| arg.to_string()));
         self
     }
 
@@ -128,12 +120,8 @@ impl Process {
             command.args(["--reuid=nobody", "--regid=65534", "--clear-groups"]);
             command.env("HOME", &self.directory);
         }
-        command
-            .args(["--pdeathsig", self.drop_signal, &self.program])
-            .args(&self.args);
-        command
-            .envs(self.env.iter().cloned())
-            .current_dir(&self.directory);
+        command.args(["--pdeathsig", self.drop_signal, &self.program]).args(&self.args);
+        command.envs(self.env.iter().cloned()).current_dir(&self.directory);
         command
     }
 
@@ -162,10 +150,7 @@ impl Process {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child
-            .as_ref()
-            .expect("the process is not running")
-            .id()
+        self.child.as_ref().expect("the process is not running").id()
     }
 
     /// Shuts the process down in order, and waits until it has exited.

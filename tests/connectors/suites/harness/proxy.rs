@@ -52,12 +52,7 @@ impl Proxy {
                 ));
             }
         });
-        Self {
-            port,
-            faults,
-            forwarded,
-            task,
-        }
+        Self { port, faults, forwarded, task }
     }
 
     /// Closes the open connections, and discards the data that they hold. New ones are not affected.
@@ -72,8 +67,7 @@ impl Proxy {
 
     /// Keeps connections open but forwards nothing, like a network partition.
     pub(crate) fn block(&self) {
-        self.faults
-            .send_modify(|faults| faults.limits = [Some(0); 2]);
+        self.faults.send_modify(|faults| faults.limits = [Some(0); 2]);
     }
 
     /// Forwards requests but no responses, so that the server acts and the client does not learn of it.
@@ -83,8 +77,7 @@ impl Proxy {
 
     /// Holds responses once [`response_bytes`](Self::response_bytes) has reached `total`.
     pub(crate) fn block_responses_after(&self, total: u64) {
-        self.faults
-            .send_modify(|faults| faults.limits[1] = Some(total));
+        self.faults.send_modify(|faults| faults.limits[1] = Some(total));
     }
 
     /// Forwards `bytes` more of the responses, and holds the rest.
@@ -99,17 +92,13 @@ impl Proxy {
 
     /// Holds requests once [`request_bytes`](Self::request_bytes) has reached `total`.
     pub(crate) fn block_requests_after(&self, total: u64) {
-        self.faults
-            .send_modify(|faults| faults.limits[0] = Some(total));
+        self.faults.send_modify(|faults| faults.limits[0] = Some(total));
     }
 
     /// Ends all faults. Blocked connections continue where they stopped.
     pub(crate) fn heal(&self) {
         self.faults.send_modify(|faults| {
-            *faults = Faults {
-                generation: faults.generation,
-                ..Faults::default()
-            }
+            *faults = Faults { generation: faults.generation, ..Faults::default() }
         });
     }
 
@@ -163,9 +152,7 @@ async fn forward(
     loop {
         let read = from.read(&mut buffer).await;
         let is_below = |limit| counter.load(Ordering::Relaxed) < limit;
-        let _ = faults
-            .wait_for(|faults| faults.limits[direction].is_none_or(is_below))
-            .await;
+        let _ = faults.wait_for(|faults| faults.limits[direction].is_none_or(is_below)).await;
         let length = read?;
         if length == 0 {
             return Ok(());

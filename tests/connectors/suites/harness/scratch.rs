@@ -16,10 +16,7 @@ static ROOT: LazyLock<(PathBuf, Child)> = LazyLock::new(|| {
     let root = open_directory(&std::env::temp_dir()).keep();
     let mut shell = Command::new("sh");
     // The second attempt is for files that a dying server was still creating.
-    shell.args([
-        "-c",
-        r#"read -r _; rm -rf "$0" || { sleep 2; rm -rf "$0"; }"#,
-    ]);
+    shell.args(["-c", r#"read -r _; rm -rf "$0" || { sleep 2; rm -rf "$0"; }"#]);
     shell.arg(&root).process_group(0).stdin(Stdio::piped());
     shell.stdout(Stdio::null()).stderr(Stdio::null());
     (root, shell.spawn().unwrap())
@@ -84,9 +81,7 @@ impl Scratch {
     /// Makes the user that runs the servers the owner of everything in this directory.
     pub(crate) fn give_to_server(&self) {
         if is_root() {
-            run(Command::new("chown")
-                .args(["-R", "nobody"])
-                .arg(self.path()));
+            run(Command::new("chown").args(["-R", "nobody"]).arg(self.path()));
         }
     }
 }

@@ -30,18 +30,9 @@ impl From<ConsumedRecord> for Event {
         let json =
             |bytes: &Option<bytes::Bytes>| bytes.as_deref().map_or(Value::Null, json_or_text);
         let headers = raw.headers.iter();
-        let headers = headers.map(|header| {
-            (
-                String::from_utf8_lossy(&header.key).into(),
-                json(&header.value),
-            )
-        });
-        Self {
-            key: json(&raw.key),
-            value: json(&raw.value),
-            headers: headers.collect(),
-            raw,
-        }
+        let headers = headers
+            .map(|header| (String::from_utf8_lossy(&header.key).into(), json(&header.value)));
+        Self { key: json(&raw.key), value: json(&raw.value), headers: headers.collect(), raw }
     }
 }
 
@@ -51,17 +42,8 @@ impl Odeon {
     }
 
     pub(crate) async fn create_topic(&self, name: &str, partitions: i32) {
-        let topic = NewTopic {
-            partitions: Some(partitions),
-            ..NewTopic::named(name)
-        };
-        for (_, result) in self
-            .client()
-            .await
-            .admin()
-            .create_topics(&[topic], false)
-            .await
-            .unwrap()
+        let topic = NewTopic { partitions: Some(partitions), ..NewTopic::named(name) };
+        for (_, result) in self.client().await.admin().create_topics(&[topic], false).await.unwrap()
         {
             result.unwrap();
         }
@@ -74,21 +56,14 @@ impl Odeon {
         records: impl IntoIterator<Item = (Value, Value)>,
     ) {
         let bytes = |json: Value| (!json.is_null()).then(|| json.to_string().into());
-        let record = |(key, value)| Record {
-            key: bytes(key),
-            value: bytes(value),
-            ..Record::to(topic)
-        };
+        let record =
+            |(key, value)| Record { key: bytes(key), value: bytes(value), ..Record::to(topic) };
         self.produce_records(records.into_iter().map(record)).await;
     }
 
     /// Produces records in order, and waits for their acknowledgements.
     pub(crate) async fn produce_records(&self, records: impl IntoIterator<Item = Record>) {
-        let producer = self
-            .client()
-            .await
-            .producer(ProducerConfig::default())
-            .unwrap();
+        let producer = self.client().await.producer(ProducerConfig::default()).unwrap();
         let mut deliveries = Vec::new();
         for record in records {
             deliveries.push(producer.enqueue(record).await.unwrap());
@@ -102,29 +77,21 @@ impl Odeon {
     /// A consumer of committed records at the start of a topic, once the topic exists.
     pub(crate) async fn consumer(&self, topic: &str) -> Consumer {
         let client = self.client().await;
-        let found = wait_for(&format!("the topic {topic}"), async || {
-            client.topic(topic, false).await
-        })
-        .await;
-        let config = ConsumerConfig {
-            isolation: Isolation::ReadCommitted,
-            ..ConsumerConfig::default()
-        };
+        let found =
+            wait_for(&format!("the topic {topic}"), async || client.topic(topic, false).await)
+                .await;
+        let config =
+            ConsumerConfig { isolation: Isolation::ReadCommitted, ..ConsumerConfig::default() };
         let mut consumer = client.consumer(config);
-        let start = |index| {
-            (
-                TopicPartition::new(topic, index as i32),
-                Start::Find(OffsetSpec::Earliest),
-            )
-        };
+        let start =
+            |index| (TopicPartition::new(topic, index as i32), Start::Find(OffsetSpec::Earliest));
         consumer.assign((0..found.partitions.len()).map(start));
         consumer
     }
 
     /// Reads a topic from its start until it has at least `count` committed records.
     pub(crate) async fn consume(&self, topic: &str, count: usize) -> Vec<Event> {
-        self.consume_until(topic, |events| events.len() >= count)
-            .await
+        self.consume_until(topic, |events| events.len() >= count).await
     }
 
     /// Reads a topic from its start until `is_done` accepts the committed records so far.
@@ -158,10 +125,7 @@ impl Odeon {
             .iter()
             .any(|(partition, end)| *end > 0 && consumer.position(partition) < Some(*end))
         {
-            assert!(
-                start.elapsed() < TIMEOUT,
-                "timed out reading {topic} up to {ends:?}"
-            );
+            assert!(start.elapsed() < TIMEOUT, "timed out reading {topic} up to {ends:?}");
             let records = consumer.poll(Duration::from_millis(200)).await.unwrap();
             events.extend(records.into_iter().map(Event::from));
         }

@@ -24,18 +24,10 @@ struct Subscriber(Process);
 
 impl Subscriber {
     async fn start(broker: &Mosquitto) -> Self {
-        let subscriptions = || {
-            broker
-                .process
-                .log()
-                .matches("Sending SUBACK to reader")
-                .count()
-        };
+        let subscriptions = || broker.process.log().matches("Sending SUBACK to reader").count();
         let before = subscriptions();
-        let mut process = Process::new(
-            &installed("mosquitto/bin/mosquitto_sub"),
-            broker.directory.path(),
-        );
+        let mut process =
+            Process::new(&installed("mosquitto/bin/mosquitto_sub"), broker.directory.path());
         let options = format!("-h 127.0.0.1 -p {} -t out/t -q 1 -c -i reader", broker.port);
         process.add_args(options.split(' ')).spawn();
         wait_until("the subscription", async || subscriptions() > before).await;
@@ -45,26 +37,16 @@ impl Subscriber {
     /// Waits for the message `last`, and returns all that have arrived.
     async fn wait_for(&self, last: u64) -> Vec<u64> {
         wait_for(&format!("the message {last}"), async || {
-            let numbers: Vec<u64> = self
-                .0
-                .log()
-                .lines()
-                .filter_map(|line| line.parse().ok())
-                .collect();
-            if numbers.contains(&last) {
-                Ok(numbers)
-            } else {
-                Err(numbers.len())
-            }
+            let numbers: Vec<u64> =
+                self.0.log().lines().filter_map(|line| line.parse().ok()).collect();
+            if numbers.contains(&last) { Ok(numbers) } else { Err(numbers.len()) }
         })
         .await
     }
 }
 
 async fn produce(odeon: &Odeon, numbers: Range<u64>) {
-    odeon
-        .produce("t", numbers.map(|number| (Value::Null, json!(number))))
-        .await;
+    odeon.produce("t", numbers.map(|number| (Value::Null, json!(number)))).await;
 }
 
 /// Waits until the proxy has passed on `bytes` more of the sink's messages, and holds back the rest.
@@ -87,9 +69,7 @@ async fn records_arrive_once_and_in_order_with_every_qos_and_version() {
             let changes = json!({"mqtt.qos": qos, "mqtt.protocol.version": version, "mqtt.retained.enabled": qos == "2"});
             odeon.create("sink", config(broker.port, changes)).await;
             odeon.resume_connector("sink").await;
-            odeon
-                .produce("t", [(json!("tombstone"), Value::Null)])
-                .await;
+            odeon.produce("t", [(json!("tombstone"), Value::Null)]).await;
             produce(&odeon, end..end + 100).await;
             end += 100;
             assert_eq!(subscriber.wait_for(end - 1).await, Vec::from_iter(0..end));
@@ -149,35 +129,17 @@ async fn a_lost_or_idle_connection_is_replaced_without_a_failure() {
     let (broker, odeon) = start(&[]).await;
     let (subscriber, proxy) = tokio::join!(Subscriber::start(&broker), Proxy::to(broker.port));
     odeon.create_topic("t", 1).await;
-    odeon
-        .create(
-            "sink",
-            config(proxy.port, json!({"mqtt.keepalive.interval.seconds": "2"})),
-        )
-        .await;
+    odeon.create("sink", config(proxy.port, json!({"mqtt.keepalive.interval.seconds": "2"}))).await;
     produce_and_stall(&odeon, &proxy, 0..200, 1_000).await;
     proxy.cut();
     proxy.heal();
     subscriber.wait_for(199).await;
-    let timeouts = || {
-        broker
-            .process
-            .log()
-            .matches("odeon-sink-sink has exceeded timeout")
-            .count()
-    };
+    let timeouts = || broker.process.log().matches("odeon-sink-sink has exceeded timeout").count();
     let before = timeouts();
     wait_until("the idle connection to end", async || timeouts() > before).await;
     produce(&odeon, 200..201).await;
-    assert_eq!(
-        BTreeSet::from_iter(subscriber.wait_for(200).await),
-        (0..201).collect()
-    );
-    assert!(
-        !odeon.log().contains("failed to publish"),
-        "{}",
-        odeon.log()
-    );
+    assert_eq!(BTreeSet::from_iter(subscriber.wait_for(200).await), (0..201).collect());
+    assert!(!odeon.log().contains("failed to publish"), "{}", odeon.log());
 }
 
 #[tokio::test]
@@ -186,22 +148,11 @@ async fn a_message_that_is_too_large_fails_the_task_or_becomes_a_dead_letter() {
     let (broker, odeon) = start(&["message_size_limit 100", "max_packet_size 1000"]).await;
     let subscriber = Subscriber::start(&broker).await;
     odeon.create_topic("t", 1).await;
-    let values = [
-        json!(0),
-        json!("x".repeat(2_000)),
-        json!(1),
-        json!("x".repeat(200)),
-        json!(2),
-    ];
-    odeon
-        .produce("t", values.map(|value| (Value::Null, value)))
-        .await;
+    let values = [json!(0), json!("x".repeat(2_000)), json!(1), json!("x".repeat(200)), json!(2)];
+    odeon.produce("t", values.map(|value| (Value::Null, value))).await;
     odeon.create("sink", config(broker.port, json!({}))).await;
     let trace = odeon.wait_fatal("sink").await;
-    assert!(
-        trace.contains("offset 1 of t-0") && trace.contains("at most 1000"),
-        "{trace}"
-    );
+    assert!(trace.contains("offset 1 of t-0") && trace.contains("at most 1000"), "{trace}");
     let tolerant = json!({
         "errors.tolerance": "all",
         "errors.deadletterqueue.topic.name": "dead",
@@ -218,32 +169,19 @@ async fn what_the_broker_forbids_fails_validation_or_the_task_and_drops_no_recor
     let directory = Scratch::new();
     let acl = directory.write("acl", "topic readwrite out/#\n");
     directory.give_to_server();
-    let (broker, odeon) = start(&[
-        &format!("acl_file {acl}"),
-        "max_qos 1",
-        "retain_available false",
-    ])
-    .await;
+    let (broker, odeon) =
+        start(&[&format!("acl_file {acl}"), "max_qos 1", "retain_available false"]).await;
     let subscriber = Subscriber::start(&broker).await;
     let changes = json!({"name": "sink", "mqtt.retained.enabled": "false", "errors.tolerance": "all", "max.retry.time.ms": "0"});
     let valid = config(broker.port, changes);
-    for (key, value, expected) in [
-        ("mqtt.qos", "2", "only QoS 1"),
-        ("mqtt.retained.enabled", "true", "does not retain"),
-    ] {
-        assert_rejected(
-            &odeon,
-            merged(valid.clone(), json!({key: value})),
-            key,
-            expected,
-        )
-        .await;
+    for (key, value, expected) in
+        [("mqtt.qos", "2", "only QoS 1"), ("mqtt.retained.enabled", "true", "does not retain")]
+    {
+        assert_rejected(&odeon, merged(valid.clone(), json!({key: value})), key, expected).await;
     }
     odeon.create_topic("t", 1).await;
     produce(&odeon, 0..3).await;
-    odeon
-        .create("sink", merged(valid.clone(), json!({"transforms": ""})))
-        .await;
+    odeon.create("sink", merged(valid.clone(), json!({"transforms": ""}))).await;
     let trace = odeon.wait_state("sink", "FAILED").await;
     assert!(
         trace.contains("offset 0 of t-0") && trace.contains("allow the user to publish"),

@@ -9,29 +9,18 @@ use super::*;
 
 /// Publishes `count` numbers of 100 bytes with QoS 1, at `rate` a second.
 async fn publish_steadily(broker: &Mosquitto, rate: u64, count: u64) {
-    let (mut input, mut output) = TcpStream::connect(("127.0.0.1", broker.port))
-        .await
-        .unwrap()
-        .into_split();
+    let (mut input, mut output) =
+        TcpStream::connect(("127.0.0.1", broker.port)).await.unwrap().into_split();
     let sending = async {
-        output
-            .write_all(b"\x10\x0c\0\x04MQTT\x04\x02\0\0\0\0")
-            .await?;
+        output.write_all(b"\x10\x0c\0\x04MQTT\x04\x02\0\0\0\0").await?;
         let mut ticks = tokio::time::interval(Duration::from_millis(10));
         for numbers in Vec::from_iter(0..count).chunks(rate as usize / 100) {
             let packet = |number: &u64| {
                 let id = ((number % 65_535 + 1) as u16).to_be_bytes();
-                [
-                    &b"\x32\x71\0\x09sensors/a"[..],
-                    &id,
-                    format!("{number:100}").as_bytes(),
-                ]
-                .concat()
+                [&b"\x32\x71\0\x09sensors/a"[..], &id, format!("{number:100}").as_bytes()].concat()
             };
             ticks.tick().await;
-            output
-                .write_all(&Vec::from_iter(numbers.iter().map(packet)).concat())
-                .await?;
+            output.write_all(&Vec::from_iter(numbers.iter().map(packet)).concat()).await?;
         }
         Ok(())
     };
@@ -61,11 +50,7 @@ async fn a_steady_load_arrives_complete_and_in_order() {
     );
     // The test runner does not capture this.
     std::io::Write::write_all(&mut std::io::stderr(), result.as_bytes()).unwrap();
-    assert!(
-        numbers(&odeon.consume_all("t").await)
-            .into_iter()
-            .eq(0..count)
-    );
+    assert!(numbers(&odeon.consume_all("t").await).into_iter().eq(0..count));
 }
 
 #[tokio::test]
@@ -74,9 +59,7 @@ async fn messages_that_the_broker_withholds_at_a_full_socket_arrive_after_a_reco
     let (broker, odeon) = tokio::join!(Mosquitto::start_with(&[], None), Odeon::start());
     subscribe(&odeon, config(broker.port, json!({}))).await;
     let signal = |name| odeon_launcher::send_signal(odeon.nodes[0].pid(), name);
-    let lines: String = (0..6_000)
-        .map(|number| format!("{number:2000}\n"))
-        .collect();
+    let lines: String = (0..6_000).map(|number| format!("{number:2000}\n")).collect();
     signal("STOP");
     publish_with(&broker, "sensors/a", &lines, &["-q", "1"]);
     signal("CONT");
@@ -106,16 +89,11 @@ async fn without_mqtt_5_the_source_warns_about_its_limit_and_about_dropped_messa
         }
     });
     subscribe(&odeon, source).await;
-    assert_eq!(
-        odeon.offsets("source").await[0]["offset"]["version"],
-        "3.1.1"
-    );
+    assert_eq!(odeon.offsets("source").await[0]["offset"]["version"], "3.1.1");
     publish_steadily(&broker, 300_000, 3_000).await;
     odeon.consume("t", 1_000).await;
     publish(&broker, "1", 0..1);
-    wait_until("the warning about a gap", async || {
-        odeon.log().contains("skipped packet ids")
-    })
-    .await;
+    wait_until("the warning about a gap", async || odeon.log().contains("skipped packet ids"))
+        .await;
     assert!(odeon.log().contains("at its throughput limit"));
 }

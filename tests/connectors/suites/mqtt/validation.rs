@@ -18,12 +18,8 @@ async fn validation_logs_in_and_subscribes_without_disturbing_the_task() {
     run(Command::new(installed("mosquitto/bin/mosquitto_passwd"))
         .args(["-c", "-b", &passwords, USER, PASSWORD]));
     directory.give_to_server();
-    let (broker, odeon) = start(&[
-        "allow_anonymous false",
-        &format!("password_file {passwords}"),
-        "max_qos 1",
-    ])
-    .await;
+    let (broker, odeon) =
+        start(&["allow_anonymous false", &format!("password_file {passwords}"), "max_qos 1"]).await;
     let closed = Proxy::to(broker.port).await;
     closed.reject();
     let valid = config(
@@ -32,27 +28,11 @@ async fn validation_logs_in_and_subscribes_without_disturbing_the_task() {
     );
     let unreachable = format!("tcp://127.0.0.1:{}", closed.port);
     for (changes, key, expected) in [
-        (
-            json!({"mqtt.password": "hunter2"}),
-            "mqtt.username",
-            "not authorized",
-        ),
-        (
-            json!({"mqtt.username": null, "mqtt.password": null}),
-            "mqtt.username",
-            "not authorized",
-        ),
-        (
-            json!({"mqtt.server.uri": unreachable}),
-            "mqtt.server.uri",
-            "cannot connect",
-        ),
+        (json!({"mqtt.password": "hunter2"}), "mqtt.username", "not authorized"),
+        (json!({"mqtt.username": null, "mqtt.password": null}), "mqtt.username", "not authorized"),
+        (json!({"mqtt.server.uri": unreachable}), "mqtt.server.uri", "cannot connect"),
         (json!({"mqtt.qos": "2"}), "mqtt.qos", "grants only QoS 1"),
-        (
-            json!({"exactly.once.support": "required"}),
-            "exactly.once.support",
-            "exactly",
-        ),
+        (json!({"exactly.once.support": "required"}), "exactly.once.support", "exactly"),
     ] {
         assert_rejected(&odeon, merged(valid.clone(), changes), key, expected).await;
     }
@@ -61,12 +41,7 @@ async fn validation_logs_in_and_subscribes_without_disturbing_the_task() {
         json!({"mqtt.server.uri": format!("{unreachable},tcp://127.0.0.1:{}", broker.port)});
     subscribe(&odeon, merged(valid.clone(), second_address)).await;
     assert_eq!(odeon.validate(valid).await, "");
-    publish_with(
-        &broker,
-        "sensors/a",
-        "0\n",
-        &["-q", "1", "-u", USER, "-P", PASSWORD],
-    );
+    publish_with(&broker, "sensors/a", "0\n", &["-q", "1", "-u", USER, "-P", PASSWORD]);
     wait_all_below(&odeon, 1).await;
     assert_eq!(logged(&broker, " as"), 1, "the task has connected once");
 }
@@ -83,27 +58,12 @@ async fn tls_verifies_the_broker_and_presents_a_client_certificate() {
     let uri = |start, port| json!({"mqtt.server.uri": format!("{start}:{port}")});
     let (trust_store, key_store) = ("mqtt.ssl.trust.store.path", "mqtt.ssl.key.store.path");
     let stores = json!({trust_store: certificates.ca, key_store: certificates.client_store});
-    let valid = merged(
-        config(broker.tls_port, stores),
-        uri("ssl://127.0.0.1", broker.tls_port),
-    );
+    let valid = merged(config(broker.tls_port, stores), uri("ssl://127.0.0.1", broker.tls_port));
     for (changes, key, expected) in [
-        (
-            json!({trust_store: unrelated.ca}),
-            trust_store,
-            "certificate",
-        ),
-        (
-            uri("ssl://127.0.0.2", other_host.port),
-            trust_store,
-            "certificate",
-        ),
+        (json!({trust_store: unrelated.ca}), trust_store, "certificate"),
+        (uri("ssl://127.0.0.2", other_host.port), trust_store, "certificate"),
         (json!({key_store: null}), "mqtt.s", "client certificate"),
-        (
-            uri("tcp://127.0.0.1", broker.tls_port),
-            trust_store,
-            "does not start with ssl://",
-        ),
+        (uri("tcp://127.0.0.1", broker.tls_port), trust_store, "does not start with ssl://"),
     ] {
         assert_rejected(&odeon, merged(valid.clone(), changes), key, expected).await;
     }

@@ -8,14 +8,8 @@ async fn a_large_transaction_resumes_in_its_middle_whether_compressed_or_not() {
     const ROWS: u32 = 4_000;
     for (flavor, args) in [
         (Flavor::MySql, &["--binlog-transaction-compression=ON"][..]),
-        (
-            Flavor::MySql,
-            &["--gtid-mode=OFF", "--binlog-checksum=NONE"],
-        ),
-        (
-            Flavor::MariaDb,
-            &["--log-bin-compress=ON", "--log-bin-compress-min-len=10"],
-        ),
+        (Flavor::MySql, &["--gtid-mode=OFF", "--binlog-checksum=NONE"]),
+        (Flavor::MariaDb, &["--log-bin-compress=ON", "--log-bin-compress-min-len=10"]),
     ] {
         let mut pipeline = Pipeline::start(flavor, args).await;
         let proxy = Proxy::to(pipeline.db.port).await;
@@ -23,21 +17,12 @@ async fn a_large_transaction_resumes_in_its_middle_whether_compressed_or_not() {
         let config =
             json!({"database.port": proxy.port, "provide.transaction.metadata": has_metadata});
         pipeline.capture(config).await;
-        pipeline
-            .db
-            .sql("CREATE TABLE t (id int PRIMARY KEY, n int, pad text)")
-            .await;
+        pipeline.db.sql("CREATE TABLE t (id int PRIMARY KEY, n int, pad text)").await;
         pipeline.catch_up().await;
         proxy.block_responses_after(proxy.response_bytes() + 500_000);
         // Hashes compress to about half their size.
         let pad = "CONCAT(SHA2(i, 512), SHA2(-i, 512), SHA2(i + 0.5, 512))";
-        pipeline
-            .db
-            .sql(&format!(
-                "INSERT INTO t SELECT i, 0, {pad} FROM {}",
-                numbers(ROWS)
-            ))
-            .await;
+        pipeline.db.sql(&format!("INSERT INTO t SELECT i, 0, {pad} FROM {}", numbers(ROWS))).await;
         wait_until("a position inside the transaction", async || {
             pipeline.offset().await["event"].is_u64()
         })
@@ -52,13 +37,8 @@ async fn a_large_transaction_resumes_in_its_middle_whether_compressed_or_not() {
             let block = &events.last().unwrap().value["transaction"];
             let marks = pipeline.odeon.consume_all("cdc.transaction").await;
             let marks = marks.iter().filter(|mark| mark.value["id"] == block["id"]);
-            let counts: Value = marks
-                .map(|mark| mark.value["event_count"].clone())
-                .collect();
-            assert_eq!(
-                (&block["total_order"], counts),
-                (&json!(ROWS), json!([null, ROWS]))
-            );
+            let counts: Value = marks.map(|mark| mark.value["event_count"].clone()).collect();
+            assert_eq!((&block["total_order"], counts), (&json!(ROWS), json!([null, ROWS])));
         }
     }
 }
@@ -86,17 +66,11 @@ async fn memory_does_not_grow_with_a_transaction_or_with_rows_of_other_tables() 
     pipeline.catch_up().await;
     assert_eq!(pipeline.rows("t").await.len(), 300);
     let grown = pipeline.odeon.nodes[0].peak_memory_kib() - before;
-    assert!(
-        grown < 40 << 10,
-        "the node grew by {grown} KiB for 380 MB of changes"
-    );
+    assert!(grown < 40 << 10, "the node grew by {grown} KiB for 380 MB of changes");
 
     pipeline.db.sql(&huge_row.replace("other", "t")).await;
     let trace = pipeline.odeon.wait_reported(NAME, "may lack").await;
-    assert!(
-        trace.contains("test.t") && trace.contains("32 MiB"),
-        "{trace}"
-    );
+    assert!(trace.contains("test.t") && trace.contains("32 MiB"), "{trace}");
 }
 
 #[tokio::test]
@@ -106,12 +80,7 @@ async fn partial_json_updates_are_applied_to_the_old_value() {
         Pipeline::start(Flavor::MySql, &["--binlog-row-value-options=PARTIAL_JSON"]).await;
     let document = r#"JSON_OBJECT('pad', REPEAT('x', 300), 'a', JSON_ARRAY(1, 2, 3), 'b c', JSON_OBJECT('d', 'long'))"#;
     let create = "CREATE TABLE t (id int PRIMARY KEY, other json, j json)";
-    pipeline
-        .db
-        .sql(&format!(
-            "{create}; INSERT INTO t VALUES (1, '[]', {document})"
-        ))
-        .await;
+    pipeline.db.sql(&format!("{create}; INSERT INTO t VALUES (1, '[]', {document})")).await;
     pipeline.capture(json!({})).await;
     let mut expected = Vec::new();
     for update in [
@@ -121,10 +90,8 @@ async fn partial_json_updates_are_applied_to_the_old_value() {
         "JSON_SET(j, '$.a[9]', 8, '$.aa', JSON_ARRAY(1.5), '$.z', TRUE)",
         r#"JSON_SET(JSON_REMOVE(j, '$."b c"'), '$.aa[0]', 'x')"#,
     ] {
-        let stored = pipeline
-            .db
-            .value(&format!("UPDATE t SET j = {update}; SELECT j FROM t"))
-            .await;
+        let stored =
+            pipeline.db.value(&format!("UPDATE t SET j = {update}; SELECT j FROM t")).await;
         expected.push(
             json!({"id": 1, "other": "[]", "j": stored.replace(", ", ",").replace(": ", ":")}),
         );
@@ -132,15 +99,9 @@ async fn partial_json_updates_are_applied_to_the_old_value() {
     pipeline.catch_up().await;
     assert_eq!(pipeline.rows("t").await[1..], expected);
     let file = pipeline.offset().await["file"].take();
-    let events = pipeline
-        .db
-        .sql(&format!("SHOW BINLOG EVENTS IN {file}"))
-        .await;
+    let events = pipeline.db.sql(&format!("SHOW BINLOG EVENTS IN {file}")).await;
     assert_eq!(
-        events
-            .iter()
-            .filter(|event| event[2] == "Update_rows_partial")
-            .count(),
+        events.iter().filter(|event| event[2] == "Update_rows_partial").count(),
         expected.len()
     );
 }
@@ -161,15 +122,11 @@ async fn a_session_that_logs_statements_or_partial_rows_fails_the_task_until_it_
         pipeline.capture(config.clone()).await;
         pipeline
             .db
-            .sql(&format!(
-                "SET {setting}; INSERT INTO other VALUES (1, 0); UPDATE other SET n = 1"
-            ))
+            .sql(&format!("SET {setting}; INSERT INTO other VALUES (1, 0); UPDATE other SET n = 1"))
             .await;
         pipeline
             .db
-            .sql(&format!(
-                "INSERT INTO t VALUES (1, 0); SET {setting}; UPDATE t SET n = 1"
-            ))
+            .sql(&format!("INSERT INTO t VALUES (1, 0); SET {setting}; UPDATE t SET n = 1"))
             .await;
         let trace = pipeline.odeon.wait_fatal(NAME).await;
         assert!(
@@ -207,8 +164,7 @@ async fn tagged_gtids_xa_transactions_and_savepoints_are_followed_across_a_resta
             ),
             Flavor::MariaDb => ("gtid_domain_id = 7", format!("7-{}-1", db.port)),
         };
-        db.sql(&format!("SET {named}; INSERT INTO t VALUES (1, 0)"))
-            .await;
+        db.sql(&format!("SET {named}; INSERT INTO t VALUES (1, 0)")).await;
         db.sql(
             "XA START 'x'; INSERT INTO t VALUES (2, 0); XA END 'x'; XA PREPARE 'x'; XA COMMIT 'x'",
         )
@@ -220,16 +176,11 @@ async fn tagged_gtids_xa_transactions_and_savepoints_are_followed_across_a_resta
         db.sql("INSERT INTO plain VALUES (1)").await;
         pipeline.catch_up().await;
         pipeline.odeon.stop_connector(NAME).await;
-        db.sql(&format!("SET {named}; INSERT INTO t VALUES (4, 0)"))
-            .await;
+        db.sql(&format!("SET {named}; INSERT INTO t VALUES (4, 0)")).await;
         pipeline.odeon.resume_connector(NAME).await;
         pipeline.catch_up().await;
         let events = pipeline.assert_converged("t").await;
-        assert_eq!(
-            (events.len(), pipeline.rows("plain").await.len()),
-            (4, 1),
-            "{flavor:?}"
-        );
+        assert_eq!((events.len(), pipeline.rows("plain").await.len()), (4, 1), "{flavor:?}");
         let source = &events[0].value["source"];
         assert_eq!(
             (&source["gtid"], &source["query"]),

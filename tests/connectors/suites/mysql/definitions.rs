@@ -47,9 +47,7 @@ async fn a_lagging_stream_derives_the_keys_and_schemas_that_a_snapshot_reads() {
         for (index, script) in SCRIPTS.iter().enumerate() {
             let sql =
                 format!("CREATE TABLE t {script}; INSERT INTO t VALUES ()").replace(" t;", " t ;");
-            let accepted = db
-                .try_sql(&sql.replace(" t ", &format!(" t{index} ")))
-                .await;
+            let accepted = db.try_sql(&sql.replace(" t ", &format!(" t{index} "))).await;
             tables.extend(accepted.map(|_| (format!("t{index}"), script)));
         }
         assert!(tables.len() >= SCRIPTS.len() - 5, "{tables:?}");
@@ -59,9 +57,7 @@ async fn a_lagging_stream_derives_the_keys_and_schemas_that_a_snapshot_reads() {
         pipeline.catch_up().await;
         let read_again = pipeline.count("definitions_read_again").await;
         wrong.extend(
-            read_again
-                .as_u64()
-                .map(|count| format!("{flavor:?}: {count} definitions did not fit")),
+            read_again.as_u64().map(|count| format!("{flavor:?}: {count} definitions did not fit")),
         );
         odeon
             .create(
@@ -94,11 +90,7 @@ async fn every_character_set_and_label_gives_the_text_of_select_to_an_account_th
         let db = &pipeline.db;
         let charsets = db.sql("SHOW CHARACTER SET WHERE Charset <> 'binary'").await;
         let list = |pattern: &str| {
-            charsets
-                .iter()
-                .map(|row| pattern.replace('#', &row[0]))
-                .collect::<Vec<_>>()
-                .join(", ")
+            charsets.iter().map(|row| pattern.replace('#', &row[0])).collect::<Vec<_>>().join(", ")
         };
         let text: String = ('\u{1}'..='\u{ffff}')
             .filter(|one| *one < '\u{3400}' || *one >= '\u{f900}' || u32::from(*one) % 3 == 0)
@@ -117,22 +109,16 @@ async fn every_character_set_and_label_gives_the_text_of_select_to_an_account_th
 
         });
         pipeline.capture(config).await;
-        db.sql("INSERT INTO t SELECT * FROM t; INSERT INTO votes VALUES (2), (3)")
-            .await;
+        db.sql("INSERT INTO t SELECT * FROM t; INSERT INTO votes VALUES (2), (3)").await;
         pipeline.catch_up().await;
         assert_eq!(
             pipeline.rows("votes").await,
             ["👍", "👎", "?"].map(|label| json!({"e": label}))
         );
-        let (rows, selected) = (
-            pipeline.rows("t").await,
-            db.sql("SELECT * FROM t LIMIT 1").await.swap_remove(0),
-        );
+        let (rows, selected) =
+            (pipeline.rows("t").await, db.sql("SELECT * FROM t LIMIT 1").await.swap_remove(0));
         for (charset, text) in charsets.iter().map(|row| &row[0]).zip(selected) {
-            assert!(
-                rows[0][charset] == text && rows[1][charset] == text,
-                "{flavor:?} {charset}"
-            );
+            assert!(rows[0][charset] == text && rows[1][charset] == text, "{flavor:?} {charset}");
         }
     }
 }

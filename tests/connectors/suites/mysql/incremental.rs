@@ -8,71 +8,28 @@ const COMPLETED: &str = "incremental_snapshots_completed";
 
 /// The type of a column `k`, the table's key and options, and values of `k`.
 const KEYS: &[(&str, &str, &str)] = &[
-    (
-        "varchar(9)",
-        "(k, id DESC))",
-        "'a'|'B'|'é'|'Z'|''|'a\\t'|'A'",
-    ),
-    (
-        "char(4) CHARSET sjis",
-        "(k DESC, id))",
-        "'a'|'〜'|'表'|'a\\t'",
-    ),
+    ("varchar(9)", "(k, id DESC))", "'a'|'B'|'é'|'Z'|''|'a\\t'|'A'"),
+    ("char(4) CHARSET sjis", "(k DESC, id))", "'a'|'〜'|'表'|'a\\t'"),
     ("char(4)", "(k, id))", "'a'|'a\\t'|'a\\0'|''|'b'"),
     ("varchar(300)", "(k(5), id))", "'aaaaaz'|'aaaaab'|'b'"),
-    (
-        "binary(2)",
-        "(k, id)) ENGINE MyISAM",
-        "x'00'|x'ff'|x'7f80'|x'20'",
-    ),
-    (
-        "date",
-        "(k, id))",
-        "'0000-00-00'|'2024-02-30'|'2024-00-05'|'2024-02-31'|'2024-03-01'",
-    ),
-    (
-        "datetime(3)",
-        "(k, id))",
-        "'0000-00-00'|'2024-02-30 01:02:03.4'|'2024-03-01'",
-    ),
-    (
-        "timestamp",
-        "(k, id))",
-        "'0000-00-00'|'1970-01-01 00:00:01'|'2024-03-01'",
-    ),
-    (
-        "time(2)",
-        "(k, id))",
-        "'-100:00:00'|'-00:00:00.5'|'09:00:00'|'838:00:00'",
-    ),
+    ("binary(2)", "(k, id)) ENGINE MyISAM", "x'00'|x'ff'|x'7f80'|x'20'"),
+    ("date", "(k, id))", "'0000-00-00'|'2024-02-30'|'2024-00-05'|'2024-02-31'|'2024-03-01'"),
+    ("datetime(3)", "(k, id))", "'0000-00-00'|'2024-02-30 01:02:03.4'|'2024-03-01'"),
+    ("timestamp", "(k, id))", "'0000-00-00'|'1970-01-01 00:00:01'|'2024-03-01'"),
+    ("time(2)", "(k, id))", "'-100:00:00'|'-00:00:00.5'|'09:00:00'|'838:00:00'"),
     ("year", "(k, id))", "0|1901|2000|2155"),
     ("float", "(k, id))", "0.1|-1e-30|1.1|3e38"),
     ("float(7, 2)", "(k, id))", "0.1|0.11|-1.1"),
-    (
-        "decimal(30, 1)",
-        "(k, id))",
-        "-0.1|12345678901234567890123.1|12345678901234567890123.2",
-    ),
-    (
-        "bit(64)",
-        "(k, id))",
-        "0|1|9223372036854775808|18446744073709551615",
-    ),
+    ("decimal(30, 1)", "(k, id))", "-0.1|12345678901234567890123.1|12345678901234567890123.2"),
+    ("bit(64)", "(k, id))", "0|1|9223372036854775808|18446744073709551615"),
     ("enum('z', '1', 'a')", "(k, id))", "'a'|'z'|'1'|'invalid'"),
     ("set('z', 'a')", "(k, id))", "''|'a'|'z'|'z,a'"),
-    (
-        "int",
-        "(k DESC, id)) PARTITION BY HASH (k) PARTITIONS 3",
-        "1|2|3|4",
-    ),
+    ("int", "(k DESC, id)) PARTITION BY HASH (k) PARTITIONS 3", "1|2|3|4"),
 ];
 
 async fn signal(pipeline: &Pipeline, data: Value) {
     let signal = json!({"type": "execute-snapshot", "data": data});
-    pipeline
-        .odeon
-        .expect("POST", "/connectors/cdc/signals", Some(signal))
-        .await;
+    pipeline.odeon.expect("POST", "/connectors/cdc/signals", Some(signal)).await;
 }
 
 #[tokio::test]
@@ -104,10 +61,8 @@ async fn chunks_of_one_row_read_every_row_once_with_any_key() {
         pipeline.catch_up().await;
         let mut wrong = Vec::new();
         for (index, (kind, _, values)) in KEYS.iter().enumerate() {
-            let (rows, count) = (
-                pipeline.rows(&format!("k{index}")).await,
-                2 * values.split('|').count(),
-            );
+            let (rows, count) =
+                (pipeline.rows(&format!("k{index}")).await, 2 * values.split('|').count());
             wrong.extend((rows[..count] != rows[count..]).then_some((kind, rows.len() - count)));
         }
         assert_eq!(wrong, [], "{flavor:?}");
@@ -117,20 +72,14 @@ async fn chunks_of_one_row_read_every_row_once_with_any_key() {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn xa_transactions_are_written_when_they_commit_whatever_a_snapshot_has_seen() {
-    for (flavor, args) in [
-        (Flavor::MySql, &["--gtid-mode=OFF"][..]),
-        (Flavor::MariaDb, &[]),
-    ] {
+    for (flavor, args) in [(Flavor::MySql, &["--gtid-mode=OFF"][..]), (Flavor::MariaDb, &[])] {
         let pipeline = Pipeline::start(flavor, args).await;
         let db = &pipeline.db;
         let prepare = async |id: u32| {
             let mut session = db.connect().await;
             let update = format!("UPDATE t SET n = 1 WHERE id = {id}");
             for sql in ["XA START '#'", &update, "XA END '#'", "XA PREPARE '#'"] {
-                session
-                    .query_drop(sql.replace('#', &id.to_string()))
-                    .await
-                    .unwrap();
+                session.query_drop(sql.replace('#', &id.to_string())).await.unwrap();
             }
             session
         };
@@ -145,11 +94,8 @@ async fn xa_transactions_are_written_when_they_commit_whatever_a_snapshot_has_se
         let (mut before_chunk, mut rolled_back) = (prepare(3).await, prepare(4).await);
         pipeline.catch_up().await;
         let filter = json!([{"data-collection": "test.t", "filter": "id > 1"}]);
-        signal(
-            &pipeline,
-            json!({"data-collections": ["test.t"], "additional-conditions": filter}),
-        )
-        .await;
+        signal(&pipeline, json!({"data-collections": ["test.t"], "additional-conditions": filter}))
+            .await;
         pipeline.wait_count(COMPLETED, 1).await;
         before_snapshot.query_drop("XA COMMIT '1'").await.unwrap();
         before_restart.query_drop("XA COMMIT '2'").await.unwrap();
@@ -159,10 +105,8 @@ async fn xa_transactions_are_written_when_they_commit_whatever_a_snapshot_has_se
             .await;
         pipeline.catch_up().await;
         let events = pipeline.assert_converged("t").await;
-        let operations: String = events
-            .iter()
-            .map(|event| event.value["op"].as_str().unwrap())
-            .collect();
+        let operations: String =
+            events.iter().map(|event| event.value["op"].as_str().unwrap()).collect();
         assert_eq!(operations, "rrrrrrruuuc", "{flavor:?}");
     }
 }
@@ -201,10 +145,8 @@ async fn tables_that_change_during_a_snapshot_or_are_added_later_end_with_their_
                 ),
             )
             .await;
-        wait_until("a stored key", async || {
-            pipeline.offset().await["snapshot_key"].is_string()
-        })
-        .await;
+        wait_until("a stored key", async || pipeline.offset().await["snapshot_key"].is_string())
+            .await;
         db.sql(
             "RENAME TABLE renamed TO earlier; DELETE FROM ghost; \
              INSERT INTO ghost SELECT * FROM swapped; \
@@ -222,17 +164,9 @@ async fn tables_that_change_during_a_snapshot_or_are_added_later_end_with_their_
              CREATE TABLE IF NOT EXISTS crm.t (n int, id int); DELETE FROM crm.t WHERE id = 1; \
              UPDATE crm.t SET n = 5; ALTER TABLE crm.t MODIFY n int FIRST"
         )).await;
-        odeon
-            .create(
-                NAME,
-                pipeline.config(json!({"database.include.list": "test,crm"})),
-            )
-            .await;
+        odeon.create(NAME, pipeline.config(json!({"database.include.list": "test,crm"}))).await;
         odeon.resume_connector(NAME).await;
-        assert_eq!(
-            odeon.consume("cdc.crm.t", 1).await[0].value["after"],
-            json!({"id": 2, "n": 5})
-        );
+        assert_eq!(odeon.consume("cdc.crm.t", 1).await[0].value["after"], json!({"id": 2, "n": 5}));
         pipeline.wait_repaired().await;
         for table in ["earlier", "swapped", "widened", "outside", "parts"] {
             pipeline.assert_converged(table).await;

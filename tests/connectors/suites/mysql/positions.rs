@@ -5,20 +5,11 @@ use super::*;
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY, n int)";
 
 async fn ids(pipeline: &Pipeline) -> Vec<i64> {
-    pipeline
-        .rows("t")
-        .await
-        .iter()
-        .map(|row| row["id"].as_i64().unwrap())
-        .collect()
+    pipeline.rows("t").await.iter().map(|row| row["id"].as_i64().unwrap()).collect()
 }
 
 async fn binlog_file(db: &MySql) -> String {
-    db.sql("SHOW BINARY LOGS")
-        .await
-        .pop()
-        .unwrap()
-        .swap_remove(0)
+    db.sql("SHOW BINARY LOGS").await.pop().unwrap().swap_remove(0)
 }
 
 /// The statement that makes a server a replica of `primary`.
@@ -41,10 +32,7 @@ async fn purge(db: &MySql) {
     db.sql("FLUSH BINARY LOGS").await;
     let file = binlog_file(db).await;
     wait_until("the old binlogs to be purged", async || {
-        db.sql(&format!("PURGE BINARY LOGS TO '{file}'; SHOW BINARY LOGS"))
-            .await
-            .len()
-            == 1
+        db.sql(&format!("PURGE BINARY LOGS TO '{file}'; SHOW BINARY LOGS")).await.len() == 1
     })
     .await;
 }
@@ -52,19 +40,16 @@ async fn purge(db: &MySql) {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn a_purged_binlog_fails_the_task_or_causes_a_snapshot_when_needed() {
-    for (flavor, args) in [
-        (Flavor::MySql, &[][..]),
-        (Flavor::MySql, &["--gtid-mode=OFF"]),
-        (Flavor::MariaDb, &[]),
-    ] {
+    for (flavor, args) in
+        [(Flavor::MySql, &[][..]), (Flavor::MySql, &["--gtid-mode=OFF"]), (Flavor::MariaDb, &[])]
+    {
         let pipeline = Pipeline::start(flavor, args).await;
         let (db, odeon) = (&pipeline.db, &pipeline.odeon);
         db.sql(TABLE).await;
         pipeline.capture(json!({})).await;
 
         // The position follows the binlog while only other tables change, so this purge does no harm.
-        db.sql("CREATE DATABASE other; FLUSH BINARY LOGS; CREATE TABLE other.u (id int)")
-            .await;
+        db.sql("CREATE DATABASE other; FLUSH BINARY LOGS; CREATE TABLE other.u (id int)").await;
         let size = db.sql("SHOW BINARY LOGS").await.pop().unwrap();
         wait_until("the position to move", async || {
             let offset = pipeline.offset().await;
@@ -72,11 +57,7 @@ async fn a_purged_binlog_fails_the_task_or_causes_a_snapshot_when_needed() {
         })
         .await;
         odeon.stop_connector(NAME).await;
-        db.sql(&format!(
-            "PURGE BINARY LOGS TO '{}'; INSERT INTO t VALUES (1, 0)",
-            size[0]
-        ))
-        .await;
+        db.sql(&format!("PURGE BINARY LOGS TO '{}'; INSERT INTO t VALUES (1, 0)", size[0])).await;
         odeon.resume_connector(NAME).await;
         pipeline.catch_up().await;
 
@@ -86,17 +67,9 @@ async fn a_purged_binlog_fails_the_task_or_causes_a_snapshot_when_needed() {
         odeon.resume_connector(NAME).await;
         let (trace, offset) = (odeon.wait_fatal(NAME).await, pipeline.offset().await);
         let position = format!("{}:{}", offset["file"].as_str().unwrap(), offset["pos"]);
-        assert!(
-            trace.contains(&position) && trace.contains("when_needed"),
-            "{trace}"
-        );
+        assert!(trace.contains(&position) && trace.contains("when_needed"), "{trace}");
 
-        odeon
-            .create(
-                NAME,
-                pipeline.config(json!({"snapshot.mode": "when_needed"})),
-            )
-            .await;
+        odeon.create(NAME, pipeline.config(json!({"snapshot.mode": "when_needed"}))).await;
         odeon.consume("cdc.test.t", 3).await;
         pipeline.catch_up().await;
         assert_eq!(ids(&pipeline).await, [1, 1, 2]);
@@ -117,35 +90,20 @@ async fn with_gtids_the_task_resumes_on_a_promoted_replica() {
                 "FLUSH LOCAL BINARY LOGS; FLUSH LOCAL BINARY LOGS; {follow}; START REPLICA"
             ))
             .await;
-        pipeline
-            .db
-            .sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)"))
-            .await;
+        pipeline.db.sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)")).await;
         pipeline.capture(json!({})).await;
         pipeline.db.sql("INSERT INTO t VALUES (2, 0)").await;
         pipeline.catch_up().await;
         pipeline.odeon.stop_connector(NAME).await;
-        pipeline
-            .db
-            .sql("ALTER TABLE t ADD m int FIRST; INSERT INTO t (id) VALUES (3)")
-            .await;
-        let replicated = async || {
-            replica
-                .try_sql("SELECT id FROM t")
-                .await
-                .is_ok_and(|rows| rows.len() == 3)
-        };
+        pipeline.db.sql("ALTER TABLE t ADD m int FIRST; INSERT INTO t (id) VALUES (3)").await;
+        let replicated =
+            async || replica.try_sql("SELECT id FROM t").await.is_ok_and(|rows| rows.len() == 3);
         wait_until("the replica to catch up", replicated).await;
 
         pipeline.db.process.kill();
-        replica
-            .sql("STOP REPLICA; RESET REPLICA ALL; INSERT INTO t (id) VALUES (4)")
-            .await;
+        replica.sql("STOP REPLICA; RESET REPLICA ALL; INSERT INTO t (id) VALUES (4)").await;
         pipeline.db = replica;
-        pipeline
-            .odeon
-            .create(NAME, pipeline.config(json!({})))
-            .await;
+        pipeline.odeon.create(NAME, pipeline.config(json!({}))).await;
         pipeline.odeon.resume_connector(NAME).await;
         pipeline.catch_up().await;
         assert_eq!(ids(&pipeline).await, [1, 2, 3, 4], "{flavor:?}");
@@ -155,10 +113,7 @@ async fn with_gtids_the_task_resumes_on_a_promoted_replica() {
         unrelated.sql(TABLE).await;
         pipeline
             .odeon
-            .create(
-                NAME,
-                pipeline.config(json!({"database.port": unrelated.port})),
-            )
+            .create(NAME, pipeline.config(json!({"database.port": unrelated.port})))
             .await;
         let trace = pipeline.odeon.wait_fatal(NAME).await;
         assert!(trace.contains("cannot send the changes after"), "{trace}");
@@ -168,10 +123,7 @@ async fn with_gtids_the_task_resumes_on_a_promoted_replica() {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn an_outage_is_shown_and_retried_without_a_gap_or_a_duplicate() {
-    for (flavor, args) in [
-        (Flavor::MySql, &["--gtid-mode=OFF"][..]),
-        (Flavor::MariaDb, &[]),
-    ] {
+    for (flavor, args) in [(Flavor::MySql, &["--gtid-mode=OFF"][..]), (Flavor::MariaDb, &[])] {
         let mut pipeline = Pipeline::start(flavor, args).await;
         pipeline.db.sql(TABLE).await;
         pipeline.capture(json!({})).await;
@@ -199,38 +151,25 @@ async fn debeziums_position_inside_a_transaction_is_resumed_without_a_snapshot()
     for args in [&[][..], &["--gtid-mode=OFF"]] {
         let pipeline = Pipeline::start(Flavor::MySql, args).await;
         let (db, odeon) = (&pipeline.db, &pipeline.odeon);
-        db.sql(&format!(
-            "{TABLE}; INSERT INTO t VALUES (1, 0); CREATE TABLE u (id int)"
-        ))
-        .await;
+        db.sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0); CREATE TABLE u (id int)")).await;
         let status = db.sql("SHOW BINARY LOG STATUS").await.swap_remove(0);
         db.sql("BEGIN; INSERT INTO t VALUES (2, 0); INSERT INTO t VALUES (3, 0), (4, 0); COMMIT")
             .await;
         // The catalog already has this change when the connector starts.
-        db.sql("ALTER TABLE u ADD n int FIRST; INSERT INTO u VALUES (5, 6)")
-            .await;
-        let events = db
-            .sql(&format!(
-                "SHOW BINLOG EVENTS IN '{}' FROM {}",
-                status[0], status[1]
-            ))
-            .await;
-        let begin: u64 = events.iter().find(|event| event[5] == "BEGIN").unwrap()[1]
-            .parse()
-            .unwrap();
+        db.sql("ALTER TABLE u ADD n int FIRST; INSERT INTO u VALUES (5, 6)").await;
+        let events =
+            db.sql(&format!("SHOW BINLOG EVENTS IN '{}' FROM {}", status[0], status[1])).await;
+        let begin: u64 =
+            events.iter().find(|event| event[5] == "BEGIN").unwrap()[1].parse().unwrap();
         let offset = json!({"ts_sec": 1, "file": status[0], "pos": begin, "row": 1, "server_id": 1, "event": 4});
-        let offset = merged(
-            offset,
-            json!({"gtids": Some(&status[4]).filter(|gtids| !gtids.is_empty())}),
-        );
+        let offset =
+            merged(offset, json!({"gtids": Some(&status[4]).filter(|gtids| !gtids.is_empty())}));
 
         let connector =
             json!({"name": NAME, "config": pipeline.config(json!({})), "initial_state": "STOPPED"});
         odeon.expect("POST", "/connectors", Some(connector)).await;
         let offsets = json!({"offsets": [{"partition": {"server": NAME}, "offset": offset}]});
-        odeon
-            .expect("PATCH", "/connectors/cdc/offsets", Some(offsets))
-            .await;
+        odeon.expect("PATCH", "/connectors/cdc/offsets", Some(offsets)).await;
         odeon.resume_connector(NAME).await;
         pipeline.catch_up().await;
         assert_eq!(ids(&pipeline).await, [4]);
@@ -243,11 +182,7 @@ async fn debeziums_position_inside_a_transaction_is_resumed_without_a_snapshot()
 async fn a_binlog_that_was_reset_and_has_grown_again_is_a_gap() {
     for (flavor, args, reset) in [
         (Flavor::MySql, &[][..], "RESET BINARY LOGS AND GTIDS"),
-        (
-            Flavor::MySql,
-            &["--gtid-mode=OFF"],
-            "RESET BINARY LOGS AND GTIDS",
-        ),
+        (Flavor::MySql, &["--gtid-mode=OFF"], "RESET BINARY LOGS AND GTIDS"),
         (Flavor::MariaDb, &[], "RESET MASTER"),
     ] {
         let pipeline = Pipeline::start(flavor, args).await;
@@ -275,27 +210,17 @@ async fn a_promoted_replica_that_lacks_what_was_read_is_a_gap() {
         let replica =
             MySql::start_with(flavor, &["--log-slave-updates", "--relay-log=relay"], None).await;
         let pipeline = Pipeline::start(flavor, &[]).await;
-        replica
-            .sql(&format!("{}; START REPLICA", follow(&pipeline.db)))
-            .await;
+        replica.sql(&format!("{}; START REPLICA", follow(&pipeline.db))).await;
         pipeline.db.sql(TABLE).await;
         pipeline.capture(json!({})).await;
-        wait_for("the replica", async || {
-            replica.try_sql("SELECT id FROM t").await
-        })
-        .await;
+        wait_for("the replica", async || replica.try_sql("SELECT id FROM t").await).await;
         replica.sql("STOP REPLICA; RESET REPLICA ALL").await;
         pipeline.db.sql("INSERT INTO t VALUES (0, 0)").await;
         pipeline.catch_up().await;
         for id in 1..20 {
-            replica
-                .sql(&format!("INSERT INTO t VALUES ({id}, 0)"))
-                .await;
+            replica.sql(&format!("INSERT INTO t VALUES ({id}, 0)")).await;
         }
-        pipeline
-            .odeon
-            .create(NAME, config(&replica, json!({})))
-            .await;
+        pipeline.odeon.create(NAME, config(&replica, json!({}))).await;
         let trace = pipeline.odeon.wait_fatal(NAME).await;
         assert!(trace.contains("cannot send the changes after"), "{trace}");
     }
@@ -304,9 +229,8 @@ async fn a_promoted_replica_that_lacks_what_was_read_is_a_gap() {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn a_restored_volume_whose_binlog_has_grown_again_is_a_gap_also_after_a_purge() {
-    for (flavor, purges_first) in FLAVORS
-        .into_iter()
-        .flat_map(|flavor| [(flavor, false), (flavor, true)])
+    for (flavor, purges_first) in
+        FLAVORS.into_iter().flat_map(|flavor| [(flavor, false), (flavor, true)])
     {
         let mut pipeline = Pipeline::start(flavor, &[]).await;
         pipeline.db.sql(TABLE).await;
@@ -314,10 +238,8 @@ async fn a_restored_volume_whose_binlog_has_grown_again_is_a_gap_also_after_a_pu
         pipeline.catch_up().await;
         // A snapshot of a running server has the start of the position's file.
         for signal in ["-STOP", "-CONT"] {
-            run(std::process::Command::new("sh").args([
-                "-c",
-                &format!("kill {signal} {}", pipeline.db.process.pid()),
-            ]));
+            run(std::process::Command::new("sh")
+                .args(["-c", &format!("kill {signal} {}", pipeline.db.process.pid())]));
             if signal == "-STOP" {
                 pipeline.db.directory.copy("data", "backup");
             }
@@ -339,9 +261,7 @@ async fn a_restored_volume_whose_binlog_has_grown_again_is_a_gap_also_after_a_pu
         purge(db).await;
         odeon.resume_connector(NAME).await;
         assert_eq!(odeon.wait_fatal(NAME).await, error);
-        odeon
-            .create(NAME, pipeline.config(printed_settings(&error)))
-            .await;
+        odeon.create(NAME, pipeline.config(printed_settings(&error))).await;
         odeon.consume("cdc.test.t", 1).await;
         pipeline.assert_converged("t").await;
         odeon.wait_reported(NAME, "the topics may lack").await;
@@ -354,11 +274,7 @@ async fn a_replica_must_log_what_it_applies_and_is_waited_for() {
     for flavor in FLAVORS {
         let mut replica = MySql::start_with(
             flavor,
-            &[
-                "--log-slave-updates=OFF",
-                "--relay-log=relay",
-                "--skip-slave-start",
-            ],
+            &["--log-slave-updates=OFF", "--relay-log=relay", "--skip-slave-start"],
             None,
         )
         .await;
@@ -370,27 +286,19 @@ async fn a_replica_must_log_what_it_applies_and_is_waited_for() {
             GRANT SELECT, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO reader";
         replica.sql(account).await;
         replica.sql("START REPLICA SQL_THREAD").await;
-        let reader = config(
-            &replica,
-            json!({"database.user": "reader", "database.password": "pw"}),
-        );
+        let reader =
+            config(&replica, json!({"database.user": "reader", "database.password": "pw"}));
         assert_eq!(pipeline.odeon.validate(reader.clone()).await, errors);
         let option = errors.split_once("start it with ").unwrap().1.trim();
         replica.process.stop().await;
         replica.process.add_args([format!("--{option}")]);
         replica.restart().await;
         replica.sql("START REPLICA SQL_THREAD").await;
-        pipeline
-            .db
-            .sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)"))
-            .await;
+        pipeline.db.sql(&format!("{TABLE}; INSERT INTO t VALUES (1, 0)")).await;
         pipeline.capture(json!({})).await;
         pipeline.odeon.create(NAME, reader).await;
         let wait = "waiting for the replica";
-        wait_until(wait, async || {
-            pipeline.running_status().await.contains(wait)
-        })
-        .await;
+        wait_until(wait, async || pipeline.running_status().await.contains(wait)).await;
         let logged = pipeline.db.sql("SHOW BINLOG EVENTS").await.concat();
         assert!(!logged.concat().contains("SAVEPOINT"), "{logged:?}");
         replica.sql("START REPLICA IO_THREAD").await;

@@ -10,9 +10,7 @@ const TABLE: &str =
 async fn missed_deletes_stop_no_table_and_are_reported_until_they_are_acknowledged() {
     let mut pipeline = Pipeline::start(Flavor::MariaDb, &[]).await;
     pipeline.db.sql(TABLE).await;
-    pipeline
-        .capture(json!({"table.include.list": "test.(t|zz_marks)"}))
-        .await;
+    pipeline.capture(json!({"table.include.list": "test.(t|zz_marks)"})).await;
     for statements in [
         "SET binlog_format = STATEMENT; DELETE FROM t WHERE id = 1; UPDATE t SET n = 1",
         "CREATE TABLE u LIKE t; INSERT INTO u VALUES (3, 1); RENAME TABLE t TO old, u TO t",
@@ -26,9 +24,7 @@ async fn missed_deletes_stop_no_table_and_are_reported_until_they_are_acknowledg
         pipeline.odeon.restart(0).await;
         pipeline.catch_up().await;
         let odeon = &pipeline.odeon;
-        odeon
-            .run_printed(&odeon.wait_reported(NAME, "test.t may lack").await)
-            .await;
+        odeon.run_printed(&odeon.wait_reported(NAME, "test.t may lack").await).await;
         odeon.wait_unreported(NAME, "").await;
         pipeline.wait_repaired().await;
         assert_eq!(pipeline.rows("t").await[rows.len()..], [row]);
@@ -43,9 +39,7 @@ async fn missed_deletes_stop_no_table_and_are_reported_until_they_are_acknowledg
     pipeline.odeon.wait_reported(NAME, "test.v").await;
     let errors = pipeline.odeon.validate(pipeline.config(json!({}))).await;
     assert!(errors.contains("exclude it"), "{errors}");
-    pipeline
-        .capture(json!({"table.exclude.list": "test.v"}))
-        .await;
+    pipeline.capture(json!({"table.exclude.list": "test.v"})).await;
     pipeline.catch_up().await;
     pipeline.odeon.wait_unreported(NAME, "").await;
 }
@@ -57,18 +51,13 @@ async fn a_snapshot_that_waits_for_a_lock_names_it_and_leaves_no_session() {
         let pipeline = Pipeline::start(flavor, &[]).await;
         let (db, odeon) = (&pipeline.db, &pipeline.odeon);
         let mut migration = SqlSession::MySql(db.connect().await);
-        migration
-            .sql(&format!("{TABLE}; LOCK TABLES t WRITE"))
-            .await;
+        migration.sql(&format!("{TABLE}; LOCK TABLES t WRITE")).await;
         odeon.create(NAME, pipeline.config(json!({}))).await;
         odeon.wait_reported(NAME, "lock on table test.t").await;
         odeon.stop_connector(NAME).await;
         let sessions =
             "SELECT count(*) FROM information_schema.PROCESSLIST WHERE STATE LIKE '%metadata lock'";
-        wait_until("the session to end", async || {
-            db.value(sessions).await == "0"
-        })
-        .await;
+        wait_until("the session to end", async || db.value(sessions).await == "0").await;
         migration.sql("UNLOCK TABLES").await;
         odeon.resume_connector(NAME).await;
         pipeline.wait_streaming().await;
@@ -82,11 +71,7 @@ async fn the_advice_of_each_warning_keeps_the_value() {
     let mut pipeline = Pipeline::start(Flavor::MySql, &["--skip-log-bin"]).await;
     let errors = pipeline.odeon.validate(pipeline.config(json!({}))).await;
     assert!(errors.contains("remove skip-log-bin"), "{errors}");
-    pipeline
-        .db
-        .process
-        .args
-        .retain(|argument| argument != "--skip-log-bin");
+    pipeline.db.process.args.retain(|argument| argument != "--skip-log-bin");
     pipeline.db.restart().await;
 
     let (db, odeon) = (&pipeline.db, &pipeline.odeon);
@@ -107,10 +92,7 @@ async fn the_advice_of_each_warning_keeps_the_value() {
     assert!(error.contains("grant CREATE TEMPORARY TABLES"), "{error}");
     db.sql("GRANT CREATE TEMPORARY TABLES ON *.* TO app").await;
     pipeline.catch_up().await;
-    assert_eq!(
-        pipeline.rows("t").await[1],
-        json!({"id": u64::MAX, "day": -719_162, "mood": "😀"})
-    );
+    assert_eq!(pipeline.rows("t").await[1], json!({"id": u64::MAX, "day": -719_162, "mood": "😀"}));
 }
 
 #[tokio::test]

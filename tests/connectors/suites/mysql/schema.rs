@@ -27,10 +27,8 @@ async fn values_land_in_the_right_columns_after_alters_and_an_online_schema_chan
             .capture(json!({"database.include.list": "test,new", "table.include.list": "test.t,test.zz_marks,new.t"}))
             .await;
         odeon.stop_connector(NAME).await;
-        db.sql(&format!(
-            "{TWO_ALTERS}; CREATE DATABASE new; USE new; {create}; {TWO_ALTERS}"
-        ))
-        .await;
+        db.sql(&format!("{TWO_ALTERS}; CREATE DATABASE new; USE new; {create}; {TWO_ALTERS}"))
+            .await;
         db.sql(
             "CREATE TABLE odd (id int, t text CHARSET dec8) PARTITION BY HASH (id) PARTITIONS 3; \
              INSERT INTO odd VALUES (1, 'x'); ALTER TABLE odd COALESCE PARTITION 1",
@@ -54,22 +52,14 @@ async fn values_land_in_the_right_columns_after_alters_and_an_online_schema_chan
         .await;
         odeon.resume_connector(NAME).await;
         pipeline.catch_up().await;
-        let later = [
-            json!({"id": 4, "b": 20, "d": 40}),
-            json!({"id": 5, "e": "new"}),
-        ];
+        let later = [json!({"id": 4, "b": 20, "d": 40}), json!({"id": 5, "e": "new"})];
         assert_eq!(
             pipeline.rows("t").await,
             [&rows_of_two_alters()[..], &later].concat(),
             "{flavor:?}"
         );
         let events = odeon.consume_all("cdc.new.t").await;
-        assert!(
-            events
-                .iter()
-                .map(|event| &event.value["after"])
-                .eq(&rows_of_two_alters())
-        );
+        assert!(events.iter().map(|event| &event.value["after"]).eq(&rows_of_two_alters()));
         assert_eq!(pipeline.count("definitions_read_again").await, Value::Null);
     }
 }
@@ -90,10 +80,7 @@ async fn unknown_columns_come_from_full_row_metadata_or_else_fail_the_task() {
             )
             .await;
         odeon.stop_connector(NAME).await;
-        db.sql(&format!(
-            "CREATE DATABASE other; {arrive}; {TWO_ALTERS}; DROP TABLE t"
-        ))
-        .await;
+        db.sql(&format!("CREATE DATABASE other; {arrive}; {TWO_ALTERS}; DROP TABLE t")).await;
         db.sql(
             "CREATE TABLE other.m (y year, u tinyint unsigned PRIMARY KEY, g point, l char(2) CHARSET latin1, \
              b binary(2), e enum('é', 'f') CHARSET latin1, s set('x', 'y'), t text, i tinyint); \
@@ -116,10 +103,7 @@ async fn unknown_columns_come_from_full_row_metadata_or_else_fail_the_task() {
 
         odeon.stop_connector(NAME).await;
         db.sql("SET GLOBAL binlog_row_metadata = MINIMAL").await;
-        db.sql(&format!(
-            "{arrive}; INSERT INTO t VALUES (9, 0, 0); ALTER TABLE t DROP a"
-        ))
-        .await;
+        db.sql(&format!("{arrive}; INSERT INTO t VALUES (9, 0, 0); ALTER TABLE t DROP a")).await;
         odeon.resume_connector(NAME).await;
         let trace = odeon.wait_fatal(NAME).await;
         assert!(
@@ -145,23 +129,11 @@ async fn the_schema_change_topic_has_debeziums_records() {
     pipeline.capture(json!({})).await;
     let create =
         "create table t (id int unsigned auto_increment primary key, e enum('a') default 'a')";
-    pipeline
-        .db
-        .sql(&format!(
-            "{create}; truncate t; rename table t to u; drop table u"
-        ))
-        .await;
+    pipeline.db.sql(&format!("{create}; truncate t; rename table t to u; drop table u")).await;
     pipeline.catch_up().await;
     let events = pipeline.odeon.consume_all(NAME).await;
-    let first_line = |event: &Event| {
-        event.value["ddl"]
-            .as_str()
-            .unwrap()
-            .lines()
-            .next()
-            .unwrap()
-            .to_owned()
-    };
+    let first_line =
+        |event: &Event| event.value["ddl"].as_str().unwrap().lines().next().unwrap().to_owned();
     let expected = [
         "SET character_set_server=utf8mb4, collation_server=utf8mb4_0900_ai_ci",
         "DROP TABLE IF EXISTS `test`.`zz_marks`",
@@ -208,32 +180,19 @@ async fn generated_columns_are_streamed_and_no_default_or_topic_is_guessed() {
                 created datetime NOT NULL DEFAULT now()); INSERT INTO `a b` (id, n) VALUES (1, 1)",
         )
         .await;
-        pipeline
-            .capture(json!({"value.converter.schemas.enable": true}))
-            .await;
+        pipeline.capture(json!({"value.converter.schemas.enable": true})).await;
         db.sql("UPDATE `a b` SET n = 5").await;
         for (event, n) in odeon.consume("cdc.test.a_b", 2).await.iter().zip([1, 5]) {
             let row = &payload(&event.value)["after"];
-            assert_eq!(
-                [&row["kept"], &row["computed"]],
-                [n * 10, n * 100],
-                "{flavor:?}"
-            );
+            assert_eq!([&row["kept"], &row["computed"]], [n * 10, n * 100], "{flavor:?}");
             let created = &event.value["schema"]["fields"][1]["fields"][4];
-            assert!(
-                created["optional"] == true && created["default"].is_null(),
-                "{created}"
-            );
+            assert!(created["optional"] == true && created["default"].is_null(), "{created}");
         }
         odeon.stop_connector(NAME).await;
-        db.sql("CREATE TABLE `a$b` (id int PRIMARY KEY); INSERT INTO `a$b` VALUES (1)")
-            .await;
+        db.sql("CREATE TABLE `a$b` (id int PRIMARY KEY); INSERT INTO `a$b` VALUES (1)").await;
         odeon.resume_connector(NAME).await;
         pipeline.catch_up().await;
         let trace = odeon.wait_reported(NAME, "may lack").await;
-        assert!(
-            trace.contains("would share the topic cdc.test.a_b"),
-            "{trace}"
-        );
+        assert!(trace.contains("would share the topic cdc.test.a_b"), "{trace}");
     }
 }

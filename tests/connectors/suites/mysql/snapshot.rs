@@ -42,8 +42,7 @@ fn steps(events: &[Event]) -> BTreeSet<i64> {
     let mut last = BTreeMap::new();
     let step = |event: &Event| {
         let n = event.value["after"]["n"].as_i64().unwrap();
-        last.insert(event.key.to_string(), n)
-            .map(|before| n - before)
+        last.insert(event.key.to_string(), n).map(|before| n - before)
     };
     events.iter().filter_map(step).collect()
 }
@@ -60,9 +59,7 @@ async fn under_constant_writes_snapshot_and_stream_have_no_gap_and_no_duplicate(
         assert_eq!(pipeline.count("snapshots_without_lock").await, Value::Null);
         assert_eq!(steps(&events), BTreeSet::from([1]), "{flavor:?}");
         assert!(
-            events
-                .iter()
-                .any(|event| event.value["op"] == "r" && event.value["after"]["n"] != 0)
+            events.iter().any(|event| event.value["op"] == "r" && event.value["after"]["n"] != 0)
         );
     }
 }
@@ -83,20 +80,12 @@ async fn a_killed_snapshot_shows_its_progress_and_resumes_after_its_last_key() {
         pipeline.db.sql(&create).await;
         let proxy = Proxy::to(pipeline.db.port).await;
         proxy.block_responses_after(1_200_000);
-        pipeline
-            .odeon
-            .create(NAME, pipeline.config(json!({"database.port": proxy.port})))
+        pipeline.odeon.create(NAME, pipeline.config(json!({"database.port": proxy.port}))).await;
+        wait_until("a stored key", async || pipeline.offset().await["snapshot_key"].is_string())
             .await;
-        wait_until("a stored key", async || {
-            pipeline.offset().await["snapshot_key"].is_string()
-        })
-        .await;
         wait_for("the progress", async || {
             let status = pipeline.running_status().await;
-            status
-                .contains("snapshot of test.t (table 1 of 2)")
-                .then_some(())
-                .ok_or(status)
+            status.contains("snapshot of test.t (table 1 of 2)").then_some(()).ok_or(status)
         })
         .await;
         let start = pipeline.offset().await;
@@ -111,25 +100,16 @@ async fn a_killed_snapshot_shows_its_progress_and_resumes_after_its_last_key() {
         pipeline.catch_up().await;
 
         let events = pipeline.assert_converged("t").await;
-        let read: Vec<_> = events
-            .iter()
-            .filter(|event| event.value["op"] == "r")
-            .collect();
+        let read: Vec<_> = events.iter().filter(|event| event.value["op"] == "r").collect();
         let keys: BTreeSet<_> = read.iter().map(|event| event.key.to_string()).collect();
         assert_eq!(keys.len(), read.len(), "a row was read twice");
-        assert!(
-            read.iter()
-                .all(|event| event.value["source"]["pos"] == start["pos"])
-        );
+        assert!(read.iter().all(|event| event.value["source"]["pos"] == start["pos"]));
         assert!(
             read.iter().any(|event| event.value["after"]["n"] == 1),
             "the snapshot had ended before the kill"
         );
         assert_eq!(
-            events
-                .iter()
-                .filter(|event| event.value["op"] == "u")
-                .count() as u32,
+            events.iter().filter(|event| event.value["op"] == "u").count() as u32,
             ROWS / 50
         );
     }
@@ -150,10 +130,7 @@ async fn a_snapshot_converges_without_the_privilege_to_lock() {
         .await;
         pipeline.catch_up().await;
         let events = pipeline.assert_converged("t").await;
-        assert!(
-            steps(&events).iter().all(|step| *step <= 1),
-            "a change is missing"
-        );
+        assert!(steps(&events).iter().all(|step| *step <= 1), "a change is missing");
         pipeline.wait_count("snapshots_without_lock", 1).await;
     }
 }
@@ -163,15 +140,9 @@ async fn a_snapshot_converges_without_the_privilege_to_lock() {
 async fn a_snapshot_waits_only_briefly_for_its_lock_and_leaves_writers_unblocked() {
     let pipeline = Pipeline::start(Flavor::MySql, &[]).await;
     create_counters(&pipeline.db).await;
-    pipeline
-        .db
-        .sql("CREATE DATABASE other; CREATE TABLE other.held (id int)")
-        .await;
+    pipeline.db.sql("CREATE DATABASE other; CREATE TABLE other.held (id int)").await;
     let mut holder = pipeline.db.connect().await;
-    holder
-        .query_drop("LOCK TABLES other.held WRITE")
-        .await
-        .unwrap();
+    holder.query_drop("LOCK TABLES other.held WRITE").await.unwrap();
     pipeline.capture(json!({})).await;
     pipeline.catch_up().await;
     pipeline.wait_count("snapshots_without_lock", 1).await;
@@ -181,22 +152,10 @@ async fn a_snapshot_waits_only_briefly_for_its_lock_and_leaves_writers_unblocked
     let report = holder.query_drop("SELECT SLEEP(600) FROM t WHERE id = 0");
     let second_snapshot = async {
         let running = "SELECT id FROM information_schema.PROCESSLIST WHERE INFO LIKE 'SELECT SLEEP%' AND TIME > 1";
-        wait_until("a long statement", async || {
-            !pipeline.db.sql(running).await.is_empty()
-        })
-        .await;
-        pipeline
-            .odeon
-            .create(NAME, pipeline.config(json!({"snapshot.mode": "always"})))
-            .await;
-        pipeline
-            .odeon
-            .consume("cdc.test.t", 2 * COUNTERS as usize)
-            .await;
-        pipeline
-            .db
-            .sql("SET lock_wait_timeout = 5; UPDATE t SET n = 1 WHERE id = 1")
-            .await;
+        wait_until("a long statement", async || !pipeline.db.sql(running).await.is_empty()).await;
+        pipeline.odeon.create(NAME, pipeline.config(json!({"snapshot.mode": "always"}))).await;
+        pipeline.odeon.consume("cdc.test.t", 2 * COUNTERS as usize).await;
+        pipeline.db.sql("SET lock_wait_timeout = 5; UPDATE t SET n = 1 WHERE id = 1").await;
     };
     tokio::select! {
         biased;
@@ -209,17 +168,12 @@ async fn a_snapshot_waits_only_briefly_for_its_lock_and_leaves_writers_unblocked
 #[ignore = "needs servers"]
 async fn snapshot_modes_decide_what_is_read() {
     let pipeline = Pipeline::start(Flavor::MariaDb, &[]).await;
-    pipeline
-        .db
-        .sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-        .await;
+    pipeline.db.sql("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)").await;
     let once =
         json!({"snapshot.mode": "initial_only", "topic.prefix": "once", "database.server.id": 2});
     pipeline.odeon.create("once", pipeline.config(once)).await;
     pipeline.odeon.consume("once.test.t", 1).await;
-    pipeline
-        .capture(json!({"snapshot.mode": "no_data", "heartbeat.interval.ms": 100}))
-        .await;
+    pipeline.capture(json!({"snapshot.mode": "no_data", "heartbeat.interval.ms": 100})).await;
     pipeline.db.sql("INSERT INTO t VALUES (2)").await;
     pipeline.catch_up().await;
     assert_eq!(pipeline.rows("t").await, [json!({"id": 2})]);

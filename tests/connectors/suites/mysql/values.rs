@@ -22,12 +22,7 @@ fn numeric_cases() -> Vec<Case> {
         ("int unsigned", "4294967295", "int64", json!(u32::MAX)),
         ("bigint", "-9223372036854775808", "int64", json!(i64::MIN)),
         ("bigint", "9223372036854775807", "int64", json!(i64::MAX)),
-        (
-            "bigint unsigned",
-            "18446744073709551615",
-            "int64",
-            json!(-1),
-        ),
+        ("bigint unsigned", "18446744073709551615", "int64", json!(-1)),
         ("int(5) zerofill", "42", "int64", json!(42)),
         ("decimal(12, 3)", "-1234.5", DECIMAL, json!("7Sm8")),
         ("decimal(4, 4)", "-0.0001", DECIMAL, json!("/w==")),
@@ -46,25 +41,10 @@ fn numeric_cases() -> Vec<Case> {
         ),
         ("float", "1.2345678", "float", json!(1.234_567_8)),
         ("float(7, 2)", "1.25", "double", json!(1.25)),
-        (
-            "double",
-            "-1.7976931348623157e308",
-            "double",
-            json!(f64::MIN),
-        ),
+        ("double", "-1.7976931348623157e308", "double", json!(f64::MIN)),
         ("bit(1)", "1", "boolean", json!(true)),
-        (
-            "bit(10)",
-            "b'1000000011'",
-            "bytes io.debezium.data.Bits",
-            json!("AwI="),
-        ),
-        (
-            "bit(64)",
-            "18446744073709551615",
-            "bytes io.debezium.data.Bits",
-            json!("//////////8="),
-        ),
+        ("bit(10)", "b'1000000011'", "bytes io.debezium.data.Bits", json!("AwI=")),
+        ("bit(64)", "18446744073709551615", "bytes io.debezium.data.Bits", json!("//////////8=")),
     ]
 }
 
@@ -83,30 +63,10 @@ fn temporal_cases() -> Vec<Case> {
         ("time", "'838:59:59'", TIME, json!(3_020_399_000_000_i64)),
         ("time(1)", "'-00:00:00.1'", TIME, json!(-100_000)),
         ("time(3)", "'-00:00:01.5'", TIME, json!(-1_500_000)),
-        (
-            "time(6)",
-            "'-838:59:58.999999'",
-            TIME,
-            json!(-3_020_398_999_999_i64),
-        ),
-        (
-            "datetime",
-            "'0100-01-01'",
-            MILLIS,
-            json!(-59_011_459_200_000_i64),
-        ),
-        (
-            "datetime(3)",
-            "'1969-12-31 23:59:59.999'",
-            MILLIS,
-            json!(-1),
-        ),
-        (
-            "datetime(6)",
-            "'9999-12-31 23:59:59.999999'",
-            MICROS,
-            json!(253_402_300_799_999_999_i64),
-        ),
+        ("time(6)", "'-838:59:58.999999'", TIME, json!(-3_020_398_999_999_i64)),
+        ("datetime", "'0100-01-01'", MILLIS, json!(-59_011_459_200_000_i64)),
+        ("datetime(3)", "'1969-12-31 23:59:59.999'", MILLIS, json!(-1)),
+        ("datetime(6)", "'9999-12-31 23:59:59.999999'", MICROS, json!(253_402_300_799_999_999_i64)),
         ("datetime", "'0000-00-00'", MILLIS, Value::Null),
         ("datetime NOT NULL", "'0000-00-00'", MILLIS, json!(0)),
         (
@@ -115,25 +75,10 @@ fn temporal_cases() -> Vec<Case> {
             MILLIS,
             json!(946_684_800_000_i64),
         ),
-        (
-            "timestamp NULL",
-            "'2024-02-29 01:02:03'",
-            ZONED,
-            json!("2024-02-28T23:02:03Z"),
-        ),
-        (
-            "timestamp(3) NULL",
-            "'2024-02-29 01:02:03.4'",
-            ZONED,
-            json!("2024-02-28T23:02:03.400Z"),
-        ),
+        ("timestamp NULL", "'2024-02-29 01:02:03'", ZONED, json!("2024-02-28T23:02:03Z")),
+        ("timestamp(3) NULL", "'2024-02-29 01:02:03.4'", ZONED, json!("2024-02-28T23:02:03.400Z")),
         ("timestamp NULL", "'0000-00-00'", ZONED, Value::Null),
-        (
-            "timestamp(2) NOT NULL",
-            "'0000-00-00'",
-            ZONED,
-            json!("1970-01-01T00:00:00Z"),
-        ),
+        ("timestamp(2) NOT NULL", "'0000-00-00'", ZONED, json!("1970-01-01T00:00:00Z")),
         ("year", "2155", "int32 io.debezium.time.Year", json!(2155)),
         ("year", "0", "int32 io.debezium.time.Year", json!(0)),
     ]
@@ -150,45 +95,15 @@ fn other_cases(flavor: Flavor) -> Vec<Case> {
         ("char(3) CHARSET utf16", "'a😀'", "string", json!("a😀")),
         ("tinytext CHARSET gbk", "'中文'", "string", json!("中文")),
         ("longtext CHARSET utf32", "'a\\nb'", "string", json!("a\nb")),
-        (
-            "varchar(9) DEFAULT 'unset'",
-            "NULL",
-            "string",
-            json!("unset"),
-        ),
+        ("varchar(9) DEFAULT 'unset'", "NULL", "string", json!("unset")),
         ("binary(4)", "x'01'", "bytes", json!("AQAAAA==")),
         ("varbinary(4)", "''", "bytes", json!("")),
         ("mediumblob", "x'00ff'", "bytes", json!("AP8=")),
-        (
-            "enum('a,b', 'it''s')",
-            "'it''s'",
-            "string io.debezium.data.Enum",
-            json!("it's"),
-        ),
-        (
-            "enum('a')",
-            "'other'",
-            "string io.debezium.data.Enum",
-            json!(""),
-        ),
-        (
-            "set('a', 'b', 'c')",
-            "'c,a'",
-            "string io.debezium.data.EnumSet",
-            json!("a,c"),
-        ),
-        (
-            "point",
-            "POINT(1, 2)",
-            "struct io.debezium.data.geometry.Point",
-            point,
-        ),
-        (
-            "geometry",
-            "POINT(1, 2)",
-            "struct io.debezium.data.geometry.Geometry",
-            shape,
-        ),
+        ("enum('a,b', 'it''s')", "'it''s'", "string io.debezium.data.Enum", json!("it's")),
+        ("enum('a')", "'other'", "string io.debezium.data.Enum", json!("")),
+        ("set('a', 'b', 'c')", "'c,a'", "string io.debezium.data.EnumSet", json!("a,c")),
+        ("point", "POINT(1, 2)", "struct io.debezium.data.geometry.Point", point),
+        ("geometry", "POINT(1, 2)", "struct io.debezium.data.geometry.Geometry", shape),
         ("int AS (id * 0 + 7) VIRTUAL", "DEFAULT", "int32", json!(7)),
     ];
     let uuid = "123e4567-e89b-12d3-a456-426655440000";
@@ -225,46 +140,24 @@ fn other_cases(flavor: Flavor) -> Vec<Case> {
 
 /// Checks each case in a snapshot, in the binlog, and in a table that is created while the connector streams.
 async fn assert_cases(pipeline: &Pipeline, cases: &[Case], config: Value) {
-    let columns = cases
-        .iter()
-        .enumerate()
-        .map(|(index, case)| format!("c{index} {}", case.0));
+    let columns = cases.iter().enumerate().map(|(index, case)| format!("c{index} {}", case.0));
     let columns = columns.collect::<Vec<_>>().join(", ");
-    let values = cases
-        .iter()
-        .map(|case| case.1)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let values = cases.iter().map(|case| case.1).collect::<Vec<_>>().join(", ");
     let session = "SET sql_mode = '', time_zone = '+02:00'";
     let create = |table| format!("{session}; CREATE TABLE {table} (id int PRIMARY KEY, {columns})");
     let insert = |table, id| format!("{session}; INSERT INTO {table} VALUES ({id}, {values})");
+    pipeline.db.sql(&format!("{}; {}", create("t"), insert("t", 1))).await;
+    pipeline.capture(merged(config, json!({"value.converter.schemas.enable": true}))).await;
     pipeline
         .db
-        .sql(&format!("{}; {}", create("t"), insert("t", 1)))
-        .await;
-    pipeline
-        .capture(merged(
-            config,
-            json!({"value.converter.schemas.enable": true}),
-        ))
-        .await;
-    pipeline
-        .db
-        .sql(&format!(
-            "{}; {}; {}",
-            insert("t", 2),
-            create("later"),
-            insert("later", 3)
-        ))
+        .sql(&format!("{}; {}; {}", insert("t", 2), create("later"), insert("later", 3)))
         .await;
     pipeline.catch_up().await;
     let events = [pipeline.events("t").await, pipeline.events("later").await].concat();
     let mut wrong = Vec::new();
     for event in &events {
-        let (row, fields) = (
-            &event.value["payload"]["after"],
-            &event.value["schema"]["fields"][1]["fields"],
-        );
+        let (row, fields) =
+            (&event.value["payload"]["after"], &event.value["schema"]["fields"][1]["fields"]);
         for (index, (column, _, schema, value)) in cases.iter().enumerate() {
             let [kind, name] =
                 ["type", "name"].map(|key| fields[index + 1][key].as_str().unwrap_or_default());
@@ -279,25 +172,16 @@ async fn assert_cases(pipeline: &Pipeline, cases: &[Case], config: Value) {
             }
         }
     }
-    assert_eq!(
-        (events.len(), wrong),
-        (3, Vec::new()),
-        "{:?}",
-        pipeline.db.flavor
-    );
+    assert_eq!((events.len(), wrong), (3, Vec::new()), "{:?}", pipeline.db.flavor);
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn every_type_is_the_same_in_snapshot_and_stream_in_any_time_zone() {
-    for (flavor, metadata) in FLAVORS
-        .into_iter()
-        .flat_map(|flavor| [(flavor, "MINIMAL"), (flavor, "FULL")])
+    for (flavor, metadata) in
+        FLAVORS.into_iter().flat_map(|flavor| [(flavor, "MINIMAL"), (flavor, "FULL")])
     {
-        let args = [
-            &format!("--binlog-row-metadata={metadata}"),
-            "--default-time-zone=-07:00",
-        ];
+        let args = [&format!("--binlog-row-metadata={metadata}"), "--default-time-zone=-07:00"];
         let mut pipeline = Pipeline::start(flavor, &args).await;
         pipeline.odeon.nodes[0].set_env("TZ", "Asia/Tokyo");
         pipeline.odeon.restart(0).await;
@@ -320,18 +204,13 @@ async fn the_extremes_of_numbers_are_the_same_as_keys_in_snapshot_and_stream() {
         let (pipeline, cases) = (Pipeline::start(flavor, &[]).await, numeric_cases());
         for (index, (column, value, ..)) in cases.iter().enumerate() {
             let create = format!("CREATE TABLE k{index} (k {column} PRIMARY KEY)");
-            pipeline
-                .db
-                .sql(&format!("{create}; INSERT INTO k{index} VALUES ({value})"))
-                .await;
+            pipeline.db.sql(&format!("{create}; INSERT INTO k{index} VALUES ({value})")).await;
         }
         pipeline.capture(json!({})).await;
         pipeline
             .db
             .sql(
-                &(0..cases.len())
-                    .map(|index| format!("DELETE FROM k{index};"))
-                    .collect::<String>(),
+                &(0..cases.len()).map(|index| format!("DELETE FROM k{index};")).collect::<String>(),
             )
             .await;
         pipeline.catch_up().await;
@@ -355,12 +234,7 @@ async fn handling_modes_keep_what_the_defaults_change() {
         ),
         ("decimal(12, 3) zerofill", "0.5", "string", json!("0.500")),
         ("decimal(12, 0)", "-100", "string", json!("-100")),
-        (
-            "date",
-            "'0001-01-01'",
-            "int32 org.apache.kafka.connect.data.Date",
-            json!(-719_162),
-        ),
+        ("date", "'0001-01-01'", "int32 org.apache.kafka.connect.data.Date", json!(-719_162)),
         ("binary(2)", "x'ab'", "string", json!("ab00")),
         ("int DEFAULT 7", "NULL", "int32", Value::Null),
     ];
@@ -379,13 +253,10 @@ async fn changes_have_debeziums_envelope() {
     let db = &pipeline.db;
     db.sql("CREATE TABLE `t` (`i``d` int NOT NULL UNIQUE, n int); INSERT INTO t VALUES (1, 0)")
         .await;
-    pipeline
-        .capture(json!({"skipped.operations": "none"}))
-        .await;
+    pipeline.capture(json!({"skipped.operations": "none"})).await;
     let thread = db.value("UPDATE t SET n = 1; SELECT CONNECTION_ID()").await;
     let executed = db.value("SELECT @@gtid_executed").await;
-    db.sql("UPDATE t SET `i``d` = 2; DELETE FROM t; TRUNCATE t")
-        .await;
+    db.sql("UPDATE t SET `i``d` = 2; DELETE FROM t; TRUNCATE t").await;
     pipeline.catch_up().await;
     let events = pipeline.events("t").await;
     let brief = |event: &Event| {
@@ -409,10 +280,7 @@ async fn changes_have_debeziums_envelope() {
     assert_eq!(events.iter().map(brief).collect::<Value>(), expected);
     assert_eq!(events[2].headers["__debezium.newkey"], json!({"i`d": 2}));
 
-    let (source, file) = (
-        &events[1].value["source"],
-        pipeline.offset().await["file"].take(),
-    );
+    let (source, file) = (&events[1].value["source"], pipeline.offset().await["file"].take());
     let logged = db.sql(&format!("SHOW BINLOG EVENTS IN {file}")).await;
     let number = |text: &str| text.parse::<i64>().unwrap();
     let micros = source["ts_us"].as_i64().unwrap();

@@ -14,9 +14,7 @@ const REMEDY: &str = "event.processing.failure.handling.mode=warn";
 /// A strict connector with these settings that streams the table `events`.
 async fn capture_events(setup: &str, settings: &Value) -> (Postgres, Odeon) {
     let (database, odeon) = start(setup).await;
-    odeon
-        .create("pg", config(database.port, strict(settings.clone())))
-        .await;
+    odeon.create("pg", config(database.port, strict(settings.clone()))).await;
     wait_streaming(&database, 1).await;
     converges(&database, &odeon, "events").await;
     (database, odeon)
@@ -38,12 +36,7 @@ async fn stops_until_tolerated(
     assert_contains(&trace, problem);
     assert_contains(&trace, REMEDY);
     let (key, value) = REMEDY.split_once('=').unwrap();
-    odeon
-        .create(
-            "pg",
-            config(database.port, merged(settings, json!({key: value}))),
-        )
-        .await;
+    odeon.create("pg", config(database.port, merged(settings, json!({key: value})))).await;
     wait_until(counter, async || odeon.log().contains(counter)).await;
     odeon.wait_reported("pg", "may lack changes").await;
 }
@@ -55,15 +48,8 @@ async fn the_default_publication_delivers_partitions_that_came_and_went() {
     let premade = "alter table events attach partition premade for values from (20) to (30);
         insert into events values (21, 1); alter table events detach partition premade";
     let standalone = "insert into p1 values (1, 12)";
-    let steps = [
-        CREATE,
-        ATTACH,
-        INSERT,
-        DETACH,
-        standalone,
-        premade,
-        "insert into events values (2, 1)",
-    ];
+    let steps =
+        [CREATE, ATTACH, INSERT, DETACH, standalone, premade, "insert into events values (2, 1)"];
     while_stopped(&database, &odeon, &steps).await;
     assert_eq!(
         summary(&odeon.consume("pg.public.events", 4).await)[1..4],
@@ -77,23 +63,14 @@ async fn a_partition_whose_parent_is_unknown_stops_the_task() {
     let cases = [
         (all_tables(only_events()), DETACH),
         (all_tables(only_events()), "drop table p1"),
-        (
-            only_events(),
-            "drop table p1; alter table events add note text",
-        ),
+        (only_events(), "drop table p1; alter table events add note text"),
     ];
     for (settings, removal) in cases {
         let (database, odeon) = capture_events(EVENTS, &settings).await;
         while_stopped(&database, &odeon, &[CREATE, ATTACH, INSERT, removal]).await;
         let problem = r#"table "public"."p1" was dropped or detached"#;
-        stops_until_tolerated(
-            &database,
-            &odeon,
-            settings,
-            problem,
-            "dropped_tables_unidentified",
-        )
-        .await;
+        stops_until_tolerated(&database, &odeon, settings, problem, "dropped_tables_unidentified")
+            .await;
     }
 }
 
@@ -107,13 +84,7 @@ async fn a_partition_that_left_a_parent_without_a_key_unpublished_stops_the_task
     while_stopped(&database, &odeon, &[CREATE, ATTACH, INSERT, DETACH]).await;
     assert_contains(&odeon.wait_fatal("pg").await, "was dropped or detached");
     odeon
-        .create(
-            "pg",
-            config(
-                database.port,
-                json!({"table.include.list": "public.(events|p1)"}),
-            ),
-        )
+        .create("pg", config(database.port, json!({"table.include.list": "public.(events|p1)"})))
         .await;
     converges(&database, &odeon, "p1").await;
 }
@@ -141,9 +112,7 @@ async fn ordinary_migrations_during_a_stop_keep_streaming() {
             |id: u32| move |events: &[Event]| events.iter().any(|event| event.key["id"] == id);
         let events = odeon.consume_until("pg.public.events", has(11)).await;
         assert_eq!(summary(&events)[1..3], ["c {id:2,n:1}", "c {id:11,n:1}"]);
-        database
-            .sql("delete from p0; drop table p0; insert into events values (12, 1)")
-            .await;
+        database.sql("delete from p0; drop table p0; insert into events values (12, 1)").await;
         odeon.consume_until("pg.public.events", has(12)).await;
     }
 }
@@ -154,10 +123,7 @@ async fn a_delete_under_an_unknown_name_stops_the_task_and_inserts_do_not() {
     for via_root in [true, false] {
         let settings = json!({"table.include.list": "public.(events|b|c|d)", "publish.via.partition.root": via_root});
         let (database, odeon) = capture_events(EVENTS, &settings).await;
-        let steps = [
-            "insert into events values (2, 1)",
-            "alter table events rename to b",
-        ];
+        let steps = ["insert into events values (2, 1)", "alter table events rename to b"];
         while_stopped(&database, &odeon, &steps).await;
         converges(&database, &odeon, "b").await;
         let steps = [
@@ -190,10 +156,7 @@ async fn a_change_with_an_unknown_key_stops_the_task_and_a_renamed_key_does_not(
         "alter table events alter number type bigint",
     ];
     while_stopped(&database, &odeon, &steps).await;
-    assert_eq!(
-        odeon.consume("pg.public.events", 2).await[1].key,
-        json!({"id": 2})
-    );
+    assert_eq!(odeon.consume("pg.public.events", 2).await[1].key, json!({"id": 2}));
     let steps = [
         "alter table events drop constraint events_pkey, add primary key (a)",
         "insert into events values (2, 3, 3)",
@@ -228,23 +191,15 @@ async fn a_delete_after_a_swap_stops_the_task_unless_the_new_table_was_published
     converges(&database, &odeon, "events").await;
     // The snapshot of the new table shows that the swap has been reviewed.
     let is_read = |event: &Event| event.key["id"] == 4 && event.value["op"] == "r";
-    odeon
-        .consume_until("pg.public.events", |events| events.iter().any(is_read))
-        .await;
+    odeon.consume_until("pg.public.events", |events| events.iter().any(is_read)).await;
     let steps = [
         "drop table events; alter table second rename to events",
         "delete from events where id = 2",
     ];
     while_stopped(&database, &odeon, &steps).await;
     let problem = r#"table "public"."events" was replaced before"#;
-    stops_until_tolerated(
-        &database,
-        &odeon,
-        only_events(),
-        problem,
-        "tables_replaced_unpublished",
-    )
-    .await;
+    stops_until_tolerated(&database, &odeon, only_events(), problem, "tables_replaced_unpublished")
+        .await;
 }
 
 #[tokio::test]
@@ -252,9 +207,7 @@ async fn a_delete_after_a_swap_stops_the_task_unless_the_new_table_was_published
 async fn two_tables_with_one_topic_stop_the_task_also_after_a_restart() {
     let (database, odeon) =
         start("create table 订单 (id int primary key); insert into 订单 values (1)").await;
-    odeon
-        .create("pg", config(database.port, strict(json!({}))))
-        .await;
+    odeon.create("pg", config(database.port, strict(json!({})))).await;
     odeon.consume("pg.public.__", 1).await;
     while_stopped(
         &database,
@@ -265,12 +218,7 @@ async fn two_tables_with_one_topic_stop_the_task_also_after_a_restart() {
     let trace = odeon.wait_fatal("pg").await;
     assert_contains(&trace, "would share the topic pg.public.__");
     let strategy = trace.split_once("topic.naming.strategy=").unwrap().1.trim();
-    odeon
-        .create(
-            "pg",
-            config(database.port, json!({"topic.naming.strategy": strategy})),
-        )
-        .await;
+    odeon.create("pg", config(database.port, json!({"topic.naming.strategy": strategy}))).await;
     odeon.consume("pg.public._u5ba2_u6237", 1).await;
     assert_eq!(odeon.consume_all("pg.public.__").await.len(), 1);
 }

@@ -31,21 +31,9 @@ fn modes() -> [(&'static str, &'static str, Value); 3] {
         "column.truncate.to.2.chars": "public.texts.long,public.texts.raw",
     });
     [
-        (
-            "plain",
-            include_str!("../../fixtures/postgres/plain.jsonl"),
-            json!({}),
-        ),
-        (
-            "strings",
-            include_str!("../../fixtures/postgres/strings.jsonl"),
-            strings,
-        ),
-        (
-            "connect",
-            include_str!("../../fixtures/postgres/connect.jsonl"),
-            connect,
-        ),
+        ("plain", include_str!("../../fixtures/postgres/plain.jsonl"), json!({})),
+        ("strings", include_str!("../../fixtures/postgres/strings.jsonl"), strings),
+        ("connect", include_str!("../../fixtures/postgres/connect.jsonl"), connect),
     ]
 }
 
@@ -55,10 +43,8 @@ fn reduce(topic: &str, event: &Event, last_schemas: &mut Value) -> Value {
     let mut reduced = json!({
         "topic": topic, "key": event.key["payload"], "value": event.value["payload"], "headers": event.headers,
     });
-    let mut varying = vec![
-        "/headers/__debezium.context.runId".to_owned(),
-        "/value/transaction/id".to_owned(),
-    ];
+    let mut varying =
+        vec!["/headers/__debezium.context.runId".to_owned(), "/value/transaction/id".to_owned()];
     for field in ["ts_ms", "ts_us", "ts_ns", "sequence", "txId", "lsn"] {
         varying.extend([format!("/value/{field}"), format!("/value/source/{field}")]);
     }
@@ -102,10 +88,7 @@ fn remove_guesses(events: &mut [Value]) {
     let is_of = |event: &Value, table| event["topic"].as_str().unwrap().ends_with(table);
     let mut required = events.iter_mut().filter(|event| is_of(event, ".required"));
     let (read, streamed) = (required.next().unwrap(), required.next().unwrap());
-    read["value"]["after"]
-        .as_object_mut()
-        .unwrap()
-        .remove("twice");
+    read["value"]["after"].as_object_mut().unwrap().remove("twice");
     read["schemas"] = streamed.as_object_mut().unwrap().remove("schemas").unwrap();
     for event in events.iter_mut().filter(|event| is_of(event, ".defaults")) {
         let fields = event.pointer_mut(FIELDS).and_then(Value::as_array_mut);
@@ -118,19 +101,14 @@ fn remove_guesses(events: &mut [Value]) {
             }
         }
         for null in ["after/uid", "before/uid", "before/today", "before/shout"] {
-            event
-                .pointer_mut(&format!("/value/{null}"))
-                .map(Value::take);
+            event.pointer_mut(&format!("/value/{null}")).map(Value::take);
         }
     }
 }
 
 /// Replaces Debezium's `Bits` of the `varbit` columns, which lack their length, by the digits in `tables.sql`.
 fn restore_bit_strings(events: &mut [Value]) {
-    let columns = [
-        ("varying", ["101", "0", ""]),
-        ("unlimited", ["100000000", "1", ""]),
-    ];
+    let columns = [("varying", ["101", "0", ""]), ("unlimited", ["100000000", "1", ""])];
     for event in events {
         if !event["topic"].as_str().unwrap().ends_with(".numbers") {
             continue;
@@ -175,10 +153,8 @@ fn compare(path: &str, ours: &Value, debeziums: &Value, lines: &mut Vec<String>)
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn events_equal_debeziums_in_any_time_zone() {
-    let (database, mut odeon) = start(&format!(
-        "{TABLES}; create publication dbz_publication for all tables"
-    ))
-    .await;
+    let (database, mut odeon) =
+        start(&format!("{TABLES}; create publication dbz_publication for all tables")).await;
     odeon.nodes[0].set_env("TZ", "America/St_Johns");
     odeon.restart(0).await;
     let styles = [
@@ -189,41 +165,30 @@ async fn events_equal_debeziums_in_any_time_zone() {
         "extra_float_digits = -3",
     ];
     for style in styles {
-        database
-            .sql(&format!("alter role {USER} set {style}"))
-            .await;
+        database.sql(&format!("alter role {USER} set {style}")).await;
     }
     for (count, (prefix, _, settings)) in (1..).zip(modes()) {
         let own = json!({
             "topic.prefix": prefix, "slot.name": prefix,
             "key.converter.schemas.enable": "true", "value.converter.schemas.enable": "true",
         });
-        odeon
-            .create(prefix, config(database.port, merged(own, settings)))
-            .await;
+        odeon.create(prefix, config(database.port, merged(own, settings))).await;
         wait_streaming(&database, count).await;
     }
     let changes = database.directory.write("changes.sql", CHANGES);
-    run(database
-        .client("psql")
-        .args(["-Xq", "-v", "ON_ERROR_STOP=1", "-f", &changes]));
+    run(database.client("psql").args(["-Xq", "-v", "ON_ERROR_STOP=1", "-f", &changes]));
 
     let mut differences = Vec::new();
     for (prefix, pinned, _) in modes() {
         odeon.consume(&format!("{prefix}.public.zone"), 2).await;
-        let mut pinned: Vec<Value> = pinned
-            .lines()
-            .map(|line| serde_json::from_str(line).unwrap())
-            .collect();
+        let mut pinned: Vec<Value> =
+            pinned.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         remove_guesses(&mut pinned);
         restore_bit_strings(&mut pinned);
         for expected in pinned.chunk_by(|a, b| a["topic"] == b["topic"]) {
             let topic = expected[0]["topic"].as_str().unwrap();
             let (events, mut schemas) = (odeon.consume(topic, expected.len()).await, Value::Null);
-            assert!(
-                topic.contains("heartbeat") || events.len() == expected.len(),
-                "{topic}"
-            );
+            assert!(topic.contains("heartbeat") || events.len() == expected.len(), "{topic}");
             for (index, (event, expected)) in events.iter().zip(expected).enumerate() {
                 compare(
                     &format!("{topic}/{index}"),
@@ -260,13 +225,7 @@ async fn events_equal_debeziums_in_any_time_zone() {
         (counts == expected).then_some(()).ok_or(counts)
     })
     .await;
-    assert_eq!(
-        odeon
-            .log()
-            .matches("set decimal.handling.mode=string")
-            .count(),
-        1
-    );
+    assert_eq!(odeon.log().matches("set decimal.handling.mode=string").count(), 1);
 }
 
 #[tokio::test]
@@ -289,10 +248,7 @@ async fn extremes_are_the_same_in_snapshot_and_stream_also_as_keys() {
     let events = odeon.consume("pg.public.edges", 4).await;
     for (read, updated) in [(&events[0], &events[2]), (&events[1], &events[3])] {
         assert_eq!(updated.value["op"], "u");
-        assert_eq!(
-            (&read.raw.key, &read.key),
-            (&updated.raw.key, &updated.value["after"])
-        );
+        assert_eq!((&read.raw.key, &read.key), (&updated.raw.key, &updated.value["after"]));
     }
     let lowest = json!({
         "small": -32768, "medium": i32::MIN, "big": i64::MIN, "object": 0, "fixed": "4pzWDjyjW0BURgqfAAAAAAE=",
@@ -318,9 +274,6 @@ async fn an_unchanged_toast_value_is_a_placeholder_unless_the_identity_is_full()
     wait_streaming(&database, 1).await;
     database.sql("update notes set n = 1; alter table notes replica identity full; update notes set n = 2").await;
     let events = odeon.consume("pg.public.notes", 3).await;
-    assert_eq!(
-        summary(&events)[1],
-        "u {body:__debezium_unavailable_value,id:1,n:1}"
-    );
+    assert_eq!(summary(&events)[1], "u {body:__debezium_unavailable_value,id:1,n:1}");
     assert_eq!(events[2].value["after"]["body"], "x".repeat(5000));
 }

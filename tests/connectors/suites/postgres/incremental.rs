@@ -4,9 +4,7 @@ use super::*;
 
 async fn signal(odeon: &Odeon, data: Value) -> (u16, Value) {
     let signal = json!({"type": "execute-snapshot", "data": data});
-    odeon
-        .rest("POST", "/connectors/pg/signals", Some(signal))
-        .await
+    odeon.rest("POST", "/connectors/pg/signals", Some(signal)).await
 }
 
 async fn wait_progress(odeon: &Odeon, part: &str) {
@@ -20,10 +18,8 @@ async fn wait_progress(odeon: &Odeon, part: &str) {
 /// The column `n` of a table's events, sorted.
 async fn numbers(odeon: &Odeon, table: &str, count: usize) -> Vec<i64> {
     let events = odeon.consume(&format!("pg.public.{table}"), count).await;
-    let mut numbers: Vec<_> = events
-        .iter()
-        .map(|event| event.value["after"]["n"].as_i64().unwrap())
-        .collect();
+    let mut numbers: Vec<_> =
+        events.iter().map(|event| event.value["after"]["n"].as_i64().unwrap()).collect();
     numbers.sort_unstable();
     numbers
 }
@@ -71,16 +67,8 @@ async fn every_row_is_read_once_with_any_key_and_a_grant_on_the_parent() {
     });
     odeon.create("pg", config(database.port, settings)).await;
     wait_streaming(&database, 1).await;
-    assert_eq!(
-        signal(&odeon, json!({"data-collections": ["public.h0"]}))
-            .await
-            .0,
-        400
-    );
-    assert_eq!(
-        signal(&odeon, json!({"data-collections": [".*"]})).await.0,
-        200
-    );
+    assert_eq!(signal(&odeon, json!({"data-collections": ["public.h0"]})).await.0, 400);
+    assert_eq!(signal(&odeon, json!({"data-collections": [".*"]})).await.0, 200);
     for table in tables {
         assert_eq!(
             numbers(&odeon, &table, 14).await,
@@ -94,10 +82,7 @@ async fn every_row_is_read_once_with_any_key_and_a_grant_on_the_parent() {
 
     database.sql("alter table k0 rename k to renamed").await;
     signal(&odeon, json!({"data-collections": ["public.k0"]})).await;
-    assert_eq!(
-        odeon.consume("pg.public.k0", 21).await[20].key,
-        json!({"renamed": "c", "n": 5})
-    );
+    assert_eq!(odeon.consume("pg.public.k0", 21).await[20].key, json!({"renamed": "c", "n": 5}));
 }
 
 #[tokio::test]
@@ -129,14 +114,10 @@ async fn signals_come_by_table_and_topic_and_wait_for_invisible_commits() {
     assert_eq!(numbers(&odeon, "t", 1).await, [1]);
     assert_contains(&odeon.log(), "the incremental snapshot was given up");
     let value = json!({"type": "execute-snapshot", "data": only("id = 2")}).to_string();
-    odeon
-        .produce_records([odeon_client::Record::to("signals").key("pg").value(value)])
-        .await;
+    odeon.produce_records([odeon_client::Record::to("signals").key("pg").value(value)]).await;
     assert_eq!(numbers(&odeon, "t", 2).await, [1, 2]);
 
-    database
-        .sql("alter system set synchronous_standby_names = absent")
-        .await;
+    database.sql("alter system set synchronous_standby_names = absent").await;
     database.sql("update t set n = 4 where id = 3").await;
     odeon.consume("pg.public.t", 3).await;
     database.sql("select pg_reload_conf()").await;
@@ -152,9 +133,7 @@ async fn signals_come_by_table_and_topic_and_wait_for_invisible_commits() {
             odeon.log().matches("snapshot is waiting").count() > waits
         })
         .await;
-        database
-            .sql("alter system reset synchronous_standby_names")
-            .await;
+        database.sql("alter system reset synchronous_standby_names").await;
         database.sql("select pg_reload_conf()").await;
     };
     tokio::join!(database.sql("update t set n = 5 where id = 3"), snapshot);
@@ -163,16 +142,8 @@ async fn signals_come_by_table_and_topic_and_wait_for_invisible_commits() {
         ["u {id:3,n:5}", "r {id:3,n:5}"]
     );
 
-    odeon
-        .create(
-            "pg",
-            config(database.port, json!({"snapshot.mode": "initial_only"})),
-        )
-        .await;
+    odeon.create("pg", config(database.port, json!({"snapshot.mode": "initial_only"}))).await;
     wait_progress(&odeon, "initial_only").await;
     signal(&odeon, only("id = 1")).await;
-    assert_eq!(
-        summary(&odeon.consume("pg.public.t", 6).await)[5],
-        "r {id:1,n:1}"
-    );
+    assert_eq!(summary(&odeon.consume("pg.public.t", 6).await)[5], "r {id:1,n:1}");
 }

@@ -23,25 +23,17 @@ async fn a_snapshot_survives_renames_and_swaps_and_ends_on_current_rows() {
     let proxy = Proxy::to(database.port).await;
     proxy.block_responses_after(200_000);
     odeon.create("pg", config(proxy.port, json!({}))).await;
-    wait_until("the snapshot to be inside m", async || {
-        proxy.response_bytes() >= 200_000
-    })
-    .await;
+    wait_until("the snapshot to be inside m", async || proxy.response_bytes() >= 200_000).await;
     database
         .sql(
             "update o set v = 5; alter table o add state text default 'new';
         alter table o rename v to total",
         )
         .await;
-    database
-        .sql(&format!("alter table n rename to a; {}", swap("p")))
-        .await;
+    database.sql(&format!("alter table n rename to a; {}", swap("p"))).await;
     proxy.heal();
     let current = "r {id:1,state:new,total:5}";
-    assert_eq!(
-        summary(&odeon.consume("pg.public.o", 3).await),
-        [current, "u {id:1,v:5}", current]
-    );
+    assert_eq!(summary(&odeon.consume("pg.public.o", 3).await), [current, "u {id:1,v:5}", current]);
     converges(&database, &odeon, "a").await;
     converges(&database, &odeon, "p").await;
     assert_eq!(odeon.consume_all("pg.public.m").await.len(), 1000);
@@ -77,22 +69,14 @@ async fn partitions_children_keys_and_types_are_right_after_a_lag() {
     ] {
         database.sql(step).await;
     }
-    odeon
-        .create("pg", including("public.t_.*,public.later"))
-        .await;
+    odeon.create("pg", including("public.t_.*,public.later")).await;
     odeon.resume_connector("pg").await;
     assert_eq!(
         summary(&odeon.consume("pg.public.t_parts", 4).await),
         ["c {id:1}", "t null", "c {id:2}", "r {id:3}"]
     );
-    assert_eq!(
-        summary(&odeon.consume_all("pg.public.t_parent").await),
-        ["r {id:1}", "c {id:2}"]
-    );
-    assert_eq!(
-        odeon.consume("pg.public.t_keys", 1).await[0].key,
-        json!({"tenant": 1, "id": 2})
-    );
+    assert_eq!(summary(&odeon.consume_all("pg.public.t_parent").await), ["r {id:1}", "c {id:2}"]);
+    assert_eq!(odeon.consume("pg.public.t_keys", 1).await[0].key, json!({"tenant": 1, "id": 2}));
     converges(&database, &odeon, "later").await;
 }
 
@@ -107,9 +91,7 @@ async fn a_publication_follows_swaps_or_the_task_says_why_not() {
         insert into kept values (1)",
     )
     .await;
-    let errors = odeon
-        .validate(config(database.port, strict(json!({}))))
-        .await;
+    let errors = odeon.validate(config(database.port, strict(json!({})))).await;
     assert_contains(&errors, r#"on these tables: "public"."computed"."#);
     let with_mode = |mode| {
         config(
@@ -119,9 +101,7 @@ async fn a_publication_follows_swaps_or_the_task_says_why_not() {
     };
     odeon.create("pg", with_mode("filtered")).await;
     wait_streaming(&database, 1).await;
-    database
-        .sql(&format!("update kept set id = 2; {}", swap("t")))
-        .await;
+    database.sql(&format!("update kept set id = 2; {}", swap("t"))).await;
     converges(&database, &odeon, "kept").await;
     converges(&database, &odeon, "t").await;
     assert_contains(&odeon.log(), "tables_replaced_unpublished");
@@ -134,21 +114,15 @@ async fn a_publication_follows_swaps_or_the_task_says_why_not() {
     odeon.create("pg", with_mode("disabled")).await;
     database.sql(&swap("t")).await;
     odeon.resume_connector("pg").await;
-    run_advice(
-        &database,
-        &odeon.wait_reported("pg", "is not streamed").await,
-    )
-    .await;
+    run_advice(&database, &odeon.wait_reported("pg", "is not streamed").await).await;
     converges(&database, &odeon, "t").await;
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn a_prepared_row_arrives_and_keeps_its_large_value_under_a_new_key() {
-    let (database, odeon) = tokio::join!(
-        Postgres::start_with(&["max_prepared_transactions=1"], None),
-        Odeon::start()
-    );
+    let (database, odeon) =
+        tokio::join!(Postgres::start_with(&["max_prepared_transactions=1"], None), Odeon::start());
     database.sql("create table t (id int primary key, a int2[]); alter table t alter a set storage external").await;
     database
         .sql(
@@ -157,10 +131,7 @@ async fn a_prepared_row_arrives_and_keeps_its_large_value_under_a_new_key() {
         .await;
     odeon.create("pg", config(database.port, json!({}))).await;
     let slots = "select count(*) from pg_replication_slots";
-    wait_until("the slot to wait", async || {
-        database.value(slots).await == "1"
-    })
-    .await;
+    wait_until("the slot to wait", async || database.value(slots).await == "1").await;
     database.sql("commit prepared 'early'").await;
     converges(&database, &odeon, "t").await;
     database.sql("update t set id = 2").await;
@@ -184,9 +155,7 @@ async fn a_partitioned_table_that_is_swapped_in_streams_under_its_new_name() {
             "topic.prefix": name, "slot.name": name, "publication.name": name, "table.include.list": tables,
             "publish.via.partition.root": via_root,
         });
-        odeon
-            .create(name, config(database.port, all_tables(settings)))
-            .await;
+        odeon.create(name, config(database.port, all_tables(settings))).await;
     }
     wait_streaming(&database, 3).await;
     // The publications must also allow the update of a later table with a generated column.
@@ -203,10 +172,6 @@ async fn a_partitioned_table_that_is_swapped_in_streams_under_its_new_name() {
         .await;
     let expected = table(&database, "t", &["id"]).await;
     for (name, ..) in variants {
-        odeon
-            .consume_until(&format!("{name}.public.t"), |events| {
-                replay(events) == expected
-            })
-            .await;
+        odeon.consume_until(&format!("{name}.public.t"), |events| replay(events) == expected).await;
     }
 }

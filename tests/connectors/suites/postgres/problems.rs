@@ -25,14 +25,8 @@ async fn a_table_that_cannot_be_published_joins_after_its_remedy() {
     let (database, odeon) =
         capture(json!({"database.user": "app", "database.password": "secret"})).await;
     let cases = [
-        (
-            "keyless",
-            "create table keyless (id int unique); alter table keyless owner to app",
-        ),
-        (
-            "fast",
-            "create unlogged table fast (id int primary key); alter table fast owner to app",
-        ),
+        ("keyless", "create table keyless (id int unique); alter table keyless owner to app"),
+        ("fast", "create unlogged table fast (id int primary key); alter table fast owner to app"),
         ("theirs", "create table theirs (id int primary key)"),
         (
             "computed",
@@ -41,22 +35,15 @@ async fn a_table_that_cannot_be_published_joins_after_its_remedy() {
         ),
     ];
     for (name, create) in cases {
-        database
-            .sql(&format!("{create}; insert into {name} values (1), (2)"))
-            .await;
+        database.sql(&format!("{create}; insert into {name} values (1), (2)")).await;
         let problem = odeon.wait_reported("pg", name).await;
-        database
-            .sql(&format!("delete from {name} where id = 1"))
-            .await;
+        database.sql(&format!("delete from {name} where id = 1")).await;
         assert_streams(&database, &odeon).await;
         run_advice(&database, &problem).await;
         let topic = format!("pg.public.{name}");
         odeon.consume(&topic, 1).await;
         database.sql(&format!("delete from {name}")).await;
-        assert_eq!(
-            summary(&odeon.consume(&topic, 3).await),
-            ["r {id:2}", "d {id:2}", "tombstone"]
-        );
+        assert_eq!(summary(&odeon.consume(&topic, 3).await), ["r {id:2}", "d {id:2}", "tombstone"]);
         odeon.wait_unreported("pg", "").await;
     }
     assert_eq!(odeon.describe("pg").await["tasks"][0]["restarts"], 0);
@@ -71,22 +58,11 @@ async fn a_connector_starts_beside_a_table_without_a_key_and_health_names_it() {
     database.sql("delete from saved").await;
     let health = || {
         let mut command = std::process::Command::new(Odeon::binary());
-        let output = command
-            .args(["cluster", "health", "-b", &odeon.bootstrap])
-            .output()
-            .unwrap();
+        let output = command.args(["cluster", "health", "-b", &odeon.bootstrap]).output().unwrap();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    wait_until("health to name the table", async || {
-        health().contains("saved")
-    })
-    .await;
-    odeon
-        .create(
-            "pg",
-            config(database.port, json!({"table.exclude.list": "public.saved"})),
-        )
-        .await;
+    wait_until("health to name the table", async || health().contains("saved")).await;
+    odeon.create("pg", config(database.port, json!({"table.exclude.list": "public.saved"}))).await;
     assert_streams(&database, &odeon).await;
     odeon.wait_unreported("pg", "").await;
     wait_until("health to recover", async || !health().contains("saved")).await;
@@ -105,10 +81,7 @@ async fn the_report_of_missed_deletes_outlasts_the_snapshot_and_a_restart() {
             "create table v (like u including all); insert into v table u offset 1",
             "drop table u; alter table v rename to u",
         ],
-        [
-            "drop table u",
-            "create table u (id int primary key); insert into u values (7), (8)",
-        ],
+        ["drop table u", "create table u (id int primary key); insert into u values (7), (8)"],
         [
             "alter table u drop constraint u_pkey",
             "delete from u where id = 7; alter table u add primary key (id)",
@@ -139,34 +112,20 @@ async fn a_table_whose_events_cannot_be_built_waits_for_its_remedy() {
     database.sql(r#"create table u (id int primary key, "a b" int, a_b int); insert into u values (1, 2, 3)"#).await;
     let problem = odeon.wait_reported("pg", "is waiting: two columns").await;
     assert_streams(&database, &odeon).await;
-    odeon
-        .create(
-            "pg",
-            config(database.port, merged(avro, printed_settings(&problem))),
-        )
-        .await;
+    odeon.create("pg", config(database.port, merged(avro, printed_settings(&problem)))).await;
     converges(&database, &odeon, "u").await;
 
     database.sql("create table keyless as select 1 id").await;
-    run_advice(
-        &database,
-        &odeon.wait_reported("pg", "rejects UPDATE").await,
-    )
-    .await;
+    run_advice(&database, &odeon.wait_reported("pg", "rejects UPDATE").await).await;
     database.sql("update keyless set id = 2").await;
-    assert_eq!(
-        summary(&odeon.consume("pg.public.keyless", 2).await),
-        ["c {id:1}", "u {id:2}"]
-    );
+    assert_eq!(summary(&odeon.consume("pg.public.keyless", 2).await), ["c {id:1}", "u {id:2}"]);
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn locked_tables_are_named_and_delay_no_other() {
     let (database, odeon) = capture(json!({})).await;
-    database
-        .sql("create table u (id serial primary key); insert into u default values")
-        .await;
+    database.sql("create table u (id serial primary key); insert into u default values").await;
     converges(&database, &odeon, "u").await;
     stop(&database, &odeon).await;
     let writes = "insert into u default values; create table v (id int primary key); insert into v values (1);
@@ -177,13 +136,9 @@ async fn locked_tables_are_named_and_delay_no_other() {
     odeon.resume_connector("pg").await;
     assert_streams(&database, &odeon).await;
     converges(&database, &odeon, "w").await;
-    odeon
-        .run_printed("`odeon connector snapshot pg public.u`")
-        .await;
+    odeon.run_printed("`odeon connector snapshot pg public.u`").await;
     for name in ["u", "v"] {
-        odeon
-            .wait_reported("pg", &format!("holds a lock on table {name}"))
-            .await;
+        odeon.wait_reported("pg", &format!("holds a lock on table {name}")).await;
     }
     migration.batch_execute("commit").await.unwrap();
     converges(&database, &odeon, "v").await;
@@ -197,26 +152,16 @@ async fn a_task_that_waits_for_a_lock_names_it_and_leaves_no_session() {
     let migration = database.connect(USER).await;
     let sessions = "select count(*) from pg_stat_activity where application_name like 'odeon%'";
     // The first holds up the publication, and the second the slot.
-    for (statement, lock) in [
-        ("lock t", "table t"),
-        ("insert into t default values", "transaction"),
-    ] {
-        migration
-            .batch_execute(&format!("begin; {statement}"))
-            .await
-            .unwrap();
+    for (statement, lock) in
+        [("lock t", "table t"), ("insert into t default values", "transaction")]
+    {
+        migration.batch_execute(&format!("begin; {statement}")).await.unwrap();
         odeon.create("pg", config(database.port, json!({}))).await;
         odeon.resume_connector("pg").await;
         let wait = format!("waiting for a lock on {lock}");
-        wait_until(&wait, async || {
-            odeon.status("pg").await.to_string().contains(&wait)
-        })
-        .await;
+        wait_until(&wait, async || odeon.status("pg").await.to_string().contains(&wait)).await;
         odeon.stop_connector("pg").await;
-        wait_until("the sessions to end", async || {
-            database.value(sessions).await == "0"
-        })
-        .await;
+        wait_until("the sessions to end", async || database.value(sessions).await == "0").await;
         migration.batch_execute("commit").await.unwrap();
     }
     odeon.resume_connector("pg").await;
@@ -229,11 +174,7 @@ async fn rows_that_pass_a_deferrable_key_on_stay_in_the_topic() {
     let (database, odeon) = capture(json!({})).await;
     let setup = "create table u (id int primary key deferrable, n int); insert into u values (1, 1), (2, 2), (3, 3)";
     database.sql(setup).await;
-    run_advice(
-        &database,
-        &odeon.wait_reported("pg", "its key is not").await,
-    )
-    .await;
+    run_advice(&database, &odeon.wait_reported("pg", "its key is not").await).await;
     converges(&database, &odeon, "u").await;
     for writes in [
         "update u set id = id + 1",

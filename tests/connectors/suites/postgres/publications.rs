@@ -25,12 +25,8 @@ async fn the_default_publication_follows_new_tables_and_never_breaks_their_write
     ];
     while_stopped(&database, &odeon, &steps).await;
     converges(&database, &odeon, "u").await;
-    database
-        .sql("delete from keyless where id = 1; delete from computed; delete from parts")
-        .await;
-    let published = database
-        .sql("select tablename from pg_publication_tables order by 1")
-        .await;
+    database.sql("delete from keyless where id = 1; delete from computed; delete from parts").await;
+    let published = database.sql("select tablename from pg_publication_tables order by 1").await;
     assert_eq!(published.concat(), ["p1", "t", "u"]);
     wait_until("the status to name the others", async || {
         let details = odeon.describe("pg").await.to_string();
@@ -38,15 +34,11 @@ async fn the_default_publication_follows_new_tables_and_never_breaks_their_write
     })
     .await;
 
-    database
-        .sql("alter table keyless add primary key (id)")
-        .await;
+    database.sql("alter table keyless add primary key (id)").await;
     converges(&database, &odeon, "keyless").await;
     database.sql("delete from keyless").await;
     odeon
-        .consume_until("pg.public.keyless", |events| {
-            events.len() > 1 && replay(events).is_empty()
-        })
+        .consume_until("pg.public.keyless", |events| events.len() > 1 && replay(events).is_empty())
         .await;
 }
 
@@ -54,17 +46,10 @@ async fn the_default_publication_follows_new_tables_and_never_breaks_their_write
 #[ignore = "needs servers"]
 async fn a_later_captured_table_without_a_key_fails_a_strict_task_until_it_has_one() {
     let (database, odeon) = start("create table t (id int primary key)").await;
-    odeon
-        .create("pg", config(database.port, strict(json!({}))))
-        .await;
+    odeon.create("pg", config(database.port, strict(json!({})))).await;
     wait_streaming(&database, 1).await;
-    database
-        .sql("create table keyless (id int); insert into keyless values (1), (2)")
-        .await;
-    assert_contains(
-        &odeon.wait_state("pg", "FAILED").await,
-        r#""public"."keyless""#,
-    );
+    database.sql("create table keyless (id int); insert into keyless values (1), (2)").await;
+    assert_contains(&odeon.wait_state("pg", "FAILED").await, r#""public"."keyless""#);
     database
         .sql("delete from keyless where id = 1; insert into t values (1); alter table keyless add primary key (id)")
         .await;
@@ -83,11 +68,7 @@ async fn snapshot_and_stream_have_the_same_generated_columns() {
     )
     .await;
     let with = ["r {id:1,kept:10,n:1}", "u {id:1,kept:50,n:5}"];
-    let cases = [
-        ("own", with),
-        ("listed", with),
-        ("plain", ["r {id:1,n:1}", "u {id:1,n:5}"]),
-    ];
+    let cases = [("own", with), ("listed", with), ("plain", ["r {id:1,n:1}", "u {id:1,n:5}"])];
     for (name, _) in cases {
         let settings = json!({"topic.prefix": name, "slot.name": name, "publication.name": name});
         odeon.create(name, config(database.port, settings)).await;
@@ -95,21 +76,12 @@ async fn snapshot_and_stream_have_the_same_generated_columns() {
     wait_streaming(&database, cases.len()).await;
     database.sql("update t set n = 5").await;
     for (name, expected) in cases {
-        assert_eq!(
-            summary(&odeon.consume(&format!("{name}.public.t"), 2).await),
-            expected
-        );
+        assert_eq!(summary(&odeon.consume(&format!("{name}.public.t"), 2).await), expected);
     }
     let keyed = json!({"publication.name": "plain", "message.key.columns": "public.t:n,kept"});
     odeon.create("pg", config(database.port, keyed)).await;
-    assert_contains(
-        &odeon.wait_fatal("pg").await,
-        "has the generated column kept",
-    );
+    assert_contains(&odeon.wait_fatal("pg").await, "has the generated column kept");
     let keyed = json!({"publication.name": "plain", "message.key.columns": "public.t:n"});
     odeon.create("pg", config(database.port, keyed)).await;
-    assert_eq!(
-        odeon.consume("pg.public.t", 1).await[0].key,
-        json!({"n": 5})
-    );
+    assert_eq!(odeon.consume("pg.public.t", 1).await[0].key, json!({"n": 5}));
 }

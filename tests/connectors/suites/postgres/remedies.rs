@@ -9,20 +9,13 @@ async fn the_statements_of_validation_cover_every_table_and_break_no_write() {
     for number in 0..12 {
         let table = format!("s{number}.t");
         database
-            .sql(&format!(
-                "create schema s{number}; create table {table} (id int primary key)"
-            ))
+            .sql(&format!("create schema s{number}; create table {table} (id int primary key)"))
             .await;
     }
-    database
-        .sql("create table keyless () inherits (s0.t); insert into s11.t values (0)")
-        .await;
-    for (name, mode) in [
-        ("a", None),
-        ("b", Some("disabled")),
-        ("c", Some("no_tables")),
-        ("d", Some("all_tables")),
-    ] {
+    database.sql("create table keyless () inherits (s0.t); insert into s11.t values (0)").await;
+    for (name, mode) in
+        [("a", None), ("b", Some("disabled")), ("c", Some("no_tables")), ("d", Some("all_tables"))]
+    {
         let own = json!({
             "database.user": "app", "database.password": "secret", "publication.autocreate.mode": mode,
             "topic.prefix": name, "slot.name": name, "publication.name": name,
@@ -40,19 +33,11 @@ async fn the_statements_of_validation_cover_every_table_and_break_no_write() {
         let topic = format!("{name}.s11.t");
         odeon.consume(&topic, 1).await;
         if mode == Some("no_tables") {
-            run_advice(
-                &database,
-                &odeon.wait_reported(name, r#""s11"."t" is not"#).await,
-            )
-            .await;
+            run_advice(&database, &odeon.wait_reported(name, r#""s11"."t" is not"#).await).await;
         }
-        database
-            .sql("delete from keyless; update s11.t set id = id + 1")
-            .await;
+        database.sql("delete from keyless; update s11.t set id = id + 1").await;
         let rows = table(&database, "s11.t", &["id"]).await;
-        odeon
-            .consume_until(&topic, |events| replay(events) == rows)
-            .await;
+        odeon.consume_until(&topic, |events| replay(events) == rows).await;
         odeon.delete(name).await;
     }
 }
@@ -64,11 +49,7 @@ async fn the_advised_settings_and_resets_let_the_task_run() {
         insert into t values (1); create publication dbz_publication for table t with (publish_via_partition_root)";
     let (mut database, odeon) = start(setup).await;
     // An option of the command line would override `ALTER SYSTEM`.
-    let level = database
-        .process
-        .args
-        .iter_mut()
-        .find(|argument| *argument == "wal_level=logical");
+    let level = database.process.args.iter_mut().find(|argument| *argument == "wal_level=logical");
     *level.unwrap() = "max_replication_slots=0".to_owned();
     database.restart().await;
     let errors = odeon.validate(config(database.port, json!({}))).await;
@@ -77,9 +58,7 @@ async fn the_advised_settings_and_resets_let_the_task_run() {
     database.process.add_args(["-c", "max_replication_slots=4"]);
     database.restart().await;
 
-    database
-        .sql("select pg_create_physical_replication_slot('debezium')")
-        .await;
+    database.sql("select pg_create_physical_replication_slot('debezium')").await;
     let mut own = config(
         database.port,
         json!({"table.include.list": "public.p", "post.processors": "a", "slot.drop.on.stop": true}),
@@ -94,25 +73,16 @@ async fn the_advised_settings_and_resets_let_the_task_run() {
         own = merged(own, change);
     }
     odeon.create("pg", own.clone()).await;
-    odeon
-        .wait_reported("pg", r#"as those of "public"."t"; capture that"#)
-        .await;
-    odeon
-        .create("pg", merged(own, json!({"table.include.list": "public.t"})))
-        .await;
+    odeon.wait_reported("pg", r#"as those of "public"."t"; capture that"#).await;
+    odeon.create("pg", merged(own, json!({"table.include.list": "public.t"}))).await;
     converges(&database, &odeon, "t").await;
 
     for offset in [json!({"lsn": "x"}), json!({"txId": 1})] {
         stop(&database, &odeon).await;
         let offsets = json!({"offsets": [{"partition": {"server": "pg"}, "offset": offset}]});
-        odeon
-            .expect("PATCH", "/connectors/pg/offsets", Some(offsets))
-            .await;
+        odeon.expect("PATCH", "/connectors/pg/offsets", Some(offsets)).await;
         odeon.resume_connector("pg").await;
-        assert_contains(
-            &odeon.wait_fatal("pg").await,
-            "stop the connector and reset its offsets",
-        );
+        assert_contains(&odeon.wait_fatal("pg").await, "stop the connector and reset its offsets");
         let before = odeon.consume_all("pg.public.t").await.len();
         stop(&database, &odeon).await;
         odeon.expect("DELETE", "/connectors/pg/offsets", None).await;
@@ -134,11 +104,7 @@ async fn the_advice_of_each_warning_keeps_the_value() {
     odeon.create("pg", own.clone()).await;
     wait_streaming(&database, 1).await;
     database.sql(writes).await;
-    for warning in [
-        "decimals_dropped",
-        "intervals_flattened",
-        "type is not supported",
-    ] {
+    for warning in ["decimals_dropped", "intervals_flattened", "type is not supported"] {
         own = merged(own, printed_settings(&odeon.wait_logged(warning).await));
     }
     for warning in ["unchanged_values_dropped", "incomplete_keys"] {
@@ -146,18 +112,10 @@ async fn the_advice_of_each_warning_keeps_the_value() {
     }
     odeon.consume("pg.public.t", 4).await;
     odeon.create("pg", own).await;
-    while_stopped(
-        &database,
-        &odeon,
-        &["alter table t replica identity full", writes],
-    )
-    .await;
+    while_stopped(&database, &odeon, &["alter table t replica identity full", writes]).await;
     let events = odeon.consume("pg.public.t", 8).await;
     let row = json!({"id": 1, "k": 7, "d": "NAN", "i": "P0Y1M0DT0H0M0S", "c": "PCgwLDApLDE+", "f": vec![0.5; 900]});
-    assert_eq!(
-        (&events[5].value["after"], &events[6].key),
-        (&row, &json!({"k": 7}))
-    );
+    assert_eq!((&events[5].value["after"], &events[6].key), (&row, &json!({"k": 7})));
 }
 
 #[tokio::test]
@@ -180,10 +138,7 @@ async fn the_advice_on_nulls_and_truncates_makes_the_copy_right() {
         let sink = merged(sink, common);
         let copy_has = async |row: [&str; 2]| {
             wait_until("the copy", async || {
-                database
-                    .try_sql("table copy.t")
-                    .await
-                    .is_ok_and(|rows| rows == [row])
+                database.try_sql("table copy.t").await.is_ok_and(|rows| rows == [row])
             })
             .await;
         };
@@ -191,9 +146,7 @@ async fn the_advice_on_nulls_and_truncates_makes_the_copy_right() {
         odeon.create("pg", source.clone()).await;
         odeon.create("copy", sink.clone()).await;
         wait_streaming(&database, 1).await;
-        database
-            .sql("insert into t values (1, null); truncate t")
-            .await;
+        database.sql("insert into t values (1, null); truncate t").await;
         copy_has(["1", "new"]).await;
         let nulls = odeon.wait_logged("default for a NULL").await;
         let (json, registry) = nulls.split_once("With a schema registry").unwrap();
@@ -201,15 +154,8 @@ async fn the_advice_on_nulls_and_truncates_makes_the_copy_right() {
         let truncates = printed_settings(&odeon.wait_logged("truncates_skipped").await);
         let sink = merged(sink, truncates.clone());
         odeon.create("copy", sink.clone()).await;
-        odeon
-            .create("pg", merged(merged(source, nulls), truncates))
-            .await;
-        while_stopped(
-            &database,
-            &odeon,
-            &["truncate t; insert into t values (2, null)"],
-        )
-        .await;
+        odeon.create("pg", merged(merged(source, nulls), truncates)).await;
+        while_stopped(&database, &odeon, &["truncate t; insert into t values (2, null)"]).await;
         if class.is_none() {
             let advice = printed_settings(&odeon.wait_logged("the sink's converter").await);
             odeon.stop_connector("copy").await;
@@ -225,11 +171,8 @@ async fn the_advice_on_nulls_and_truncates_makes_the_copy_right() {
 #[ignore = "needs servers"]
 async fn scenarios() {
     let database = SourceDatabase::Postgres(
-        Postgres::start_with(
-            &["max_prepared_transactions=1", "max_replication_slots=30"],
-            None,
-        )
-        .await,
+        Postgres::start_with(&["max_prepared_transactions=1", "max_replication_slots=30"], None)
+            .await,
     );
     crate::scenarios::run("sources", crate::scenarios::Server::Sql(database)).await;
 }

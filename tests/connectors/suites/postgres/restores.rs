@@ -54,14 +54,10 @@ async fn a_restored_data_directory_is_a_gap_also_after_later_writes() {
         assert_eq!(odeon.wait_fatal("pg").await, error);
 
         let emptied = odeon.consume_all("pg.public.t").await.len();
-        odeon
-            .create("pg", merged(only_t(&database), printed_settings(&error)))
-            .await;
+        odeon.create("pg", merged(only_t(&database), printed_settings(&error))).await;
         converges_from(emptied, &database, &odeon, "t").await;
         let emptied = odeon.consume_all("pg.public.t").await.len();
-        odeon
-            .run_printed(&odeon.wait_reported("pg", cause).await)
-            .await;
+        odeon.run_printed(&odeon.wait_reported("pg", cause).await).await;
         converges_from(emptied, &database, &odeon, "t").await;
         odeon.wait_unreported("pg", "").await;
     }
@@ -72,15 +68,8 @@ async fn a_restored_data_directory_is_a_gap_also_after_later_writes() {
 async fn a_standby_that_is_behind_the_position_is_waited_for() {
     let (primary, odeon) = start(TABLE).await;
     let link = Proxy::to(primary.port).await;
-    let mut standby = primary
-        .start_standby(link.port, &["hot_standby_feedback=on"])
-        .await;
-    odeon
-        .create(
-            "pg",
-            merged(only_t(&standby), json!({"snapshot.mode": "when_needed"})),
-        )
-        .await;
+    let mut standby = primary.start_standby(link.port, &["hot_standby_feedback=on"]).await;
+    odeon.create("pg", merged(only_t(&standby), json!({"snapshot.mode": "when_needed"}))).await;
     let streams = "select count(*) from pg_stat_replication where state = 'streaming'";
     wait_until("streaming to start", async || {
         primary.sql("select pg_log_standby_snapshot()").await;
@@ -95,10 +84,7 @@ async fn a_standby_that_is_behind_the_position_is_waited_for() {
     standby.directory.copy("backup", "data");
     standby.restart().await;
     let wait = "waiting for the standby";
-    wait_until(wait, async || {
-        odeon.status("pg").await.to_string().contains(wait)
-    })
-    .await;
+    wait_until(wait, async || odeon.status("pg").await.to_string().contains(wait)).await;
     link.heal();
     primary.sql("insert into t values (2)").await;
     assert_eq!(

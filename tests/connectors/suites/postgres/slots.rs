@@ -12,25 +12,14 @@ async fn the_slot_advances_with_other_writes_but_never_past_uncommitted_records(
     let (database, odeon) =
         start(&format!("{TABLE}; create table other (id int primary key)")).await;
     let only_t = json!({"table.include.list": "public.t"});
-    odeon
-        .create("pg", config(database.port, only_t.clone()))
-        .await;
+    odeon.create("pg", config(database.port, only_t.clone())).await;
     wait_streaming(&database, 1).await;
-    for (name, write) in [
-        ("test", "insert into other values (1)"),
-        ("postgres", "create table elsewhere ()"),
-    ] {
+    for (name, write) in
+        [("test", "insert into other values (1)"), ("postgres", "create table elsewhere ()")]
+    {
         let before = lsn(&database, LOG_END).await;
-        database
-            .connect(name)
-            .await
-            .batch_execute(write)
-            .await
-            .unwrap();
-        wait_until("the slot to advance", async || {
-            lsn(&database, CONFIRMED).await > before
-        })
-        .await;
+        database.connect(name).await.batch_execute(write).await.unwrap();
+        wait_until("the slot to advance", async || lsn(&database, CONFIRMED).await > before).await;
         let confirmed = lsn(&database, CONFIRMED).await;
         assert!(offset(&odeon).await["lsn_commit"].as_u64() >= Some(confirmed));
     }
@@ -41,15 +30,9 @@ async fn the_slot_advances_with_other_writes_but_never_past_uncommitted_records(
     database.sql("insert into other values (2)").await;
     assert_contains(&odeon.wait_fatal("pg").await, "max.request.size");
     assert!(lsn(&database, CONFIRMED).await <= inside);
-    let shortened = merged(
-        only_t,
-        json!({"column.truncate.to.1.chars": "public.t.note"}),
-    );
+    let shortened = merged(only_t, json!({"column.truncate.to.1.chars": "public.t.note"}));
     odeon.create("pg", config(database.port, shortened)).await;
-    assert_eq!(
-        summary(&odeon.consume("pg.public.t", 2).await)[1],
-        "c {id:2,note:x}"
-    );
+    assert_eq!(summary(&odeon.consume("pg.public.t", 2).await)[1], "c {id:2,note:x}");
 }
 
 #[tokio::test]
@@ -71,11 +54,7 @@ async fn a_dropped_or_recreated_slot_is_fatal() {
         r#"publication "dbz_publication" does not exist"#,
     )
     .await;
-    fails_with(
-        "select pg_drop_replication_slot('debezium')",
-        "slot debezium does not exist",
-    )
-    .await;
+    fails_with("select pg_drop_replication_slot('debezium')", "slot debezium does not exist").await;
     database
         .sql("insert into t values (2); create publication dbz_publication for all tables")
         .await;
@@ -88,18 +67,9 @@ async fn a_dropped_or_recreated_slot_is_fatal() {
 
     database.sql("insert into t values (3)").await;
     odeon
-        .create(
-            "pg",
-            config(
-                database.port,
-                json!({"offset.mismatch.strategy": "trust_slot"}),
-            ),
-        )
+        .create("pg", config(database.port, json!({"offset.mismatch.strategy": "trust_slot"})))
         .await;
-    assert_eq!(
-        summary(&odeon.consume("pg.public.t", 2).await)[1],
-        "c {id:3,note:null}"
-    );
+    assert_eq!(summary(&odeon.consume("pg.public.t", 2).await)[1], "c {id:3,note:null}");
 }
 
 #[tokio::test]
@@ -112,11 +82,7 @@ async fn an_invalidated_slot_is_fatal_or_gives_a_new_snapshot_when_needed() {
     wait_streaming(&database, 1).await;
     stop(&database, &odeon).await;
     for id in 2..=3 {
-        database
-            .sql(&format!(
-                "insert into t values ({id}); select pg_switch_wal()"
-            ))
-            .await;
+        database.sql(&format!("insert into t values ({id}); select pg_switch_wal()")).await;
     }
     database.sql("checkpoint").await;
     odeon.resume_connector("pg").await;
@@ -125,12 +91,7 @@ async fn an_invalidated_slot_is_fatal_or_gives_a_new_snapshot_when_needed() {
         "invalidated replication slot debezium (wal_removed)",
     );
 
-    odeon
-        .create(
-            "pg",
-            config(database.port, json!({"snapshot.mode": "when_needed"})),
-        )
-        .await;
+    odeon.create("pg", config(database.port, json!({"snapshot.mode": "when_needed"}))).await;
     wait_streaming(&database, 1).await;
     database.sql("insert into t values (4)").await;
     assert_eq!(
@@ -147,10 +108,7 @@ async fn changes_made_without_the_publication_are_not_skipped_silently() {
     wait_streaming(&database, 1).await;
     database.sql("drop publication dbz_publication").await;
     database.sql("insert into t values (2)").await;
-    assert_contains(
-        &odeon.wait_fatal("pg").await,
-        "did not exist when they were made",
-    );
+    assert_contains(&odeon.wait_fatal("pg").await, "did not exist when they were made");
     stop(&database, &odeon).await;
     odeon.expect("DELETE", "/connectors/pg/offsets", None).await;
     odeon.resume_connector("pg").await;
@@ -163,11 +121,7 @@ async fn changes_made_without_the_publication_are_not_skipped_silently() {
 #[ignore = "needs servers"]
 async fn a_task_ends_its_predecessors_backend_and_no_other() {
     let (database, odeon) = start(TABLE).await;
-    let holder = async || {
-        database
-            .value("select active_pid from pg_replication_slots")
-            .await
-    };
+    let holder = async || database.value("select active_pid from pg_replication_slots").await;
     let proxy = Proxy::to(database.port).await;
     odeon.create("pg", config(proxy.port, json!({}))).await;
     wait_streaming(&database, 1).await;
@@ -184,25 +138,14 @@ async fn a_task_ends_its_predecessors_backend_and_no_other() {
 
     // Another connector with the same slot, user and database is another application.
     let successor = holder().await;
-    odeon
-        .create(
-            "second",
-            config(database.port, json!({"topic.prefix": "second"})),
-        )
-        .await;
+    odeon.create("second", config(database.port, json!({"topic.prefix": "second"}))).await;
     let trace = odeon.wait_state("second", "FAILED").await;
-    assert_contains(
-        &trace,
-        &format!("slot debezium is in use by process {successor}"),
-    );
+    assert_contains(&trace, &format!("slot debezium is in use by process {successor}"));
     assert_eq!(holder().await, successor);
     odeon
         .create(
             "second",
-            config(
-                database.port,
-                json!({"topic.prefix": "second", "slot.name": "second"}),
-            ),
+            config(database.port, json!({"topic.prefix": "second", "slot.name": "second"})),
         )
         .await;
     odeon.consume("second.public.t", 2).await;
@@ -212,13 +155,9 @@ async fn a_task_ends_its_predecessors_backend_and_no_other() {
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn debeziums_position_is_resumed_without_a_snapshot() {
-    let (database, odeon) = start(&format!(
-        "{TABLE}; create publication dbz_publication for all tables"
-    ))
-    .await;
-    database
-        .sql("select pg_create_logical_replication_slot('debezium', 'pgoutput')")
-        .await;
+    let (database, odeon) =
+        start(&format!("{TABLE}; create publication dbz_publication for all tables")).await;
+    database.sql("select pg_create_logical_replication_slot('debezium', 'pgoutput')").await;
     database.sql("insert into t values (2)").await;
     database.sql(r"copy t (id) from program 'seq 3 5'").await;
     let messages = "select lsn - '0/0', xid from pg_logical_slot_peek_binary_changes('debezium', null, null,
@@ -239,9 +178,7 @@ async fn debeziums_position_is_resumed_without_a_snapshot() {
         json!({"name": "pg", "config": config(database.port, old), "initial_state": "STOPPED"});
     odeon.expect("POST", "/connectors", Some(connector)).await;
     let offsets = json!({"offsets": [{"partition": {"server": "pg"}, "offset": stored}]});
-    odeon
-        .expect("PATCH", "/connectors/pg/offsets", Some(offsets))
-        .await;
+    odeon.expect("PATCH", "/connectors/pg/offsets", Some(offsets)).await;
     odeon.resume_connector("pg").await;
     database.sql("insert into t values (6)").await;
     assert_eq!(

@@ -15,9 +15,7 @@ async fn snapshot_and_stream_have_no_gap_and_no_duplicate_under_constant_writes(
         create publication dbz_publication for all tables",
     )
     .await;
-    database
-        .sql("select pg_create_logical_replication_slot('existing', 'pgoutput')")
-        .await;
+    database.sql("select pg_create_logical_replication_slot('existing', 'pgoutput')").await;
     let is_done = Cell::new(false);
     let write = async |first: u32| {
         let session = database.connect("test").await;
@@ -34,15 +32,10 @@ async fn snapshot_and_stream_have_no_gap_and_no_duplicate_under_constant_writes(
             odeon
                 .create(
                     name,
-                    config(
-                        database.port,
-                        json!({"topic.prefix": name, "slot.name": name}),
-                    ),
+                    config(database.port, json!({"topic.prefix": name, "slot.name": name})),
                 )
                 .await;
-            odeon
-                .consume(&format!("{name}.public.counters"), 3100)
-                .await;
+            odeon.consume(&format!("{name}.public.counters"), 3100).await;
         }
         is_done.set(true);
     };
@@ -51,10 +44,8 @@ async fn snapshot_and_stream_have_no_gap_and_no_duplicate_under_constant_writes(
     let expected = table(&database, "counters", &["id"]).await;
     for topic in ["new.public.counters", "existing.public.counters"] {
         let is_complete = |events: &[Event]| events.last().is_some_and(|last| last.key["id"] == 0);
-        let (events, mut versions) = (
-            odeon.consume_until(topic, is_complete).await,
-            BTreeMap::new(),
-        );
+        let (events, mut versions) =
+            (odeon.consume_until(topic, is_complete).await, BTreeMap::new());
         for event in &events {
             let version = event.value["after"]["version"].as_i64().unwrap();
             let previous = versions.insert(event.key.to_string(), version);
@@ -103,14 +94,8 @@ async fn a_killed_snapshot_shows_its_progress_and_resumes_after_its_last_key() {
 
     let is_complete = |events: &[Event]| events.last().is_some_and(|last| last.key["id"] == 0);
     let events = odeon.consume_until("pg.public.items", is_complete).await;
-    assert_eq!(
-        replay(&events),
-        table(&database, "items", &["shop", "id"]).await
-    );
-    let reads: Vec<_> = events
-        .iter()
-        .filter(|event| event.value["op"] == "r")
-        .collect();
+    assert_eq!(replay(&events), table(&database, "items", &["shop", "id"]).await);
+    let reads: Vec<_> = events.iter().filter(|event| event.value["op"] == "r").collect();
     assert_eq!(reads.len(), 3999, "every row but 3997 is read once");
     assert_eq!(reads[3998].value["source"]["snapshot"], "last");
     assert_eq!(reads[3998].value["after"]["note"], "new");
@@ -131,16 +116,10 @@ async fn a_table_that_is_rewritten_during_the_snapshot_is_not_lost() {
     let proxy = Proxy::to(database.port).await;
     proxy.block_responses_after(200_000);
     odeon.create("pg", config(proxy.port, json!({}))).await;
-    wait_until("the snapshot to be inside a", async || {
-        proxy.response_bytes() >= 200_000
-    })
-    .await;
+    wait_until("the snapshot to be inside a", async || proxy.response_bytes() >= 200_000).await;
     database.sql("alter table b alter id type bigint").await;
     proxy.heal();
-    assert_eq!(
-        summary(&odeon.consume("pg.public.b", 1).await),
-        ["r {id:1}"]
-    );
+    assert_eq!(summary(&odeon.consume("pg.public.b", 1).await), ["r {id:1}"]);
     assert_eq!(odeon.consume_all("pg.public.a").await.len(), 1000);
 }
 
@@ -168,17 +147,9 @@ async fn each_snapshot_mode_reads_what_it_should() {
     }
     let always = ["r {id:1}", "c {id:2}", "r {id:1}", "r {id:2}"];
     assert_eq!(summary(&odeon.consume("always.public.t", 4).await), always);
-    assert_eq!(
-        summary(&odeon.consume("no_data.public.t", 1).await),
-        ["c {id:2}"]
-    );
-    assert_eq!(
-        summary(&odeon.consume_all("initial_only.public.t").await),
-        ["r {id:1}"]
-    );
-    let slots = database
-        .sql("select slot_name from pg_replication_slots order by 1")
-        .await;
+    assert_eq!(summary(&odeon.consume("no_data.public.t", 1).await), ["c {id:2}"]);
+    assert_eq!(summary(&odeon.consume_all("initial_only.public.t").await), ["r {id:1}"]);
+    let slots = database.sql("select slot_name from pg_replication_slots order by 1").await;
     assert_eq!(slots, [["always"], ["no_data"]]);
 }
 
@@ -193,9 +164,7 @@ async fn a_snapshot_honours_the_publications_columns_and_row_filter() {
     .await;
     odeon.create("pg", config(database.port, json!({}))).await;
     wait_streaming(&database, 1).await;
-    database
-        .sql("insert into t values (2, 3, 3), (21, 4, 4)")
-        .await;
+    database.sql("insert into t values (2, 3, 3), (21, 4, 4)").await;
     assert_eq!(
         summary(&odeon.consume("pg.public.t", 2).await),
         ["r {id:20,shown:2}", "c {id:21,shown:4}"]

@@ -6,9 +6,7 @@ use super::*;
 #[ignore = "needs servers"]
 async fn changes_keep_their_columns_when_the_table_was_altered_meanwhile() {
     let (database, odeon) = start("create table t (id int primary key, a int, b text)").await;
-    odeon
-        .create("pg", config(database.port, all_tables(json!({}))))
-        .await;
+    odeon.create("pg", config(database.port, all_tables(json!({})))).await;
     wait_streaming(&database, 1).await;
     stop(&database, &odeon).await;
     let steps = [
@@ -35,10 +33,7 @@ async fn changes_keep_their_columns_when_the_table_was_altered_meanwhile() {
     let events = odeon.consume("pg.public.t", 6).await;
     assert_eq!(summary(&events), expected);
     assert_eq!(events[0].key, json!({"id": 1}));
-    assert_eq!(
-        summary(&odeon.consume("pg.public.gone", 1).await),
-        ["c {id:1,m:fine}"]
-    );
+    assert_eq!(summary(&odeon.consume("pg.public.gone", 1).await), ["c {id:1,m:fine}"]);
 }
 
 #[tokio::test]
@@ -59,48 +54,30 @@ async fn a_partitioned_table_is_captured_with_later_partitions() {
     ];
     for (name, settings) in variants {
         let own = json!({"topic.prefix": name, "slot.name": name, "publication.name": name});
-        odeon
-            .create(name, config(database.port, merged(own, settings)))
-            .await;
+        odeon.create(name, config(database.port, merged(own, settings))).await;
     }
     wait_streaming(&database, 3).await;
     let later = "create table orders_high (n int, id int not null);
         alter table orders attach partition orders_high for values from (10) to (20);
         insert into orders values (11, 2), (2, 3)";
     // A commit that waits for a standby is in the log, and not yet in the catalog.
-    database
-        .sql("alter system set synchronous_standby_names = absent")
-        .await;
+    database.sql("alter system set synchronous_standby_names = absent").await;
     database.sql("select pg_reload_conf()").await;
     let release = async {
         let waiting =
             "select count(*) from pg_stat_activity where query like 'SELECT 1 FROM pg_locks%'";
-        wait_until("the connectors wait", async || {
-            database.value(waiting).await == "3"
-        })
-        .await;
-        database
-            .sql("alter system reset synchronous_standby_names")
-            .await;
+        wait_until("the connectors wait", async || database.value(waiting).await == "3").await;
+        database.sql("alter system reset synchronous_standby_names").await;
         database.sql("select pg_reload_conf()").await;
     };
     tokio::join!(database.sql(later), release);
     let [first, high, low] = ["r {id:1,n:1}", "c {id:11,n:2}", "c {id:2,n:3}"];
     // An incremental snapshot of the attached partition follows these events.
     for topic in ["parent.public.orders", "root.public.orders"] {
-        assert_eq!(
-            summary(&odeon.consume(topic, 3).await[..3]),
-            [first, high, low]
-        );
+        assert_eq!(summary(&odeon.consume(topic, 3).await[..3]), [first, high, low]);
     }
-    assert_eq!(
-        summary(&odeon.consume("leaves.public.orders_low", 2).await),
-        [first, low]
-    );
-    assert_eq!(
-        summary(&odeon.consume("leaves.public.orders_high", 1).await[..1]),
-        [high]
-    );
+    assert_eq!(summary(&odeon.consume("leaves.public.orders_low", 2).await), [first, low]);
+    assert_eq!(summary(&odeon.consume("leaves.public.orders_high", 1).await[..1]), [high]);
 }
 
 #[tokio::test]
@@ -117,10 +94,7 @@ async fn an_outage_is_shown_and_retried() {
     database.process.stop().await;
     wait_for("the status to name the server", async || {
         let trace = odeon.wait_state("pg", "FAILED").await;
-        trace
-            .contains("failed to connect to PostgreSQL at 127.0.0.1")
-            .then_some(())
-            .ok_or(trace)
+        trace.contains("failed to connect to PostgreSQL at 127.0.0.1").then_some(()).ok_or(trace)
     })
     .await;
     database.restart().await;
@@ -149,12 +123,7 @@ async fn a_large_transaction_is_committed_in_parts_and_resumed_exactly() {
     let (database, mut odeon) =
         start("create table t (id int primary key, note text default repeat('x', 200))").await;
     let proxy = Proxy::to(database.port).await;
-    odeon
-        .create(
-            "pg",
-            config(proxy.port, json!({"provide.transaction.metadata": true})),
-        )
-        .await;
+    odeon.create("pg", config(proxy.port, json!({"provide.transaction.metadata": true}))).await;
     wait_streaming(&database, 1).await;
     // The connector looks the table up now, while the proxy lets it.
     database.sql("insert into t values (0)").await;
@@ -172,18 +141,12 @@ async fn a_large_transaction_is_committed_in_parts_and_resumed_exactly() {
 
     let markers = odeon.consume("pg.transaction", 4).await;
     assert_eq!(
-        (
-            &markers[3].value["status"],
-            &markers[3].value["event_count"]
-        ),
+        (&markers[3].value["status"], &markers[3].value["event_count"]),
         (&json!("END"), &json!(4000))
     );
     let events = odeon.consume("pg.public.t", 4001).await;
     for (number, event) in (1..).zip(&events[1..]) {
-        assert_eq!(
-            [&event.key["id"], &event.value["transaction"]["total_order"]],
-            [number; 2]
-        );
+        assert_eq!([&event.key["id"], &event.value["transaction"]["total_order"]], [number; 2]);
     }
 }
 
@@ -195,30 +158,20 @@ async fn a_row_over_the_limit_is_a_bad_record_only_in_a_captured_table() {
     )
     .await;
     let only_t = json!({"table.include.list": "public.t"});
-    odeon
-        .create("pg", config(database.port, only_t.clone()))
-        .await;
+    odeon.create("pg", config(database.port, only_t.clone())).await;
     wait_streaming(&database, 1).await;
     let inserts = "insert into other values (1, repeat('x', 34000000)); insert into t values (1);
         insert into t select 2, note from other; insert into t values (3)";
     database.sql(inserts).await;
     assert_contains(&odeon.wait_fatal("pg").await, "the limit is 33554432");
     odeon
-        .create(
-            "pg",
-            config(
-                database.port,
-                merged(only_t, json!({"errors.tolerance": "all"})),
-            ),
-        )
+        .create("pg", config(database.port, merged(only_t, json!({"errors.tolerance": "all"}))))
         .await;
     assert_eq!(
         summary(&odeon.consume("pg.public.t", 2).await),
         ["c {id:1,note:null}", "c {id:3,note:null}"]
     );
-    odeon
-        .wait_reported("pg", "first for topic pg.public.t")
-        .await;
+    odeon.wait_reported("pg", "first for topic pg.public.t").await;
 }
 
 #[tokio::test]
@@ -237,13 +190,8 @@ async fn odd_names_stay_names_and_the_heartbeat_query_runs() {
     });
     odeon.create("pg", config(database.port, settings)).await;
     wait_streaming(&database, 1).await;
-    database
-        .sql(r#"insert into "a'b"."t""; --" values ('2')"#)
-        .await;
-    assert_eq!(
-        odeon.consume("pg.a_b.t___--", 2).await[1].key,
-        json!({"k\\\"": "2"})
-    );
+    database.sql(r#"insert into "a'b"."t""; --" values ('2')"#).await;
+    assert_eq!(odeon.consume("pg.a_b.t___--", 2).await[1].key, json!({"k\\\"": "2"}));
     wait_until("two heartbeats", async || {
         database.value("select count(*) > 1 from beats").await == "t"
     })

@@ -22,9 +22,8 @@ async fn forward(
         while requests.read_line(&mut head).await? > 2 {}
         heads.lock().unwrap().push(head.clone());
         server.write_all(head.as_bytes()).await?;
-        let length = head
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let length =
+            head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         tokio::io::copy(&mut (&mut requests).take(length.unwrap_or(0)), &mut server).await?;
     }
     Ok(())
@@ -34,15 +33,8 @@ async fn forward(
 #[ignore = "needs servers"]
 async fn a_role_uploads_parts_with_checksums_through_a_proxy() {
     let (minio, odeon) = start().await;
-    let (listener, heads) = (
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        Arc::default(),
-    );
-    let (proxy, port, seen) = (
-        listener.local_addr().unwrap(),
-        minio.port,
-        Arc::clone(&heads),
-    );
+    let (listener, heads) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::default());
+    let (proxy, port, seen) = (listener.local_addr().unwrap(), minio.port, Arc::clone(&heads));
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             tokio::spawn(forward(client, port, Arc::clone(&seen)));
@@ -66,16 +58,9 @@ async fn a_role_uploads_parts_with_checksums_through_a_proxy() {
         "errors.deadletterqueue.topic.replication.factor": "1",
     });
     let sink = merged(sink, changes);
-    let errors = odeon
-        .validate(merged(
-            sink.clone(),
-            json!({"aws.secret.access.key": "wrong"}),
-        ))
-        .await;
-    assert!(
-        errors.contains("did not grant the role") && errors.contains("signature"),
-        "{errors}"
-    );
+    let errors =
+        odeon.validate(merged(sink.clone(), json!({"aws.secret.access.key": "wrong"}))).await;
+    assert!(errors.contains("did not grant the role") && errors.contains("signature"), "{errors}");
     odeon.create("sink", sink).await;
     odeon.wait_caught_up("sink").await;
     assert!(minio.objects(BUCKET).await.into_values().eq([content]));
@@ -83,18 +68,8 @@ async fn a_role_uploads_parts_with_checksums_through_a_proxy() {
 
     let heads = heads.lock().unwrap();
     let count = |text: &str| heads.iter().filter(|head| head.contains(text)).count();
-    assert_eq!(
-        count("proxy-authorization: Basic bWU6aHVudGVyMg=="),
-        heads.len()
-    );
-    assert_eq!(
-        count("/sts/aws4_request"),
-        3,
-        "two validations and one task"
-    );
+    assert_eq!(count("proxy-authorization: Basic bWU6aHVudGVyMg=="), heads.len());
+    assert_eq!(count("/sts/aws4_request"), 3, "two validations and one task");
     assert_eq!(count("x-amz-security-token: "), heads.len() - 3);
-    assert_eq!(
-        (count("PUT http://"), count("x-amz-checksum-sha256: ")),
-        (3, 3)
-    );
+    assert_eq!((count("PUT http://"), count("x-amz-checksum-sha256: ")), (3, 3));
 }

@@ -26,11 +26,7 @@ async fn assert_stored_once(minio: &Minio, ids: impl IntoIterator<Item = u64>) {
     assert_eq!(keys.len(), values.len());
     for (key, text) in values {
         let keys = objects[&key.replace(".json", ".keys.bin")].lines();
-        assert_eq!(
-            keys.map(|id| id.parse().unwrap()).collect::<Vec<u64>>(),
-            ids_in(text),
-            "{key}"
-        );
+        assert_eq!(keys.map(|id| id.parse().unwrap()).collect::<Vec<u64>>(), ids_in(text), "{key}");
     }
 }
 
@@ -40,17 +36,12 @@ async fn an_idle_partition_is_written_by_either_interval_despite_transaction_mar
     let (minio, odeon) = start().await;
     odeon.create_topic("t", 1).await;
     let client = odeon.client().await;
-    let mut producer = client
-        .transactional_producer(TransactionalConfig::new("writer"))
-        .await
-        .unwrap();
+    let mut producer =
+        client.transactional_producer(TransactionalConfig::new("writer")).await.unwrap();
     for (ids, commits) in [(0..2, true), (50..52, false), (2..4, true)] {
         let transaction = producer.begin().await.unwrap();
         for (_, value) in numbered(ids) {
-            let record = Record {
-                value: Some(value.to_string().into()),
-                ..Record::to("t")
-            };
+            let record = Record { value: Some(value.to_string().into()), ..Record::to("t") };
             transaction.send(record).await.unwrap();
         }
         match commits {
@@ -62,10 +53,7 @@ async fn an_idle_partition_is_written_by_either_interval_despite_transaction_mar
         odeon
             .create(
                 key,
-                config(
-                    &minio.url,
-                    json!({"flush.size": "1000", "topics.dir": key, key: "500"}),
-                ),
+                config(&minio.url, json!({"flush.size": "1000", "topics.dir": key, key: "500"})),
             )
             .await;
         wait_committed(&odeon, key, 8).await;
@@ -80,12 +68,7 @@ async fn kills_between_an_upload_and_its_commit_cause_no_duplicates_with_timed_r
     let proxy = Proxy::to(minio.port).await;
     odeon.create_topic("t", 2).await;
     let changes = json!({"flush.size": "1000", "rotate.interval.ms": "300"});
-    odeon
-        .create(
-            "sink",
-            by_group(&format!("http://127.0.0.1:{}", proxy.port), changes),
-        )
-        .await;
+    odeon.create("sink", by_group(&format!("http://127.0.0.1:{}", proxy.port), changes)).await;
     for start in [0, 40, 80] {
         odeon.produce("t", numbered(start..start + 10)).await;
         wait_committed(&odeon, "sink", start as i64 + 10).await;
@@ -112,12 +95,8 @@ async fn kills_between_an_upload_and_its_commit_cause_no_duplicates_with_timed_r
 async fn writers_with_different_boundaries_neither_duplicate_nor_overwrite() {
     let (minio, odeon) = start().await;
     odeon.create_topic("t", 1).await;
-    let sink = |size| {
-        by_group(
-            &minio.url,
-            json!({"flush.size": size, "rotate.interval.ms": "300"}),
-        )
-    };
+    let sink =
+        |size| by_group(&minio.url, json!({"flush.size": size, "rotate.interval.ms": "300"}));
     for (name, size) in [("short", "7"), ("long", "23")] {
         odeon.create(name, sink(size)).await;
         odeon.wait_state(name, "RUNNING").await;
@@ -129,16 +108,8 @@ async fn writers_with_different_boundaries_neither_duplicate_nor_overwrite() {
 
     // A replay from the start writes only what is missing, even if that ends after its own boundary.
     let before = texts(&minio).await;
-    for key in before
-        .keys()
-        .filter(|key| key.contains(".keys."))
-        .step_by(2)
-    {
-        minio
-            .store(BUCKET)
-            .delete(&Path::parse(key).unwrap())
-            .await
-            .unwrap();
+    for key in before.keys().filter(|key| key.contains(".keys.")).step_by(2) {
+        minio.store(BUCKET).delete(&Path::parse(key).unwrap()).await.unwrap();
     }
     odeon.create("replay", sink("2")).await;
     wait_committed(&odeon, "replay", 150).await;
@@ -150,19 +121,10 @@ async fn writers_with_different_boundaries_neither_duplicate_nor_overwrite() {
 async fn an_object_with_other_records_fails_the_task_and_is_kept() {
     let (minio, odeon) = start().await;
     let foreign = Path::parse("foreign/t/partition=0/t+0+0000000000.json").unwrap();
-    minio
-        .store(BUCKET)
-        .put(&foreign, "{\"id\":77}\n".into())
-        .await
-        .unwrap();
+    minio.store(BUCKET).put(&foreign, "{\"id\":77}\n".into()).await.unwrap();
     odeon.create_topic("t", 1).await;
     odeon.produce("t", numbered(0..3)).await;
-    odeon
-        .create(
-            "migrated",
-            config(&minio.url, json!({"topics.dir": "foreign"})),
-        )
-        .await;
+    odeon.create("migrated", config(&minio.url, json!({"topics.dir": "foreign"}))).await;
     odeon.create("old", config(&minio.url, json!({}))).await;
     let trace = odeon.wait_fatal("migrated").await;
     assert!(trace.contains("another program wrote it"), "{trace}");
@@ -174,10 +136,7 @@ async fn an_object_with_other_records_fails_the_task_and_is_kept() {
     other.produce("t", numbered(10..13)).await;
     other.create("new", config(&minio.url, json!({}))).await;
     let trace = other.wait_fatal("new").await;
-    assert!(
-        trace.contains("t+0+0000000000.json") && trace.contains("recreated"),
-        "{trace}"
-    );
+    assert!(trace.contains("t+0+0000000000.json") && trace.contains("recreated"), "{trace}");
     assert_eq!(stored_ids(&minio).await, [0, 1, 2, 77]);
 }
 
@@ -187,22 +146,15 @@ async fn open_objects_are_written_once_after_their_partitions_move() {
     let (minio, odeon) = start().await;
     odeon.create_topic("t", 4).await;
     let record = |(index, (key, value)): (i32, (Value, Value))| {
-        Record::to("t")
-            .partition(index % 4)
-            .key(key.to_string())
-            .value(value.to_string())
+        Record::to("t").partition(index % 4).key(key.to_string()).value(value.to_string())
     };
     // Each partition commits 10 records, and then has 5 in open objects.
-    odeon
-        .produce_records((0..).zip(numbered(0..60)).map(record))
-        .await;
+    odeon.produce_records((0..).zip(numbered(0..60)).map(record)).await;
     let sink = |tasks| by_group(&minio.url, json!({"flush.size": "10", "tasks.max": tasks}));
     odeon.create("sink", sink("1")).await;
     wait_committed(&odeon, "sink", 40).await;
     odeon.create("sink", sink("3")).await;
-    odeon
-        .produce_records((0..).zip(numbered(60..80)).map(record))
-        .await;
+    odeon.produce_records((0..).zip(numbered(60..80)).map(record)).await;
     wait_committed(&odeon, "sink", 80).await;
     assert_stored_once(&minio, 0..80).await;
 }

@@ -12,10 +12,7 @@ const FIRST_OBJECT: &str = "topics/t/partition=0/t+0+0000000000.bin";
 pub(super) async fn large_object(odeon: &Odeon, url: &str) -> (Vec<u8>, Value) {
     let values: Vec<_> = (0..24).map(|fill| vec![fill; MIB / 2]).collect();
     odeon.create_topic("t", 1).await;
-    let record = |value: &Vec<u8>| Record {
-        value: Some(value.clone().into()),
-        ..Record::to("t")
-    };
+    let record = |value: &Vec<u8>| Record { value: Some(value.clone().into()), ..Record::to("t") };
     odeon.produce_records(values.iter().map(record)).await;
     let changes = json!({
         "format.class": "ByteArrayFormat",
@@ -29,18 +26,8 @@ pub(super) async fn large_object(odeon: &Odeon, url: &str) -> (Vec<u8>, Value) {
 }
 
 async fn open_uploads(minio: &Minio) -> usize {
-    let prefix = FIRST_OBJECT
-        .replace('/', "%2F")
-        .replace('=', "%3D")
-        .replace('+', "%2B");
-    let list = minio
-        .request(
-            "s3",
-            "GET",
-            &format!("/{BUCKET}?uploads=&prefix={prefix}"),
-            "",
-        )
-        .await;
+    let prefix = FIRST_OBJECT.replace('/', "%2F").replace('=', "%3D").replace('+', "%2B");
+    let list = minio.request("s3", "GET", &format!("/{BUCKET}?uploads=&prefix={prefix}"), "").await;
     list.matches("<UploadId>").count()
 }
 
@@ -49,10 +36,7 @@ async fn stall_upload(odeon: &Odeon, proxy: &Proxy, name: &str, config: Value) {
     let limit = proxy.request_bytes() + 7 * MIB as u64;
     proxy.block_requests_after(limit);
     odeon.create(name, config).await;
-    wait_until("the upload to stall", async || {
-        proxy.request_bytes() >= limit
-    })
-    .await;
+    wait_until("the upload to stall", async || proxy.request_bytes() >= limit).await;
 }
 
 #[tokio::test]
@@ -82,11 +66,7 @@ async fn failed_and_killed_multipart_uploads_are_aborted() {
         minio.objects(BUCKET).await == BTreeMap::from([(FIRST_OBJECT.to_owned(), content.into())])
     );
     // MinIO rejects a part below 5 MiB, and ends the tag with the number of parts.
-    let head = minio
-        .store(BUCKET)
-        .head(&Path::parse(FIRST_OBJECT).unwrap())
-        .await
-        .unwrap();
+    let head = minio.store(BUCKET).head(&Path::parse(FIRST_OBJECT).unwrap()).await.unwrap();
     assert!(head.e_tag.as_ref().unwrap().ends_with("-3\""), "{head:?}");
 }
 
@@ -100,10 +80,7 @@ async fn a_slow_multipart_upload_outlasts_the_call_timeout_and_does_not_overwrit
     stall_upload(&odeon, &proxy, "zombie", merged(sink.clone(), impatient)).await;
     let stalled = tokio::time::Instant::now();
     odeon
-        .create(
-            "successor",
-            merged(sink, json!({"store.url": minio.url, "flush.size": "4"})),
-        )
+        .create("successor", merged(sink, json!({"store.url": minio.url, "flush.size": "4"})))
         .await;
     wait_committed(&odeon, "successor", 24).await;
     let before = minio.objects(BUCKET).await;
@@ -125,11 +102,7 @@ async fn a_thousand_open_paths_stay_within_a_fixed_amount_of_memory() {
     let padding = "x".repeat(RECORD_KIB as usize * 1024);
     let record = |id| Record {
         value: Some(
-            format!(
-                r#"{{"id":{id},"group":{},"padding":"{padding}"}}"#,
-                id % 1_000
-            )
-            .into(),
+            format!(r#"{{"id":{id},"group":{},"padding":"{padding}"}}"#, id % 1_000).into(),
         ),
         ..Record::to("t")
     };
@@ -148,10 +121,7 @@ async fn a_thousand_open_paths_stay_within_a_fixed_amount_of_memory() {
     odeon.create("sink", config(&minio.url, changes)).await;
     wait_committed(&odeon, "sink", RECORDS as i64).await;
     let growth_kib = odeon.nodes[0].peak_memory_kib() - idle_kib;
-    println!(
-        "{} KiB in open objects took {growth_kib} KiB of memory",
-        RECORDS * RECORD_KIB
-    );
+    println!("{} KiB in open objects took {growth_kib} KiB of memory", RECORDS * RECORD_KIB);
     assert!(growth_kib < 64 * 1024, "{growth_kib} KiB");
     let objects = texts(&minio).await;
     assert_eq!(objects.len(), 1_000);

@@ -13,10 +13,7 @@ fn read(bytes: &[u8]) -> Value {
 }
 
 fn with_schema(fields: &Value, payload: &Value) -> (Value, Value) {
-    (
-        Value::Null,
-        json!({"schema": {"type": "struct", "fields": fields}, "payload": payload}),
-    )
+    (Value::Null, json!({"schema": {"type": "struct", "fields": fields}, "payload": payload}))
 }
 
 fn parquet(url: &str, changes: Value) -> Value {
@@ -60,21 +57,12 @@ async fn pyarrow_reads_every_type_with_every_codec() {
         "items": [{"sizes": [1, null]}, null, {"sizes": null}, {"sizes": []}], "tags": {"a": "b", "c": null},
     });
     let mut nulls = full.clone();
-    nulls
-        .as_object_mut()
-        .unwrap()
-        .values_mut()
-        .for_each(|value| *value = Value::Null);
+    nulls.as_object_mut().unwrap().values_mut().for_each(|value| *value = Value::Null);
     nulls["id"] = json!(2);
     let mut empty = nulls.clone();
     (empty["items"], empty["tags"]) = (json!([]), json!({}));
     odeon.create_topic("t", 1).await;
-    odeon
-        .produce(
-            "t",
-            [&full, &nulls, &empty].map(|row| with_schema(&fields, row)),
-        )
-        .await;
+    odeon.produce("t", [&full, &nulls, &empty].map(|row| with_schema(&fields, row))).await;
 
     let as_read = json!({
         "blob": "00ff", "price": "-123.45", "wide": "87112285931760246646623899502532662132736", "day": "2026-01-31",
@@ -91,10 +79,7 @@ async fn pyarrow_reads_every_type_with_every_codec() {
         odeon
             .create(
                 codec,
-                parquet(
-                    &minio.url,
-                    json!({"topics.dir": codec, "parquet.codec": codec}),
-                ),
+                parquet(&minio.url, json!({"topics.dir": codec, "parquet.codec": codec})),
             )
             .await;
         wait_committed(&odeon, codec, 3).await;
@@ -125,14 +110,9 @@ async fn an_object_of_several_row_groups_and_parts_is_readable() {
     let text = |id: u64| format!("{id:08}").repeat(64 << 10);
     let record = |id| {
         let schema = json!({"type": "struct", "fields": fields});
-        let value = format!(
-            r#"{{"schema":{schema},"payload":{{"id":{id},"text":"{}"}}}}"#,
-            text(id)
-        );
-        Record {
-            value: Some(value.into()),
-            ..Record::to("t")
-        }
+        let value =
+            format!(r#"{{"schema":{schema},"payload":{{"id":{id},"text":"{}"}}}}"#, text(id));
+        Record { value: Some(value.into()), ..Record::to("t") }
     };
     odeon.create_topic("t", 1).await;
     odeon.produce_records((0..70).map(record)).await;

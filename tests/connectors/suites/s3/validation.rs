@@ -3,9 +3,7 @@
 use super::*;
 
 fn element<'a>(xml: &'a str, name: &str) -> &'a str {
-    let (_, rest) = xml
-        .split_once(&format!("<{name}>"))
-        .unwrap_or_else(|| panic!("{xml}"));
+    let (_, rest) = xml.split_once(&format!("<{name}>")).unwrap_or_else(|| panic!("{xml}"));
     rest.split_once('<').unwrap().0
 }
 
@@ -29,21 +27,13 @@ async fn validation_names_what_is_wrong() {
     let closed = Proxy::to(minio.port).await;
     closed.reject();
     for (changes, key, expected) in [
-        (
-            json!({"s3.bucket.name": "absent"}),
-            "s3.bucket.name",
-            "the bucket absent does not exist",
-        ),
+        (json!({"s3.bucket.name": "absent"}), "s3.bucket.name", "the bucket absent does not exist"),
         (
             json!({"aws.access.key.id": "other"}),
             "aws.access.key.id",
             "does not know the access key",
         ),
-        (
-            json!({"aws.secret.access.key": "hunter2"}),
-            "aws.secret.access.key",
-            "does not match",
-        ),
+        (json!({"aws.secret.access.key": "hunter2"}), "aws.secret.access.key", "does not match"),
         (
             keys_for(&minio, &["s3:GetObject"]).await,
             "aws.access.key.id",
@@ -59,27 +49,16 @@ async fn validation_names_what_is_wrong() {
             "store.url",
             "cannot reach S3",
         ),
+        (json!({"store.url": odeon.urls[0]}), "store.url", "is an S3 endpoint"),
         (
-            json!({"store.url": odeon.urls[0]}),
-            "store.url",
-            "is an S3 endpoint",
-        ),
-        (
-            merged(
-                keys_for(&minio, &["s3:PutObject"]).await,
-                json!({"aws.session.token": "old"}),
-            ),
+            merged(keys_for(&minio, &["s3:PutObject"]).await, json!({"aws.session.token": "old"})),
             "aws.session.token",
             "renew",
         ),
         (json!({"format.class": "OrcFormat"}), "format.class", "Avro"),
         // MinIO has no key service, so this shows that it gets the header.
         (json!({"s3.ssea.name": "AES256"}), "s3.ssea.name", "KMS"),
-        (
-            json!({"schema.compatibility": "FULL"}),
-            "schema.compatibility",
-            "only the value NONE",
-        ),
+        (json!({"schema.compatibility": "FULL"}), "schema.compatibility", "only the value NONE"),
     ] {
         let errors = odeon.validate(config(&minio.url, changes)).await;
         assert!(
@@ -89,11 +68,8 @@ async fn validation_names_what_is_wrong() {
     }
 
     // These are the permissions that the manual lists.
-    let enough = keys_for(
-        &minio,
-        &["s3:PutObject", "s3:GetObject", "s3:AbortMultipartUpload"],
-    )
-    .await;
+    let enough =
+        keys_for(&minio, &["s3:PutObject", "s3:GetObject", "s3:AbortMultipartUpload"]).await;
     assert_eq!(odeon.validate(config(&minio.url, enough.clone())).await, "");
     assert_objects(&texts(&minio).await, &[]);
     odeon.produce("t", numbered(0..3)).await;
@@ -113,10 +89,8 @@ async fn tls_verifies_the_certificate_and_its_host() {
     let trusting = |url: &str, ca: &str| config(url, json!({"s3.ssl.truststore.location": ca}));
     let other_host = Proxy::at("127.0.0.2", minio.port).await;
     let other_name = format!("https://127.0.0.2:{}", other_host.port);
-    for untrusted in [
-        trusting(&minio.url, &unrelated.ca),
-        trusting(&other_name, &certificates.ca),
-    ] {
+    for untrusted in [trusting(&minio.url, &unrelated.ca), trusting(&other_name, &certificates.ca)]
+    {
         let errors = odeon.validate(untrusted).await;
         assert!(
             errors.starts_with("s3.ssl.truststore.location") && errors.contains("certificate"),
@@ -124,9 +98,7 @@ async fn tls_verifies_the_certificate_and_its_host() {
         );
     }
     odeon.produce("t", numbered(0..3)).await;
-    odeon
-        .create("sink", trusting(&minio.url, &certificates.ca))
-        .await;
+    odeon.create("sink", trusting(&minio.url, &certificates.ca)).await;
     wait_committed(&odeon, "sink", 3).await;
     assert_eq!(stored_ids(&minio).await, [0, 1, 2]);
 }

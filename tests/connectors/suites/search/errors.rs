@@ -14,30 +14,12 @@ async fn only_errors_of_the_document_itself_drop_it() {
     let template =
         json!([{"t": {"match": "*", "mapping": {"type": "text", "analyzer": "{name}"}}}]);
     for (name, index, expected) in [
-        (
-            "routing",
-            json!({"mappings": {"_routing": {"required": true}}}),
-            "routing_missing",
-        ),
-        (
-            "sourceless",
-            json!({"mappings": {"_source": {"enabled": false}}}),
-            "source_missing",
-        ),
-        (
-            "full",
-            json!({"settings": {"mapping.total_fields.limit": 1}}),
-            "Limit of total fields",
-        ),
-        (
-            "analyzer",
-            json!({"mappings": {"dynamic_templates": template}}),
-            "analyzer [a]",
-        ),
+        ("routing", json!({"mappings": {"_routing": {"required": true}}}), "routing_missing"),
+        ("sourceless", json!({"mappings": {"_source": {"enabled": false}}}), "source_missing"),
+        ("full", json!({"settings": {"mapping.total_fields.limit": 1}}), "Limit of total fields"),
+        ("analyzer", json!({"mappings": {"dynamic_templates": template}}), "analyzer [a]"),
     ] {
-        odeon
-            .produce(name, ["x", "y"].map(|text| (json!(1), json!({"a": text}))))
-            .await;
+        odeon.produce(name, ["x", "y"].map(|text| (json!(1), json!({"a": text})))).await;
         create(name, index, "upsert").await;
         let trace = odeon.wait_state(name, "FAILED").await;
         assert!(trace.contains(expected), "{trace}");
@@ -57,25 +39,16 @@ async fn only_errors_of_the_document_itself_drop_it() {
         json!({"": 1}),
         (0..25).fold(json!(1), |inner, _| json!({"deep": inner})),
     ];
-    odeon
-        .produce("own", (0..).map(Value::from).zip(documents))
-        .await;
+    odeon.produce("own", (0..).map(Value::from).zip(documents)).await;
     let fields =
         json!({"keyword": {"type": "keyword"}, "strict": {"type": "object", "dynamic": "strict"}});
     create("own", json!({"mappings": {"properties": fields}}), "insert").await;
-    assert_eq!(
-        written(&odeon, "own", "own").await,
-        json!({"0": {"keyword": "valid"}})
-    );
+    assert_eq!(written(&odeon, "own", "own").await, json!({"0": {"keyword": "valid"}}));
 }
 
 #[tokio::test]
 #[ignore = "needs servers"]
 async fn search_and_http_scenarios() {
     use crate::scenarios::{Server, run};
-    run(
-        "search",
-        Server::Search(crate::harness::OpenSearch::shared().await),
-    )
-    .await;
+    run("search", Server::Search(crate::harness::OpenSearch::shared().await)).await;
 }

@@ -24,9 +24,7 @@ impl Gateway {
     /// Requires a client certificate, and [`USER`]'s password in the first request of a connection.
     pub(super) async fn start(server_port: u16, certificates: &Certificates) -> Self {
         let mut roots = RootCertStore::empty();
-        roots
-            .add(CertificateDer::from_pem_file(&certificates.ca).unwrap())
-            .unwrap();
+        roots.add(CertificateDer::from_pem_file(&certificates.ca).unwrap()).unwrap();
         let chain = vec![CertificateDer::from_pem_file(&certificates.server_certificate).unwrap()];
         let key = PrivateKeyDer::from_pem_file(&certificates.server_key).unwrap();
         let clients = WebPkiClientVerifier::builder(roots.into()).build().unwrap();
@@ -40,9 +38,7 @@ impl Gateway {
         Self::serve(async |mut client: TcpStream| {
             read_head(&mut client).await?;
             client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
-            tokio::io::copy(&mut tokio::io::repeat(b' '), &mut client)
-                .await
-                .map(drop)
+            tokio::io::copy(&mut tokio::io::repeat(b' '), &mut client).await.map(drop)
         })
         .await
     }
@@ -73,18 +69,11 @@ async fn read_head(client: &mut (impl AsyncReadExt + Unpin)) -> io::Result<Strin
 async fn forward(acceptor: TlsAcceptor, client: TcpStream, server_port: u16) -> io::Result<()> {
     let mut client = acceptor.accept(client).await?;
     let head = read_head(&mut client).await?;
-    if !head.contains(&format!(
-        ": Basic {}\r\n",
-        STANDARD.encode(format!("{USER}:{PASSWORD}"))
-    )) {
-        client
-            .write_all(b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
-            .await?;
+    if !head.contains(&format!(": Basic {}\r\n", STANDARD.encode(format!("{USER}:{PASSWORD}")))) {
+        client.write_all(b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n").await?;
         return client.shutdown().await;
     }
     let mut server = TcpStream::connect(("127.0.0.1", server_port)).await?;
     server.write_all(head.as_bytes()).await?;
-    tokio::io::copy_bidirectional(&mut client, &mut server)
-        .await
-        .map(drop)
+    tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
 }

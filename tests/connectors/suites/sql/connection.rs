@@ -12,24 +12,15 @@ on_each_database!(
 
 async fn validation_names_the_problem_and_its_fix(kind: Kind) {
     let setup = Setup::start(kind).await;
-    setup
-        .sql("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE loose (id int)")
-        .await;
+    setup.sql("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE loose (id int)").await;
     let user = setup.pick(
         "CREATE USER weak PASSWORD 'test-secret'",
         "CREATE USER weak IDENTIFIED BY 'test-secret'",
     );
-    setup
-        .sql(&format!("{user}; GRANT SELECT ON t TO weak"))
-        .await;
+    setup.sql(&format!("{user}; GRANT SELECT ON t TO weak")).await;
     let weak = |keys| merged(json!({"connection.user": "weak"}), keys);
     let url = setup.url(setup.port());
-    let by_id = |keys| {
-        merged(
-            json!({"mode": "incrementing", "table.whitelist": "t"}),
-            keys,
-        )
-    };
+    let by_id = |keys| merged(json!({"mode": "incrementing", "table.whitelist": "t"}), keys);
     for (config, expected) in [
         (
             setup.sink(json!({"connection.url": setup.url(free_port())})),
@@ -39,47 +30,23 @@ async fn validation_names_the_problem_and_its_fix(kind: Kind) {
             setup.sink(json!({"connection.password": "wrong-secret"})),
             setup.pick("password", "Access denied"),
         ),
-        (
-            setup.sink(json!({"connection.url": format!("{url}?socketFactory=x")})),
-            "socketFactory",
-        ),
-        (
-            setup.sink(json!({"timestamp.fields.list": "at"})),
-            "timestamp.fields.list",
-        ),
+        (setup.sink(json!({"connection.url": format!("{url}?socketFactory=x")})), "socketFactory"),
+        (setup.sink(json!({"timestamp.fields.list": "at"})), "timestamp.fields.list"),
         (setup.sink(json!({"topics": "absent"})), "auto.create=true"),
         (setup.sink(json!({"topics": "loose"})), "ADD PRIMARY KEY"),
-        (
-            setup.sink(weak(json!({"topics": "absent", "auto.create": "true"}))),
-            "GRANT CREATE ON",
-        ),
-        (
-            setup.source(by_id(json!({"table.whitelist": "absent"}))),
-            "does not exist",
-        ),
+        (setup.sink(weak(json!({"topics": "absent", "auto.create": "true"}))), "GRANT CREATE ON"),
+        (setup.source(by_id(json!({"table.whitelist": "absent"}))), "does not exist"),
         (setup.source(by_id(json!({}))), "no auto-increment column"),
-        (
-            setup.source(by_id(json!({"incrementing.column.name": "n"}))),
-            "validate.non.null=false",
-        ),
+        (setup.source(by_id(json!({"incrementing.column.name": "n"}))), "validate.non.null=false"),
         (
             setup.source(json!({"mode": "timestamp", "timestamp.column.name": "id"})),
             "must name timestamp columns",
         ),
-        (
-            setup.source(json!({"mode": "bulk", "query": "SELECT absent FROM t"})),
-            "query: ",
-        ),
-        (
-            setup.source(weak(json!({"mode": "bulk", "table.whitelist": "loose"}))),
-            "privilege",
-        ),
+        (setup.source(json!({"mode": "bulk", "query": "SELECT absent FROM t"})), "query: "),
+        (setup.source(weak(json!({"mode": "bulk", "table.whitelist": "loose"}))), "privilege"),
     ] {
         let errors = setup.odeon.validate(config.clone()).await;
-        assert!(
-            errors.contains(expected) && !errors.contains("-secret"),
-            "{config}: {errors}"
-        );
+        assert!(errors.contains(expected) && !errors.contains("-secret"), "{config}: {errors}");
     }
 
     // The statements that validation suggests are enough for the sink to work.
@@ -89,11 +56,8 @@ async fn validation_names_the_problem_and_its_fix(kind: Kind) {
     for line in errors.lines() {
         setup.sql(&line[line.find("GRANT").unwrap()..]).await;
     }
-    let records = [
-        (json!(1), json!({"n": 1})),
-        (json!(2), json!({"n": 2})),
-        (json!(1), Value::Null),
-    ];
+    let records =
+        [(json!(1), json!({"n": 1})), (json!(2), json!({"n": 2})), (json!(1), Value::Null)];
     setup.odeon.produce("t", records).await;
     setup.odeon.create("sink", config).await;
     setup.wait_rows("SELECT * FROM t", &["2|2"]).await;
@@ -103,25 +67,19 @@ async fn validation_names_the_problem_and_its_fix(kind: Kind) {
 async fn tls_verifies_the_server_and_presents_a_certificate(kind: Kind) {
     let (tls, other) = (Certificates::for_hosts(&["localhost"]), Certificates::new());
     let setup = Setup::start_with(kind, Some(&tls)).await;
-    setup
-        .sql("CREATE TABLE t (id int PRIMARY KEY, n int)")
-        .await;
+    setup.sql("CREATE TABLE t (id int PRIMARY KEY, n int)").await;
     let (verified, client) = match kind {
         Kind::Postgres => (
             "sslmode=verify-full&sslrootcert=",
-            format!(
-                "&sslcert={}&sslkey={}",
-                tls.client_certificate, tls.client_key
-            ),
+            format!("&sslcert={}&sslkey={}", tls.client_certificate, tls.client_key),
         ),
         Kind::MySql => (
             "sslMode=VERIFY_IDENTITY&trustCertificateKeyStoreUrl=file:",
             format!("&clientCertificateKeyStoreUrl=file:{}", tls.client_store),
         ),
-        Kind::MariaDb => (
-            "sslMode=verify-full&serverSslCert=",
-            format!("&keyStore={}", tls.client_store),
-        ),
+        Kind::MariaDb => {
+            ("sslMode=verify-full&serverSslCert=", format!("&keyStore={}", tls.client_store))
+        }
     };
     let config = |host, parameters: &str| {
         let url = setup.url(setup.port()).replace("127.0.0.1", host);
@@ -129,11 +87,7 @@ async fn tls_verifies_the_server_and_presents_a_certificate(kind: Kind) {
     };
     let trusted = format!("{verified}{}", tls.ca);
     for (host, parameters, expected) in [
-        (
-            "localhost",
-            format!("{verified}{}", other.ca),
-            "certificate",
-        ),
+        ("localhost", format!("{verified}{}", other.ca), "certificate"),
         ("127.0.0.1", trusted.clone(), "not valid for name"),
         (
             "localhost",
@@ -144,32 +98,16 @@ async fn tls_verifies_the_server_and_presents_a_certificate(kind: Kind) {
         let errors = setup.odeon.validate(config(host, &parameters)).await;
         assert!(errors.contains(expected), "{host} {parameters}: {errors}");
     }
-    assert_eq!(
-        setup
-            .odeon
-            .validate(config("127.0.0.1", "sslmode=require"))
-            .await,
-        ""
-    );
+    assert_eq!(setup.odeon.validate(config("127.0.0.1", "sslmode=require")).await, "");
 
     if kind != Kind::Postgres {
         setup.sql("ALTER USER test REQUIRE X509").await;
         assert!(
-            setup
-                .odeon
-                .validate(config("localhost", &trusted))
-                .await
-                .contains("Access denied")
+            setup.odeon.validate(config("localhost", &trusted)).await.contains("Access denied")
         );
     }
-    setup
-        .odeon
-        .produce("t", [(json!(1), json!({"n": 1}))])
-        .await;
-    setup
-        .odeon
-        .create("sink", config("localhost", &format!("{trusted}{client}")))
-        .await;
+    setup.odeon.produce("t", [(json!(1), json!({"n": 1}))]).await;
+    setup.odeon.create("sink", config("localhost", &format!("{trusted}{client}"))).await;
     setup.wait_rows("SELECT * FROM t", &["1|1"]).await;
     if kind == Kind::Postgres {
         let query = "SELECT DISTINCT client_dn FROM pg_stat_ssl WHERE client_dn IS NOT NULL";

@@ -60,11 +60,7 @@ fn generate(setup: &Setup, random: &Random) -> (String, Vec<(Value, Value)>) {
     let keys: Vec<_> = keys.split('|').collect();
     let (is_composite, has_rules) = (random.one_in(4), !random.one_in(3));
     let maybe = |text: &str| {
-        if has_rules && random.one_in(3) {
-            text.to_owned()
-        } else {
-            String::new()
-        }
+        if has_rules && random.one_in(3) { text.to_owned() } else { String::new() }
     };
     let part = if is_composite { ", part" } else { "" };
     let deferred = || maybe(setup.pick("DEFERRABLE INITIALLY DEFERRED", ""));
@@ -78,20 +74,11 @@ fn generate(setup: &Setup, random: &Random) -> (String, Vec<(Value, Value)>) {
     };
     let partitions = "PARTITION BY HASH (id); CREATE TABLE @_0 PARTITION OF @ FOR VALUES WITH (MODULUS 1, REMAINDER 0);
         CREATE UNIQUE INDEX ON @_0 (b)";
-    let storage = if !has_rules && random.one_in(3) {
-        setup.pick(partitions, "ENGINE MyISAM")
-    } else {
-        ""
-    };
+    let storage =
+        if !has_rules && random.one_in(3) { setup.pick(partitions, "ENGINE MyISAM") } else { "" };
     // An index of MyISAM has at most 1,000 bytes.
     let kind = kind.replace("255", if storage.is_empty() { "255" } else { "9" });
-    let row = |n: usize| {
-        format!(
-            "('{}', 0, '{}', {n}, {n})",
-            keys[n],
-            keys[random.below(n + 1)]
-        )
-    };
+    let row = |n: usize| format!("('{}', 0, '{}', {n}, {n})", keys[n], keys[random.below(n + 1)]);
     let sql = format!(
         "CREATE TABLE @ (id {kind}, part int, parent {kind}, a smallint, b int, PRIMARY KEY (id{part}) {} {}) {storage};
          CREATE TABLE @_other (parent {kind}, part int, n int {});
@@ -130,24 +117,15 @@ async fn drain(setup: &Setup, name: &str, keys: Value) {
         let details = setup.odeon.describe(name).await;
         let task = &details["tasks"][0];
         let has_stopped = task["state"] == "FAILED" && task["retrying"] == false;
-        assert!(
-            !has_stopped || task["trace"].to_string().contains("offset "),
-            "{name}: {task}"
-        );
-        (has_stopped || details["lag"] == 0)
-            .then_some(())
-            .ok_or_else(|| task.to_string())
+        assert!(!has_stopped || task["trace"].to_string().contains("offset "), "{name}: {task}");
+        (has_stopped || details["lag"] == 0).then_some(()).ok_or_else(|| task.to_string())
     })
     .await;
     setup.odeon.delete(name).await;
 }
 
 async fn contents(setup: &Setup, table: &str) -> Vec<String> {
-    let rows = setup
-        .sql(&format!(
-            "SELECT * FROM {table}; SELECT * FROM {table}_other"
-        ))
-        .await;
+    let rows = setup.sql(&format!("SELECT * FROM {table}; SELECT * FROM {table}_other")).await;
     let mut rows: Vec<_> = rows.iter().map(|row| row.join("|")).collect();
     rows.sort();
     rows
@@ -159,21 +137,13 @@ async fn run_seed(setup: &Setup, seed: u64) -> bool {
     let size = random.pick(&[3, 5, 8, 13, 3000, 3000]);
     let mode = random.pick(&["upsert", "upsert", "upsert", "upsert", "insert", "update"]);
     // Topics have no order among each other, so a sink that stops at a bad record gets only one.
-    let (tolerance, count) = if random.one_in(4) {
-        ("none", 1)
-    } else {
-        ("all", 3)
-    };
+    let (tolerance, count) = if random.one_in(4) { ("none", 1) } else { ("all", 3) };
     let topics: Vec<_> = (0..count).map(|n| format!("s{seed}_{n}")).collect();
     let mut cases = Vec::new();
     for topic in &topics {
         let (sql, records) = generate(setup, &random);
         setup
-            .sql(
-                &[1, size]
-                    .map(|size| sql.replace('@', &format!("{topic}_{size}")))
-                    .join(";"),
-            )
+            .sql(&[1, size].map(|size| sql.replace('@', &format!("{topic}_{size}"))).join(";"))
             .await;
         cases.push(format!("{sql}\n{}", json!(records)));
         setup.odeon.produce(topic, records).await;
@@ -203,11 +173,7 @@ async fn run_seed(setup: &Setup, seed: u64) -> bool {
             );
             is_same = false;
         }
-        setup
-            .sql(&format!(
-                "DROP TABLE {one}_other, {many}_other, {one}, {many}"
-            ))
-            .await;
+        setup.sql(&format!("DROP TABLE {one}_other, {many}_other, {one}, {many}")).await;
     }
     is_same
 }
@@ -219,13 +185,7 @@ async fn generated_records_give_the_same_tables_with_any_batch_size(kind: Kind) 
     }
     let runs = stream::iter(seeds())
         .map(|seed| async move { (!run_seed(setup, seed).await).then_some(seed) });
-    let failed: Vec<_> = runs
-        .buffered(CONCURRENT_SEEDS)
-        .filter_map(std::future::ready)
-        .collect()
-        .await;
-    assert!(
-        failed.is_empty(),
-        "the tables differ for the seeds {failed:?}"
-    );
+    let failed: Vec<_> =
+        runs.buffered(CONCURRENT_SEEDS).filter_map(std::future::ready).collect().await;
+    assert!(failed.is_empty(), "the tables differ for the seeds {failed:?}");
 }

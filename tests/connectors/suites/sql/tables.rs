@@ -26,26 +26,14 @@ async fn keys_constraints_and_names_do_not_change_the_rows(kind: Kind) {
     let spaces = json!([["a", {"n": 0}], ["a", {"n": 1}], ["a ", {"n": 2}]]);
     let versions = json!([[1, {"n": 1}], [1, {"n": 2}], [1, {"n": 2}]]);
     let cases = [
-        (
-            "tree",
-            json!([[9, null], [3, {"n": 2}], [1, null], [8, null]]),
-            "2|NULL,3|2,4|3",
-        ),
+        ("tree", json!([[9, null], [3, {"n": 2}], [1, null], [8, null]]), "2|NULL,3|2,4|3"),
         ("wide", versions.clone(), "1|2"),
         ("several", json!([[1, {"m": 5}]]), "1|1|0,1|2|0"),
         ("viewed", versions, "1|2"),
-        (
-            "twice",
-            json!([[1, {"n": 1}], [1, {"m": 1}], [2, {"n": 1, "m": 2}]]),
-            "1|1|1",
-        ),
+        ("twice", json!([[1, {"n": 1}], [1, {"m": 1}], [2, {"n": 1, "m": 2}]]), "1|1|1"),
         ("created", spaces.clone(), "a|1,a |2"),
         ("padded", spaces, setup.pick("a|1,a |2", "a|1")),
-        (
-            "cased",
-            json!([[1, {"ID": 1, "Name": 1}], [2, {"name": 2}]]),
-            "1|1,2|2",
-        ),
+        ("cased", json!([[1, {"ID": 1, "Name": 1}], [2, {"name": 2}]]), "1|1,2|2"),
         (
             "toast",
             json!([[1, {"big": [1.5], "raw": "x"}]]),
@@ -74,15 +62,10 @@ async fn keys_constraints_and_names_do_not_change_the_rows(kind: Kind) {
         "auto.create": "true", "auto.evolve": "true", "delete.enabled": "true", "date.calendar.system": "LEGACY",
         "jdbc.credentials.provider.class": "io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
     });
-    setup
-        .odeon
-        .create("sink", setup.sink(merged(dead_letters(), keys)))
-        .await;
+    setup.odeon.create("sink", setup.sink(merged(dead_letters(), keys))).await;
     setup.odeon.wait_caught_up("sink").await;
     for (table, _, expected) in cases {
-        let rows = setup
-            .sql(&format!("SELECT * FROM {table} ORDER BY id"))
-            .await;
+        let rows = setup.sql(&format!("SELECT * FROM {table} ORDER BY id")).await;
         let rows: Vec<_> = rows.iter().map(|row| row.join("|")).collect();
         assert_eq!(rows.join(","), expected, "{table}");
     }

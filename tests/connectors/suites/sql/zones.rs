@@ -21,10 +21,7 @@ async fn create_pipeline(setup: &Setup, keys: Value) {
     setup.sql(TABLE).await;
     let sink = json!({"insert.mode": "insert", "offsets.table": "offsets"});
     setup.odeon.create_topic("t", 1).await;
-    setup
-        .odeon
-        .create("sink", setup.sink(merged(sink, keys.clone())))
-        .await;
+    setup.odeon.create("sink", setup.sink(merged(sink, keys.clone()))).await;
     setup.odeon.create("source", source(setup, "", keys)).await;
 }
 
@@ -43,24 +40,16 @@ async fn pass_row(setup: &Setup, id: i64, (start, offset): (&str, &str)) -> i64 
     setup.odeon.produce("t", [(json!(id), row)]).await;
     let events = setup
         .odeon
-        .consume_until("db-t", |events| {
-            events.iter().any(|event| event.value["id"] == id)
-        })
+        .consume_until("db-t", |events| events.iter().any(|event| event.value["id"] == id))
         .await;
-    let ids: Vec<_> = events
-        .iter()
-        .map(|event| event.value["id"].clone())
-        .collect();
+    let ids: Vec<_> = events.iter().map(|event| event.value["id"].clone()).collect();
     assert_eq!(ids, (0..=id).collect::<Vec<_>>());
     (events[id as usize].value["at"].as_i64().unwrap() - id * 1_000 - INSTANT_MS) / HOUR_MS
 }
 
 async fn reconfigure(setup: &Setup, parameters: &str, keys: Value) {
     setup.odeon.stop_connector("source").await;
-    setup
-        .odeon
-        .create("source", source(setup, parameters, keys))
-        .await;
+    setup.odeon.create("source", source(setup, parameters, keys)).await;
     setup.odeon.resume_connector("source").await;
 }
 
@@ -91,11 +80,7 @@ async fn sessions_keep_the_servers_zone_and_positions_survive_a_change_of_zone()
             json!({"timestamp": INSTANT_MS + 5 * HOUR_MS + 2_000, "incrementing": 2});
         setup
             .odeon
-            .expect(
-                "PATCH",
-                "/connectors/source/offsets",
-                Some(json!({"offsets": offsets})),
-            )
+            .expect("PATCH", "/connectors/source/offsets", Some(json!({"offsets": offsets})))
             .await;
         reconfigure(&setup, "", json!({})).await;
         assert_eq!(pass_row(&setup, 3, time).await, 5);
@@ -106,10 +91,7 @@ async fn sessions_keep_the_servers_zone_and_positions_survive_a_change_of_zone()
                 "ALTER TABLE t MODIFY loaded datetime NOT NULL; INSERT INTO t VALUES (4, NOW(), 0)",
             )
             .await;
-        assert_eq!(
-            setup.odeon.consume("db-t", 5).await[4].value.get("loaded"),
-            Some(&Value::Null)
-        );
+        assert_eq!(setup.odeon.consume("db-t", 5).await[4].value.get("loaded"), Some(&Value::Null));
     }
 }
 

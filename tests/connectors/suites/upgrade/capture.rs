@@ -28,10 +28,7 @@ fn insert(table: &str, ids: Range<u64>) -> String {
     let rows = Vec::from_iter(
         ids.map(|id| format!("('é''{}', '2024-02-29', {id}, repeat('x', 32000))", id / 50)),
     );
-    format!(
-        "INSERT INTO {table} (code, day, id, pad) VALUES {}",
-        rows.join(", ")
-    )
+    format!("INSERT INTO {table} (code, day, id, pad) VALUES {}", rows.join(", "))
 }
 
 async fn check(database: SourceDatabase) {
@@ -53,9 +50,7 @@ async fn check(database: SourceDatabase) {
             proxy.allow_responses(TWO_BATCHES);
         }
         let config = json!({"table.include.list": database.qualified(name)});
-        odeon
-            .create(name, merged(database.source(name, proxy.port), config))
-            .await;
+        odeon.create(name, merged(database.source(name, proxy.port), config)).await;
         odeon.consume(&topic(name), 1).await;
         proxies.push(proxy);
     }
@@ -65,10 +60,7 @@ async fn check(database: SourceDatabase) {
     database.sql(&insert("in_transaction", 2..ROWS)).await;
     odeon.consume(&topic("in_transaction"), 3).await;
     database
-        .sql(&format!(
-            "ALTER TABLE idle ADD first_name int DEFAULT 7; {}",
-            insert("idle", 1..2)
-        ))
+        .sql(&format!("ALTER TABLE idle ADD first_name int DEFAULT 7; {}", insert("idle", 1..2)))
         .await;
     for name in NAMES {
         odeon.consume(&topic(name), 2).await;
@@ -85,13 +77,9 @@ async fn check(database: SourceDatabase) {
     }
     // Only the stored definition of the table has the name that the column has in these rows.
     database.sql(&insert("idle", 2..ROWS)).await;
-    database
-        .sql("ALTER TABLE idle RENAME COLUMN first_name TO second_name")
-        .await;
+    database.sql("ALTER TABLE idle RENAME COLUMN first_name TO second_name").await;
     for name in NAMES {
-        database
-            .sql(&format!("UPDATE {name} SET pad = 'y' WHERE id = 0"))
-            .await;
+        database.sql(&format!("UPDATE {name} SET pad = 'y' WHERE id = 0")).await;
     }
     odeon.upgrade().await;
     for name in NAMES {
@@ -107,9 +95,7 @@ async fn check(database: SourceDatabase) {
         let events = odeon.consume(&topic(name), expected.len()).await;
         let changes = Vec::from_iter(events.iter().map(|event| &event.value["payload"]));
         let found = Vec::from_iter(
-            changes
-                .iter()
-                .map(|change| json!([change["op"], change["after"]["id"]])),
+            changes.iter().map(|change| json!([change["op"], change["after"]["id"]])),
         );
         assert_eq!(found, expected, "{name}");
         assert_eq!(
@@ -134,9 +120,7 @@ async fn postgres_keeps_its_publication_topics_and_schemas() {
                 total int GENERATED ALWAYS AS (n * 10) STORED); INSERT INTO 订单 (n) VALUES (1)",
         )
         .await;
-    odeon
-        .create("pg", database.source("pg", database.port()))
-        .await;
+    odeon.create("pg", database.source("pg", database.port())).await;
     odeon.consume("pg.public.__", 1).await;
     let publications = "SELECT p, obj_description(oid, 'pg_publication') FROM pg_publication p";
     let released = database.sql(publications).await;
@@ -148,16 +132,8 @@ async fn postgres_keeps_its_publication_topics_and_schemas() {
     assert_eq!(events[0].raw.key, events[1].raw.key);
     assert_eq!(events[0].value["schema"], events[1].value["schema"]);
     assert_eq!(events[1].value["payload"]["after"]["total"], 50);
-    assert_eq!(
-        odeon.consume("pg.public.later", 1).await[0].value["payload"]["op"],
-        "c"
-    );
+    assert_eq!(odeon.consume("pg.public.later", 1).await[0].value["payload"]["op"], "c");
     assert_eq!(database.sql(publications).await, released);
     let offsets = odeon.offsets("pg").await;
-    assert!(
-        offsets
-            .iter()
-            .any(|stored| stored["offset"]["timeline"] == 1),
-        "{offsets:?}"
-    );
+    assert!(offsets.iter().any(|stored| stored["offset"]["timeline"] == 1), "{offsets:?}");
 }

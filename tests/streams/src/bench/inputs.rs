@@ -113,11 +113,7 @@ fn event(index: u64, time: i64) -> Event {
 
 pub(super) async fn create_topic(client: &Client, name: &str) -> Result<()> {
     let configs = vec![("retention.ms".to_owned(), "-1".to_owned())];
-    let topic = NewTopic {
-        partitions: Some(PARTITIONS),
-        configs,
-        ..NewTopic::named(name)
-    };
+    let topic = NewTopic { partitions: Some(PARTITIONS), configs, ..NewTopic::named(name) };
     for (_, created) in client.admin().create_topics(&[topic], false).await? {
         created?;
     }
@@ -148,11 +144,7 @@ impl Input {
         for topic in self.topics() {
             create_topic(client, topic).await?;
         }
-        let topics: Vec<Arc<str>> = self
-            .topics()
-            .iter()
-            .map(|topic| Arc::from(*topic))
-            .collect();
+        let topics: Vec<Arc<str>> = self.topics().iter().map(|topic| Arc::from(*topic)).collect();
         let producer = client.producer(ProducerConfig::default())?;
         let padding = "v".repeat(90);
         for index in 0..self.records(percent) {
@@ -174,11 +166,7 @@ impl Input {
                 }
             };
             producer
-                .enqueue(
-                    record
-                        .key(format!("key-{key:07}"))
-                        .value(format!("{index:010}{padding}")),
-                )
+                .enqueue(record.key(format!("key-{key:07}")).value(format!("{index:010}{padding}")))
                 .await?;
         }
         producer.close().await;

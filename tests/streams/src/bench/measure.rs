@@ -44,11 +44,7 @@ impl Drop for Process {
 fn cpu_time(path: &std::path::Path) -> Option<(String, f64)> {
     let stat = std::fs::read_to_string(path).ok()?;
     let (name, fields) = stat.rsplit_once(')')?;
-    let ticks = fields
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .map(|ticks| ticks.parse::<f64>().ok());
+    let ticks = fields.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<f64>().ok());
     Some((name.to_owned(), ticks.sum::<Option<f64>>()? / 100.0))
 }
 
@@ -68,9 +64,8 @@ impl Process {
 
     fn peak_kib(&self) -> Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id()))?;
-        let peak = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
+        let peak =
+            status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
         Ok(peak.ok_or("cannot read the peak memory")?.parse()?)
     }
 }
@@ -100,13 +95,9 @@ async fn is_drained(
         .iter()
         .flat_map(|topic| partitions(topic))
         .map(|partition| (partition, OffsetSpec::Latest));
-    let ends = client
-        .admin()
-        .list_offsets(&ends.collect(), Isolation::ReadUncommitted)
-        .await?;
+    let ends = client.admin().list_offsets(&ends.collect(), Isolation::ReadUncommitted).await?;
     Ok(ends.iter().all(|(partition, end)| {
-        end.as_ref()
-            .is_some_and(|end| end.offset <= committed.get(partition).unwrap_or(&0) + 1)
+        end.as_ref().is_some_and(|end| end.offset <= committed.get(partition).unwrap_or(&0) + 1)
     }))
 }
 
@@ -127,18 +118,13 @@ pub(super) async fn measure(
             return Err(format!("the application ended with {status}").into());
         }
         let offsets = client.admin().group_offsets(id).await?.into_iter();
-        let committed: BTreeMap<_, _> = offsets
-            .map(|(partition, committed)| (partition, committed.offset))
-            .collect();
+        let committed: BTreeMap<_, _> =
+            offsets.map(|(partition, committed)| (partition, committed.offset)).collect();
         let inputs = committed
             .iter()
             .filter(|(partition, _)| row.input.topics().contains(&&*partition.topic));
-        let (done, cpu_seconds) = (
-            inputs
-                .map(|(_, offset)| offset.cast_unsigned())
-                .sum::<u64>(),
-            process.cpu_seconds()?,
-        );
+        let (done, cpu_seconds) =
+            (inputs.map(|(_, offset)| offset.cast_unsigned()).sum::<u64>(), process.cpu_seconds()?);
         if start.0 < warm_up && (warm_up..records).contains(&done) {
             start = (done, cpu_seconds);
         }
@@ -156,10 +142,7 @@ pub(super) async fn measure(
     let results = results(client, id, row.is_table).await?;
     let mut topics = internal_topics(client, id).await?;
     topics.push(id.to_owned());
-    client
-        .admin()
-        .delete_topics(&topics.iter().map(String::as_str).collect::<Vec<_>>())
-        .await?;
+    client.admin().delete_topics(&topics.iter().map(String::as_str).collect::<Vec<_>>()).await?;
     Ok(Measurement {
         records: records - start.0,
         cpu_seconds: cpu_seconds - start.1,
@@ -176,18 +159,11 @@ fn hash(key: &[u8], value: &[u8]) -> u64 {
 
 /// Counts and hashes the committed records of a topic, or for a table the last value of each key.
 async fn results(client: &Client, topic: &str, is_table: bool) -> Result<(u64, u64)> {
-    let mut consumer = client.consumer(ConsumerConfig {
-        isolation: Isolation::ReadCommitted,
-        ..Default::default()
-    });
+    let mut consumer = client
+        .consumer(ConsumerConfig { isolation: Isolation::ReadCommitted, ..Default::default() });
     consumer.assign(partitions(topic).map(|partition| (partition, Start::At(0))));
-    let ends = partitions(topic)
-        .map(|partition| (partition, OffsetSpec::Latest))
-        .collect();
-    let ends = client
-        .admin()
-        .list_offsets(&ends, Isolation::ReadUncommitted)
-        .await?;
+    let ends = partitions(topic).map(|partition| (partition, OffsetSpec::Latest)).collect();
+    let ends = client.admin().list_offsets(&ends, Isolation::ReadUncommitted).await?;
     let (mut hashes, mut last, began) = (Vec::new(), HashMap::new(), Instant::now());
     while ends
         .iter()
@@ -207,8 +183,5 @@ async fn results(client: &Client, topic: &str, is_table: bool) -> Result<(u64, u
         }
     }
     hashes.extend(last.into_values().flatten());
-    Ok((
-        hashes.len() as u64,
-        hashes.iter().fold(0, |sum, hash| sum.wrapping_add(*hash)),
-    ))
+    Ok((hashes.len() as u64, hashes.iter().fold(0, |sum, hash| sum.wrapping_add(*hash))))
 }

@@ -73,11 +73,7 @@ fn key_of(value: &str) -> Option<String> {
 }
 
 fn pair(left: Option<&String>, right: Option<&String>) -> String {
-    format!(
-        "{}|{}",
-        left.map_or("-", String::as_str),
-        right.map_or("-", String::as_str)
-    )
+    format!("{}|{}", left.map_or("-", String::as_str), right.map_or("-", String::as_str))
 }
 
 fn both(left: &String, right: &String) -> String {
@@ -110,10 +106,7 @@ impl Tally {
     }
 
     fn add(&mut self, value: &impl AsRef<str>) {
-        self.merge(Self {
-            count: 1,
-            sum: number(value.as_ref()),
-        });
+        self.merge(Self { count: 1, sum: number(value.as_ref()) });
     }
 
     fn add_nullable(&mut self, value: &Value) {
@@ -121,10 +114,7 @@ impl Tally {
     }
 
     fn subtract(&mut self, value: &impl AsRef<str>) {
-        self.merge(Self {
-            count: -1,
-            sum: -number(value.as_ref()),
-        });
+        self.merge(Self { count: -1, sum: -number(value.as_ref()) });
     }
 }
 
@@ -140,26 +130,19 @@ fn write<V: fmt::Display + odeon_streams::Data>(table: Table<'_, String, V>, top
 
 fn write_windows(updates: Stream<'_, Windowed<String>, Option<Tally>>, topic: &str) {
     let keyed = updates.select_key(|key, _| key.map(Windowed::to_string).unwrap_or_default());
-    keyed
-        .map_values(|tally| tally.as_ref().map(Tally::to_string))
-        .to(&nullable(topic));
+    keyed.map_values(|tally| tally.as_ref().map(Tally::to_string)).to(&nullable(topic));
 }
 
 fn stateless(plan: &Plan) {
-    let all = plan
-        .stream(&nullable("a"))
-        .merge(plan.stream(&nullable("b")));
-    let (nulls, rest) = all
-        .filter(|key, _| key.is_none_or(|key| key != "k0"))
-        .branch(|_, value| value.is_none());
+    let all = plan.stream(&nullable("a")).merge(plan.stream(&nullable("b")));
+    let (nulls, rest) =
+        all.filter(|key, _| key.is_none_or(|key| key != "k0")).branch(|_, value| value.is_none());
     let (even, odd) =
         rest.branch(|_, value| value.as_deref().is_some_and(|value| number(value) % 2 == 0));
     nulls.to(&nullable("nulls"));
     let copies = |value: String| std::iter::repeat_n(value.clone(), (number(&value) % 3) as usize);
     even.some_values().flat_map_values(copies).to(&text("even"));
-    odd.map_records(turn)
-        .repartition("moved")
-        .to(&nullable("odd"));
+    odd.map_records(turn).repartition("moved").to(&nullable("odd"));
 }
 
 fn word_count(plan: &Plan) {
@@ -168,21 +151,14 @@ fn word_count(plan: &Plan) {
         words.map(str::to_lowercase).collect::<Vec<_>>()
     };
     let words = plan.stream(&text("a")).flat_map_values(words);
-    write(
-        words
-            .group_by("words", |_, word| word.clone())
-            .count("counts"),
-        "out",
-    );
+    write(words.group_by("words", |_, word| word.clone()).count("counts"), "out");
 }
 
 fn aggregate(plan: &Plan) {
     let grouped = plan.stream(&text("a")).group_by_key();
     write(grouped.count("count"), "count");
     write(
-        grouped.reduce("sum", |sum, value| {
-            *sum = (number(sum) + number(value)).to_string()
-        }),
+        grouped.reduce("sum", |sum, value| *sum = (number(sum) + number(value)).to_string()),
         "sum",
     );
     let tally = grouped.fold("tally", |_, tally: Option<Tally>, value| {
@@ -196,9 +172,7 @@ fn aggregate(plan: &Plan) {
 fn cogroup(plan: &Plan) {
     let [a, b] = ["a", "b"].map(|topic| plan.stream(&text(topic)).group_by_key());
     write(
-        a.cogroup(Tally::add)
-            .cogroup(b, Tally::subtract)
-            .aggregate("tally", Tally::default),
+        a.cogroup(Tally::add).cogroup(b, Tally::subtract).aggregate("tally", Tally::default),
         "out",
     );
 }
@@ -207,9 +181,7 @@ fn tables(plan: &Plan) {
     let table = table(plan, "a");
     table.to(&text("changes"));
     write(
-        table
-            .filter(|_, value| number(value) % 2 == 0)
-            .map_values(|value| number(value) / 2),
+        table.filter(|_, value| number(value) % 2 == 0).map_values(|value| number(value) / 2),
         "halves",
     );
     plan.stream(&nullable("b"))
@@ -220,41 +192,26 @@ fn tables(plan: &Plan) {
 
 fn table_regroup(plan: &Plan) {
     let members = table(plan, "a").filter(|_, value| key_of(value).is_some());
-    let groups = members.group_by("groups", |_, value| {
-        (key_of(value).unwrap_or_default(), value.clone())
-    });
-    write(
-        groups.aggregate("tally", Tally::default, Tally::add, Tally::subtract),
-        "out",
-    );
+    let groups =
+        members.group_by("groups", |_, value| (key_of(value).unwrap_or_default(), value.clone()));
+    write(groups.aggregate("tally", Tally::default, Tally::add, Tally::subtract), "out");
 }
 
 type Tallies<'p> = WindowedTable<'p, String, Tally>;
 
 fn tumbling(stream: Stream<'_, String, Value>) -> Tallies<'_> {
-    let windowed = stream
-        .group_by_key()
-        .windowed(Tumbling::of(ms(10)).grace(ms(5)));
+    let windowed = stream.group_by_key().windowed(Tumbling::of(ms(10)).grace(ms(5)));
     windowed.aggregate("tumbling", Tally::default, Tally::add_nullable)
 }
 
 fn hopping(stream: Stream<'_, String, Value>) -> Tallies<'_> {
-    let windowed = stream
-        .group_by_key()
-        .windowed(Hopping::of(ms(10), ms(4)).grace(ms(5)));
+    let windowed = stream.group_by_key().windowed(Hopping::of(ms(10), ms(4)).grace(ms(5)));
     windowed.aggregate("hopping", Tally::default, Tally::add_nullable)
 }
 
 fn sessions(stream: Stream<'_, String, Value>) -> Tallies<'_> {
-    let windowed = stream
-        .group_by_key()
-        .windowed(Sessions::with_gap(ms(6)).grace(ms(5)));
-    windowed.aggregate(
-        "sessions",
-        Tally::default,
-        Tally::add_nullable,
-        Tally::merge,
-    )
+    let windowed = stream.group_by_key().windowed(Sessions::with_gap(ms(6)).grace(ms(5)));
+    windowed.aggregate("sessions", Tally::default, Tally::add_nullable, Tally::merge)
 }
 
 fn time_windows(plan: &Plan) {
@@ -264,16 +221,9 @@ fn time_windows(plan: &Plan) {
 }
 
 fn sliding(plan: &Plan) {
-    let windowed = plan
-        .stream(&text("a"))
-        .group_by_key()
-        .windowed(Sliding::of(ms(10)).grace(ms(5)));
-    write_windows(
-        windowed
-            .aggregate("sliding", Tally::default, Tally::add)
-            .to_stream(),
-        "out",
-    );
+    let windowed =
+        plan.stream(&text("a")).group_by_key().windowed(Sliding::of(ms(10)).grace(ms(5)));
+    write_windows(windowed.aggregate("sliding", Tally::default, Tally::add).to_stream(), "out");
 }
 
 fn session(plan: &Plan) {
@@ -292,61 +242,37 @@ fn final_results(plan: &Plan) {
 }
 
 fn suppress(plan: &Plan) {
-    write_windows(
-        tumbling(plan.stream(&nullable("a")))
-            .when_closed()
-            .map_values(Some),
-        "closed",
-    );
-    table(plan, "b")
-        .suppress("limited", Suppress::for_time(ms(10)))
-        .to(&text("limited"));
+    write_windows(tumbling(plan.stream(&nullable("a"))).when_closed().map_values(Some), "closed");
+    table(plan, "b").suppress("limited", Suppress::for_time(ms(10))).to(&text("limited"));
 }
 
 fn stream_join(plan: &Plan) {
     let window = JoinWindow::of(ms(10)).after(ms(4)).grace(ms(5));
-    plan.stream(&text("a"))
-        .join("inner", plan.stream(&text("b")), window, both)
-        .to(&text("out"));
+    plan.stream(&text("a")).join("inner", plan.stream(&text("b")), window, both).to(&text("out"));
 }
 
 fn stream_outer_join(plan: &Plan) {
-    let (a, b, window) = (
-        plan.stream(&text("a")),
-        plan.stream(&text("b")),
-        JoinWindow::of(ms(6)).grace(ms(5)),
-    );
+    let (a, b, window) =
+        (plan.stream(&text("a")), plan.stream(&text("b")), JoinWindow::of(ms(6)).grace(ms(5)));
     a.left_join("left", b, window, left).to(&text("left"));
     a.outer_join("outer", b, window, pair).to(&text("outer"));
 }
 
 fn stream_table_join(plan: &Plan) {
-    let (stream, table, global) = (
-        plan.stream(&text("a")),
-        table(plan, "b"),
-        plan.global_table("c-rows", &text("c")),
-    );
+    let (stream, table, global) =
+        (plan.stream(&text("a")), table(plan, "b"), plan.global_table("c-rows", &text("c")));
     stream.join_table(table, both).to(&text("inner"));
     stream.left_join_table(table, left).to(&text("left"));
-    stream
-        .join_global(global, |_, value| key_of(value), both)
-        .to(&text("global-inner"));
-    stream
-        .left_join_global(global, |_, value| key_of(value), left)
-        .to(&text("global-left"));
+    stream.join_global(global, |_, value| key_of(value), both).to(&text("global-inner"));
+    stream.left_join_global(global, |_, value| key_of(value), left).to(&text("global-left"));
 }
 
 fn versioned_join(plan: &Plan) {
-    let (stream, table) = (
-        plan.stream(&text("a")),
-        plan.versioned_table("b-rows", &text("b"), ms(20)),
-    );
+    let (stream, table) =
+        (plan.stream(&text("a")), plan.versioned_table("b-rows", &text("b"), ms(20)));
     table.to(&text("changes"));
     stream.left_join_table(table, left).to(&text("left"));
-    stream
-        .reorder("waiting", ms(8))
-        .join_table(table, both)
-        .to(&text("waited"));
+    stream.reorder("waiting", ms(8)).join_table(table, both).to(&text("waited"));
 }
 
 fn table_join(plan: &Plan) {
@@ -358,10 +284,8 @@ fn table_join(plan: &Plan) {
 
 fn foreign_key_join(plan: &Plan) {
     let (a, b) = (table(plan, "a"), table(plan, "b"));
-    a.join_by("inner", b, |value| key_of(value), both)
-        .to(&text("inner"));
-    a.left_join_by("left", b, |value| key_of(value), left)
-        .to(&text("left"));
+    a.join_by("inner", b, |value| key_of(value), both).to(&text("inner"));
+    a.left_join_by("left", b, |value| key_of(value), left).to(&text("left"));
 }
 
 /// Tallies by key, passes everything on by stream time, and reports by the wall clock how many keys it holds.
@@ -427,10 +351,7 @@ fn processor(plan: &Plan) {
     let store = plan.store("gathered");
     let gathered = plan
         .stream(&nullable("a"))
-        .process(&[store.any()], move || Gatherer {
-            store,
-            report: None,
-        });
+        .process(&[store.any()], move || Gatherer { store, report: None });
     gathered.to(&text("out"));
 }
 
@@ -457,8 +378,7 @@ fn bad_input(plan: &Plan) {
             _ => record.partition_time,
         });
     let divide = |number: i64| 100_i64.checked_div(number % 10).ok_or("division by zero");
-    let quotients = plan
-        .stream(&numbers)
-        .try_map_values(move |number| number.map(divide).transpose());
+    let quotients =
+        plan.stream(&numbers).try_map_values(move |number| number.map(divide).transpose());
     quotients.to(&Topic::new("out", Nullable(Digits)));
 }

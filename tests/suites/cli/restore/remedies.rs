@@ -22,16 +22,8 @@ fn each_obstacle_to_a_restore_is_removed_as_advised() {
     fs::rename(&store, aside.path().join("store")).unwrap();
     advises(&shell, RESTORE, "create or mount it");
     fs::rename(aside.path().join("store"), &store).unwrap();
-    advises(
-        &shell,
-        &format!("{RESTORE} order"),
-        "Run `odeon topic restore`",
-    );
-    let topic = store.path().join(
-        shell.json("topic restore --json")[0]["id"]
-            .as_str()
-            .unwrap(),
-    );
+    advises(&shell, &format!("{RESTORE} order"), "Run `odeon topic restore`");
+    let topic = store.path().join(shell.json("topic restore --json")[0]["id"].as_str().unwrap());
 
     fs::remove_file(topic.join("topic.json")).unwrap();
     advises(&shell, RESTORE, "name it with --as");
@@ -76,11 +68,7 @@ fn the_settings_of_a_restored_topic_are_changed_as_advised() {
         &set("remote.storage.enable=false"),
         "remote.log.copy.disable=true, local.retention.ms=-2 and local.retention.bytes=-2",
     );
-    advises(
-        &shell,
-        &set("remote.log.copy.disable=true"),
-        "local.retention.bytes must be -2",
-    );
+    advises(&shell, &set("remote.log.copy.disable=true"), "local.retention.bytes must be -2");
     shell.ok(&set("remote.log.copy.disable=true --set local.retention.bytes=-2 --set local.retention.ms=-2"), "");
     assert_eq!(shell.ok(READ, ""), ALL);
 }

@@ -56,9 +56,7 @@ pub async fn all_at_once(world: &World) {
         _ => Down::CutLosingAll,
     };
     let order = world.rng.below(3);
-    world
-        .cluster
-        .note(|| format!("all go down: {how:?}, led by {leader}, back in order {order}"));
+    world.cluster.note(|| format!("all go down: {how:?}, led by {leader}, back in order {order}"));
     let on: Vec<NodeId> = world.cluster.ids().collect();
     for id in on.into_iter().filter(|id| world.cluster.is_on(*id)) {
         down(world, id, how);
@@ -76,10 +74,7 @@ pub async fn all_at_once(world: &World) {
 fn leader_and_others(world: &World) -> Option<(NodeId, Vec<NodeId>)> {
     let places = world.all_places();
     let place = world.pick(&places)?;
-    let (leader, _) = world
-        .cluster
-        .leader_of(&place.0, place.1)
-        .filter(|(id, _)| *id > 0)?;
+    let (leader, _) = world.cluster.leader_of(&place.0, place.1).filter(|(id, _)| *id > 0)?;
     let others = world.cluster.running().into_iter();
     Some((leader, others.filter(|id| *id != leader).collect()))
 }
@@ -118,9 +113,7 @@ pub async fn one_after_the_other(world: &World) {
     };
     world.pause([1, 10, 60][world.rng.below(3) as usize]).await;
     if world.cluster.is_on(second) {
-        world
-            .cluster
-            .note(|| format!("and node {second}, which leads {place:?} now"));
+        world.cluster.note(|| format!("and node {second}, which leads {place:?} now"));
         down(world, second, how);
         come_back_after(world, second, 1_500, 3_000);
     }

@@ -56,9 +56,7 @@ pub async fn failed_sync(world: &World, id: NodeId) {
 /// Blocks, quota or inodes run out for a while. Half of the time, the node is also killed and starts on that disk.
 pub async fn full(world: &World, id: NodeId) {
     let limit = *world.pick(&SpaceLimit::ALL).expect("there are limits");
-    world
-        .cluster
-        .note(|| format!("node {id} runs out of {limit:?}"));
+    world.cluster.note(|| format!("node {id} runs out of {limit:?}"));
     world.cluster.disk(id).exhaust(limit);
     world.known().counts.full_disks += 1;
     heal_later(world, 6_000);

@@ -29,12 +29,7 @@ pub async fn begin(world: &World, kind: Round) {
         return;
     };
     let directory = world.setup.log_dirs.rsplit(',').next().unwrap();
-    let fault = Lasting {
-        kind,
-        node,
-        directory,
-        since: world.clock.monotonic(),
-    };
+    let fault = Lasting { kind, node, directory, since: world.clock.monotonic() };
     world.operator.record(&format!("{fault:?}"));
     world.known().lasting = Some(fault);
     match kind {
@@ -53,10 +48,9 @@ pub async fn begin(world: &World, kind: Round) {
             cluster.set_volume(node, directory, VOLUME_BYTES, world.rng.one_of(&[85, 96]))
         }
         _ => {
-            cluster.store(node).set_faults(StoreFaults {
-                failure_percent: 100,
-                ..StoreFaults::default()
-            });
+            cluster
+                .store(node)
+                .set_faults(StoreFaults { failure_percent: 100, ..StoreFaults::default() });
             cluster.stop(node).await;
             come_back(world, node, 100);
         }
@@ -66,9 +60,7 @@ pub async fn begin(world: &World, kind: Round) {
 pub fn end(world: &World) {
     let fault = world.known().lasting.take();
     if let Some(fault) = fault {
-        world
-            .cluster
-            .set_volume(fault.node, fault.directory, VOLUME_BYTES, 0);
+        world.cluster.set_volume(fault.node, fault.directory, VOLUME_BYTES, 0);
     }
     heal(world);
 }

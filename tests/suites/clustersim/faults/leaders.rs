@@ -21,17 +21,12 @@ pub async fn cut_off(world: &World) {
         return;
     };
     world.cluster.isolate(id);
-    world
-        .cluster
-        .note(|| format!("node {id}, which leads {place:?}, is cut off"));
+    world.cluster.note(|| format!("node {id}, which leads {place:?}, is cut off"));
     if world.rng.below(3) == 0 {
         world.pause(1_000).await;
         end_replica(world, id, &place).await;
     }
-    world
-        .clock
-        .sleep(Duration::from_millis(1_500 + world.rng.below(3_500)))
-        .await;
+    world.clock.sleep(Duration::from_millis(1_500 + world.rng.below(3_500))).await;
     super::heal(world);
 }
 
@@ -73,9 +68,7 @@ fn others_are_ahead(world: &World, leader: NodeId, place: &Place) -> bool {
 
 /// The actor of a replica ends where it stands.
 async fn end_replica(world: &World, id: NodeId, place: &Place) {
-    let supervisor = world
-        .cluster
-        .with_node(id, |node| node.supervisor().clone());
+    let supervisor = world.cluster.with_node(id, |node| node.supervisor().clone());
     let Some(supervisor) = supervisor else {
         return;
     };
@@ -85,9 +78,7 @@ async fn end_replica(world: &World, id: NodeId, place: &Place) {
     let (mut all, name) = (Vec::new(), format!("/{}-{}", place.0, place.1));
     paths(&tree, "", &mut all);
     if let Some(path) = all.iter().find(|path| path.ends_with(&name)) {
-        world
-            .cluster
-            .note(|| format!("node {id}: {path} is killed"));
+        world.cluster.note(|| format!("node {id}: {path} is killed"));
         let _ = supervisor.kill(path, DEADLINE).await;
     }
 }
@@ -117,9 +108,7 @@ pub async fn controller(world: &World) {
         known.decided = known.decided.max(image.position().index);
         known.closely_until = world.clock.monotonic() + CLOSELY;
     }
-    world
-        .cluster
-        .note(|| format!("node {leader}, the controller, goes down"));
+    world.cluster.note(|| format!("node {leader}, the controller, goes down"));
     match world.rng.below(4) {
         0 => {
             world.cluster.isolate(leader);

@@ -29,10 +29,7 @@ pub fn come_back_after(world: &World, id: NodeId, at_least_ms: u64, within_ms: u
 async fn boot(world: &World, id: NodeId) {
     let cluster = &world.cluster;
     let is_lost = || {
-        world
-            .known()
-            .lasting
-            .is_some_and(|fault| (fault.kind, fault.node) == (Round::LostNode, id))
+        world.known().lasting.is_some_and(|fault| (fault.kind, fault.node) == (Round::LostNode, id))
     };
     while !cluster.is_on(id) && !is_lost() && world.operator.members().contains(&id) {
         world.known().counts.restarts += 1;
@@ -57,9 +54,9 @@ pub async fn heal_and_restart(world: &World) -> Result<(), String> {
         heal(world);
         for id in cluster.running() {
             // Only a restart brings a failed directory back.
-            if cluster.with_node(id, |node| {
-                node.handle().logs.directories().any(|dir| dir.is_offline())
-            }) == Some(true)
+            if cluster
+                .with_node(id, |node| node.handle().logs.directories().any(|dir| dir.is_offline()))
+                == Some(true)
             {
                 cluster.stop(id).await;
             }
@@ -76,9 +73,7 @@ pub async fn heal_and_restart(world: &World) -> Result<(), String> {
         }
         if world.clock.monotonic() > until || world.is_over() {
             let error = world.known().start_error.take();
-            return Err(format!(
-                "nodes {down:?} do not start; the last error is {error:?}"
-            ));
+            return Err(format!("nodes {down:?} do not start; the last error is {error:?}"));
         }
         world.pause(200).await;
     }

@@ -31,9 +31,7 @@ fn shuffled_nodes(world: &World) -> Vec<NodeId> {
 
 /// Damages the victim's files, usually while it or the whole cluster is down.
 pub async fn lose_data(world: &World) {
-    let victim = super::victim(world)
-        .await
-        .expect("the cluster has converged");
+    let victim = super::victim(world).await.expect("the cluster has converged");
     let (cluster, rng) = (&world.cluster, &world.rng);
     let backup = back_up(world, victim).await;
     let mut stale = vec![victim];
@@ -78,10 +76,7 @@ pub async fn lose_data(world: &World) {
         for id in stale {
             come_back(world, id, 20);
         }
-        world
-            .clock
-            .sleep(Duration::from_millis(START_DELAY_MAX_MS))
-            .await;
+        world.clock.sleep(Duration::from_millis(START_DELAY_MAX_MS)).await;
         return;
     }
     if world.setup.has_short_retention && !restarts_all && stale.len() == 1 {
@@ -109,9 +104,7 @@ async fn back_up(world: &World, id: NodeId) -> Backup {
 
 async fn take_down(world: &World, id: NodeId) {
     let how = world.rng.below(4);
-    world
-        .cluster
-        .note(|| format!("node {id} goes down in way {how}"));
+    world.cluster.note(|| format!("node {id} goes down in way {how}"));
     match how {
         0 => drop(world.cluster.stop(id).await),
         1 => world.cluster.kill(id),
@@ -122,9 +115,7 @@ async fn take_down(world: &World, id: NodeId) {
 async fn start_in_any_order(world: &World) {
     for id in shuffled_nodes(world) {
         if !world.cluster.is_on(id) {
-            world
-                .pause(*world.pick(&[20, 500, START_DELAY_MAX_MS]).unwrap())
-                .await;
+            world.pause(*world.pick(&[20, 500, START_DELAY_MAX_MS]).unwrap()).await;
             come_back(world, id, 1);
         }
     }
@@ -154,11 +145,7 @@ fn damage(
         world.known().counts.damaged_disks += 1;
         world.operator.record(&format!("node {id}: {description}"));
         let image = world.image();
-        let exposed = world
-            .setup
-            .topics
-            .iter()
-            .filter(|topic| topic.safety != Safety::Redundant);
+        let exposed = world.setup.topics.iter().filter(|topic| topic.safety != Safety::Redundant);
         world
             .known()
             .written_off
@@ -172,15 +159,11 @@ pub async fn move_between_directories(world: &World, id: NodeId) {
     if directories.len() == 1 {
         return;
     }
-    let topics = world
-        .setup
-        .topics
-        .iter()
-        .map(|topic| AlterReplicaLogDirTopic {
-            name: topic.name.to_owned(),
-            partitions: (0..topic.partitions).collect(),
-            ..Default::default()
-        });
+    let topics = world.setup.topics.iter().map(|topic| AlterReplicaLogDirTopic {
+        name: topic.name.to_owned(),
+        partitions: (0..topic.partitions).collect(),
+        ..Default::default()
+    });
     let request = AlterReplicaLogDirsRequest {
         dirs: vec![AlterReplicaLogDir {
             path: (*world.pick(&directories).unwrap()).to_owned(),
@@ -202,12 +185,8 @@ pub async fn move_between_directories(world: &World, id: NodeId) {
 pub async fn hang(world: &World) -> Result<(), String> {
     let victim = super::victim(world).await.ok_or("no node is running")?;
     let cluster = &world.cluster;
-    let directory = *world
-        .pick(&["/", "/data", world.setup.metadata_dir])
-        .unwrap();
-    world
-        .operator
-        .record(&format!("node {victim}: {directory} hangs"));
+    let directory = *world.pick(&["/", "/data", world.setup.metadata_dir]).unwrap();
+    world.operator.record(&format!("node {victim}: {directory} hangs"));
     world.known().counts.hung_disks += 1;
     cluster.hang_disk(victim, Some(directory));
     let is_stuck = |place: &Place| {
@@ -221,12 +200,7 @@ pub async fn hang(world: &World) -> Result<(), String> {
     loop {
         world.clock.sleep(Duration::from_secs(1)).await;
         let (via, value) = (
-            world
-                .operator
-                .brokers()
-                .into_iter()
-                .find(|id| *id != victim)
-                .unwrap(),
+            world.operator.brokers().into_iter().find(|id| *id != victim).unwrap(),
             (60_000 + world.rng.below(60_000)).to_string(),
         );
         let change =

@@ -29,21 +29,13 @@ pub fn fail(world: &World) {
 /// A leader stops within a request to the store, and resumes before it learns that it has a successor.
 pub async fn pause(world: &World, id: NodeId) {
     // The name of a manifest ends with its number.
-    let digit = world
-        .rng
-        .one_of(&["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"]);
+    let digit = world.rng.one_of(&["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"]);
     let stalled_suffix = world.rng.any(&[".log", ".meta", "manifest", digit, digit]);
     let store = world.cluster.store(id);
-    store.set_faults(StoreFaults {
-        stalled_suffix,
-        ..StoreFaults::default()
-    });
+    store.set_faults(StoreFaults { stalled_suffix, ..StoreFaults::default() });
     world.clock.sleep(Duration::from_millis(1_500)).await;
     world.cluster.isolate(id);
-    world
-        .clock
-        .sleep(Duration::from_millis(2_000 + world.rng.below(2_500)))
-        .await;
+    world.clock.sleep(Duration::from_millis(2_000 + world.rng.below(2_500))).await;
     store.set_faults(StoreFaults::default());
     heal_later(world, 400);
 }

@@ -16,19 +16,14 @@ pub fn check(world: &World, logs: &Logs) -> Result<(), String> {
     let mut records = world.known().records.clone();
     for place in world.all_places() {
         let start = checked_start(world, &place)?;
-        records
-            .entry(place)
-            .or_default()
-            .retain(|offset, _| *offset >= start);
+        records.entry(place).or_default().retain(|offset, _| *offset >= start);
     }
     let known = world.known();
     for (place, records) in &records {
         let log = logs.get(place).ok_or(format!("{place:?} is gone"))?;
         for (offset, value) in records {
-            let acknowledged = known
-                .acknowledged
-                .get(place)
-                .is_some_and(|offsets| offsets.contains(offset));
+            let acknowledged =
+                known.acknowledged.get(place).is_some_and(|offsets| offsets.contains(offset));
             let how = match acknowledged {
                 true => "acknowledged",
                 false => "read",
@@ -36,15 +31,11 @@ pub fn check(world: &World, logs: &Logs) -> Result<(), String> {
             match log.get(offset) {
                 Some(found) if found == value => {}
                 Some(found) => {
-                    return Err(format!(
-                        "{place:?} at {offset}: {found}, and {value} was {how}"
-                    ));
+                    return Err(format!("{place:?} at {offset}: {found}, and {value} was {how}"));
                 }
                 None if world.is_compacted(place) => {}
                 None => {
-                    return Err(format!(
-                        "{place:?} at {offset}: {value} was {how}, and is lost"
-                    ));
+                    return Err(format!("{place:?} at {offset}: {value} was {how}, and is lost"));
                 }
             }
         }
@@ -58,10 +49,7 @@ pub fn check(world: &World, logs: &Logs) -> Result<(), String> {
 /// Returns a partition's log start, if the operator's deletions or the topic's retention explain it.
 fn checked_start(world: &World, place: &Place) -> Result<i64, String> {
     let logs = replicas(world, place)?;
-    let log = logs
-        .values()
-        .max_by_key(|log| log.view().log_start())
-        .ok_or("no replica runs")?;
+    let log = logs.values().max_by_key(|log| log.view().log_start()).ok_or("no replica runs")?;
     let (start, end) = (log.view().log_start(), log.view().log_end());
     let retained_bytes = (end - start) as usize * (world.setup.value_bytes + RECORD_OVERHEAD_BYTES);
     let has_expired = world.ever(place, RETENTION)
@@ -77,9 +65,9 @@ fn checked_start(world: &World, place: &Place) -> Result<i64, String> {
         ));
     }
     match intent.confirmed_starts.get(&(log.topic_id(), place.1)) {
-        Some(deleted) if start < *deleted => Err(format!(
-            "{place:?}: the deleted records {start}..{deleted} have returned"
-        )),
+        Some(deleted) if start < *deleted => {
+            Err(format!("{place:?}: the deleted records {start}..{deleted} have returned"))
+        }
         _ => Ok(start),
     }
 }
@@ -88,11 +76,7 @@ fn checked_start(world: &World, place: &Place) -> Result<i64, String> {
 fn is_older_than_retention(world: &World, place: &Place, start: i64) -> bool {
     let limit_ms = world.cluster.node_clock(1).now_ms() - EXPIRY.1.parse::<i64>().unwrap();
     let known = world.known();
-    let mut removed = known
-        .timestamps_ms
-        .get(place)
-        .into_iter()
-        .flat_map(|all| all.range(..start));
+    let mut removed = known.timestamps_ms.get(place).into_iter().flat_map(|all| all.range(..start));
     known.faults.contains(&Fault::ClockJump) || removed.all(|(_, at_ms)| *at_ms <= limit_ms)
 }
 

@@ -29,9 +29,7 @@ struct Change<'a> {
 
 pub fn check(world: &World, before: &MetadataImage, now: &MetadataImage) {
     for spec in &world.setup.topics {
-        let is_gone = before
-            .topic(spec.name)
-            .is_some_and(|old| now.topic_by_id(old.id).is_none());
+        let is_gone = before.topic(spec.name).is_some_and(|old| now.topic_by_id(old.id).is_none());
         if is_gone {
             let mut known = world.known();
             known.histories.retain(|place, _| place.0 != spec.name);
@@ -47,30 +45,16 @@ pub fn check(world: &World, before: &MetadataImage, now: &MetadataImage) {
             let (place, key) = ((spec.name.to_owned(), *index), (topic.id, *index));
             if !world.known().histories.contains_key(&place) {
                 world.known().begin_history(&place, (topic.id, 0));
-                world
-                    .known()
-                    .written_at
-                    .insert(place.clone(), world.clock.monotonic());
+                world.known().written_at.insert(place.clone(), world.clock.monotonic());
             }
             let old = before.partition_by_id(topic.id, *index).map(|old| &**old);
             if old.is_some_and(|old| old.partition_epoch == new.partition_epoch) {
                 continue;
             }
-            let change = Change {
-                world,
-                images: [before, now],
-                place,
-                key,
-                old,
-                new,
-            };
-            world
-                .cluster
-                .note(|| format!("{:?} becomes {}", change.place, describe(new)));
+            let change = Change { world, images: [before, now], place, key, old, new };
+            world.cluster.note(|| format!("{:?} becomes {}", change.place, describe(new)));
             if let Some(problem) = change.election().or_else(|| change.placement()) {
-                world
-                    .known()
-                    .wrong(format!("{:?}: {problem}", change.place));
+                world.known().wrong(format!("{:?}: {problem}", change.place));
             }
         }
     }
@@ -136,10 +120,8 @@ impl Change<'_> {
         let (world, new, [before, now]) = (self.world, self.new, self.images);
         let (lasting, intent) = (world.known().lasting, world.operator.intent());
         let is_added = |id: &NodeId| self.old.is_none_or(|old| !old.replicas.contains(id));
-        if let Some(id) = new
-            .replicas
-            .iter()
-            .find(|id| is_added(id) && intent.decommissioned.contains(id))
+        if let Some(id) =
+            new.replicas.iter().find(|id| is_added(id) && intent.decommissioned.contains(id))
         {
             return Some(format!("the decommissioned node {id} gets a replica"));
         }
@@ -154,9 +136,7 @@ impl Change<'_> {
         let started = current.filter(|one| is_added(&one.to))?;
         let racks_without = |node: NodeId| {
             let others = new.replicas.iter().filter(|id| **id != node);
-            BTreeSet::from_iter(others.filter_map(|id| world.setup.rack(*id)))
-                .len()
-                .max(1)
+            BTreeSet::from_iter(others.filter_map(|id| world.setup.rack(*id))).len().max(1)
         };
         let lacks_store = lasting.is_some_and(|fault| {
             (fault.kind, fault.node) == (Round::MissingStore, started.to)

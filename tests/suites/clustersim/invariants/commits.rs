@@ -23,10 +23,7 @@ pub fn check_now(
         true => commit.acknowledged,
         false => commit.acknowledged.map(|least| least.min(found)),
     };
-    let commit = Commit {
-        acknowledged: least,
-        ..commit
-    };
+    let commit = Commit { acknowledged: least, ..commit };
     check(known, key, commit, found);
 }
 
@@ -55,9 +52,7 @@ pub async fn check_all(world: &World) -> Result<(), String> {
                 None => None,
             };
             if let Some(coordinator) = coordinator {
-                let found = client
-                    .committed(coordinator, group, &place.0, place.1)
-                    .await;
+                let found = client.committed(coordinator, group, &place.0, place.1).await;
                 if let Ok(found) = found {
                     break found;
                 }

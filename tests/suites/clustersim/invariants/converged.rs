@@ -29,9 +29,8 @@ pub async fn check(world: &World) -> Result<(), String> {
         world.operator.finish().await;
         let before = check_metadata(world);
         world.clock.sleep(INTERVAL).await;
-        let mut result = before
-            .and_then(|()| check_metadata(world))
-            .and_then(|()| check_copies(world));
+        let mut result =
+            before.and_then(|()| check_metadata(world)).and_then(|()| check_copies(world));
         if result.is_ok() || attempt % 8 == 0 {
             result = result.and(check_reports(world).await);
         }
@@ -54,9 +53,7 @@ pub async fn check(world: &World) -> Result<(), String> {
 
 /// Health must report no loss, except where one is allowed. That one is accepted.
 async fn check_reports(world: &World) -> Result<(), String> {
-    let health = commands::health(&world.cluster)
-        .await
-        .map_err(|error| error.to_string())?;
+    let health = commands::health(&world.cluster).await.map_err(|error| error.to_string())?;
     let is_loss = |kind| {
         matches!(
             kind,
@@ -71,10 +68,7 @@ async fn check_reports(world: &World) -> Result<(), String> {
         if world.known().may_have_lost(&place) {
             let _ = world
                 .operator
-                .run(&format!(
-                    "partition accept-loss {}:{} --execute",
-                    place.0, place.1
-                ))
+                .run(&format!("partition accept-loss {}:{} --execute", place.0, place.1))
                 .await;
         }
     }
@@ -83,12 +77,7 @@ async fn check_reports(world: &World) -> Result<(), String> {
 
 fn check_metadata(world: &World) -> Result<(), String> {
     let image = world.image();
-    if let Some(id) = world
-        .operator
-        .brokers()
-        .into_iter()
-        .find(|id| !image.is_active(*id))
-    {
+    if let Some(id) = world.operator.brokers().into_iter().find(|id| !image.is_active(*id)) {
         return Err(format!("node {id} is not active"));
     }
     for topic in image.topics() {
@@ -103,19 +92,10 @@ fn check_metadata(world: &World) -> Result<(), String> {
         }
     }
     for spec in &world.setup.topics {
-        let topic = image
-            .topic(spec.name)
-            .filter(|topic| !world.known().written_off.contains(&topic.id));
-        for (index, one) in &topic
-            .ok_or(format!("{} is not recreated", spec.name))?
-            .partitions
-        {
-            if !world
-                .operator
-                .intent()
-                .factors
-                .contains(&(spec.name, one.replicas.len()))
-            {
+        let topic =
+            image.topic(spec.name).filter(|topic| !world.known().written_off.contains(&topic.id));
+        for (index, one) in &topic.ok_or(format!("{} is not recreated", spec.name))?.partitions {
+            if !world.operator.intent().factors.contains(&(spec.name, one.replicas.len())) {
                 let problem = format!(
                     "{}-{index} has a number of replicas that was never requested: {:?}",
                     spec.name, one.replicas
@@ -136,19 +116,11 @@ fn check_copies(world: &World) -> Result<(), String> {
         return Err(format!("{:?} are running", cluster.running()));
     }
     let status = |id| cluster.with_node(id, |node| node.handle().quorum.status());
-    let quorum = cluster
-        .controller()
-        .and_then(status)
-        .ok_or("there is no controller")?;
-    let current = quorum
-        .voters
-        .iter()
-        .filter(|voter| voter.log_end_offset >= quorum.high_watermark);
+    let quorum = cluster.controller().and_then(status).ok_or("there is no controller")?;
+    let current =
+        quorum.voters.iter().filter(|voter| voter.log_end_offset >= quorum.high_watermark);
     if current.count() != world.setup.voters as usize {
         return Err(format!("a voter is missing or behind: {quorum:?}"));
     }
-    world
-        .all_places()
-        .iter()
-        .try_for_each(|place| replicas::check_committed(world, place))
+    world.all_places().iter().try_for_each(|place| replicas::check_committed(world, place))
 }

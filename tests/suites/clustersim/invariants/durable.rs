@@ -54,9 +54,8 @@ fn replayed(world: &World, id: NodeId) -> SimDisk {
     disk.clear_faults();
     disk.lift_limits();
     let dirs: Vec<PathBuf> = world.setup.log_dirs.split(',').map(PathBuf::from).collect();
-    let mut journals = dirs
-        .iter()
-        .flat_map(|dir| [dir.join("odeon-journal-0"), dir.join("odeon-journal-1")]);
+    let mut journals =
+        dirs.iter().flat_map(|dir| [dir.join("odeon-journal-0"), dir.join("odeon-journal-1")]);
     if !journals.any(|path| disk.exists(&path)) {
         return disk;
     }

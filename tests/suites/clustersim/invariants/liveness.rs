@@ -18,14 +18,9 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 fn unwritten(world: &World, since: Duration) -> Option<String> {
     let (image, places) = (world.image(), world.places());
     let known = world.known();
-    let place = places
-        .iter()
-        .find(|place| known.written_at[*place] < since)?;
+    let place = places.iter().find(|place| known.written_at[*place] < since)?;
     let state = changes::describe(image.partition(&place.0, place.1)?);
-    Some(format!(
-        "{place:?} accepts no write ({:?}): {state}",
-        known.write_errors.get(place)
-    ))
+    Some(format!("{place:?} accepts no write ({:?}): {state}", known.write_errors.get(place)))
 }
 
 /// Without a fault, no action of the operator or the Balancer interrupts a partition for long.
@@ -74,9 +69,7 @@ pub async fn watch_health(world: World) {
             } else if now >= reported_at + TIMEOUT
                 && let Some(problem) = unwritten(&world, now - TIMEOUT)
             {
-                world
-                    .known()
-                    .wrong(format!("health reports nothing, and {problem}"));
+                world.known().wrong(format!("health reports nothing, and {problem}"));
             }
         }
         world.clock.sleep(LEADER_CHANGE).await;
@@ -85,25 +78,14 @@ pub async fn watch_health(world: World) {
 
 async fn is_healthy(world: &World) -> bool {
     let health = commands::health(&world.cluster).await;
-    health.is_ok_and(|health| {
-        health
-            .problems
-            .iter()
-            .all(|one| one.kind == ProblemKind::NearLimit)
-    })
+    health.is_ok_and(|health| health.problems.iter().all(|one| one.kind == ProblemKind::NearLimit))
 }
 
 async fn read_oldest(world: &World, (topic, index): &Place) -> Option<()> {
-    let (leader, _) = world
-        .cluster
-        .leader_of(topic, *index)
-        .filter(|(id, _)| *id > 0)?;
+    let (leader, _) = world.cluster.leader_of(topic, *index).filter(|(id, _)| *id > 0)?;
     let mut client = world.cluster.client("checker");
     let start = client.offset(leader, topic, *index, -2).await.ok()?;
-    let (set, end) = client
-        .fetch_set(leader, (topic, *index), start, 500)
-        .await
-        .ok()?;
+    let (set, end) = client.fetch_set(leader, (topic, *index), start, 500).await.ok()?;
     (!set.is_empty() || start == end).then_some(())
 }
 
@@ -111,13 +93,11 @@ async fn read_oldest(world: &World, (topic, index): &Place) -> Option<()> {
 pub async fn check(world: &World) -> Result<(), String> {
     let (before, since) = (world.known().progress.clone(), world.clock.monotonic());
     let has_progressed = || {
-        let stuck = before
-            .iter()
-            .find(|(name, count)| world.known().progress[*name] == **count);
+        let stuck = before.iter().find(|(name, count)| world.known().progress[*name] == **count);
         let stuck = stuck.map(|(name, _)| format!("{name} makes no progress"));
-        unwritten(world, since).or(stuck).map_or(Ok(()), |problem| {
-            Err(format!("after the faults, {problem}"))
-        })
+        unwritten(world, since)
+            .or(stuck)
+            .map_or(Ok(()), |problem| Err(format!("after the faults, {problem}")))
     };
     world.eventually(TIMEOUT, has_progressed).await
 }

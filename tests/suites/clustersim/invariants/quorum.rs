@@ -22,9 +22,7 @@ pub struct Role {
 /// `lease` is how long a deposed leader may take to notice.
 pub fn check(known: &mut Known, seen: &mut Seen, role: Role, now: Duration, lease: Duration) {
     let (newest, since) = seen.ready;
-    let Role {
-        id, term, applied, ..
-    } = role;
+    let Role { id, term, applied, .. } = role;
     let others = seen.applied.max(known.decided);
     if role.is_ready && term > newest {
         seen.ready = (term, now);

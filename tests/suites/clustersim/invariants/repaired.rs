@@ -55,10 +55,7 @@ fn remaining(world: &World, fault: Lasting) -> Option<String> {
         let keeps_racks = |id: NodeId| {
             let rack = world.setup.rack(id);
             let is_new = rack.is_some()
-                && partition
-                    .replicas
-                    .iter()
-                    .all(|other| world.setup.rack(*other) != rack);
+                && partition.replicas.iter().all(|other| world.setup.rack(*other) != rack);
             is_new || rack == world.setup.rack(node)
         };
         let is_target = |id: &NodeId| {

@@ -25,9 +25,8 @@ pub type Logs = BTreeMap<Place, Entries>;
 pub async fn check(world: &World) -> Result<Logs, String> {
     let mut logs = Logs::new();
     for place in world.all_places() {
-        let (start, mut entries) = world
-            .eventually(TIMEOUT, || compare(world, &place, i64::MAX))
-            .await?;
+        let (start, mut entries) =
+            world.eventually(TIMEOUT, || compare(world, &place, i64::MAX)).await?;
         if start > 0 {
             entries.extend(fetch_before(world, &place, start).await?);
         }
@@ -38,26 +37,16 @@ pub async fn check(world: &World) -> Result<Logs, String> {
 
 /// Reads the records before `end` as a consumer does, because some are only in the store.
 async fn fetch_before(world: &World, place: &Place, end: i64) -> Result<Entries, String> {
-    let (mut client, deadline) = (
-        world.cluster.client("checker"),
-        world.clock.monotonic() + TIMEOUT,
-    );
+    let (mut client, deadline) =
+        (world.cluster.client("checker"), world.clock.monotonic() + TIMEOUT);
     let (mut next, mut all) = (0, Entries::new());
     loop {
         let leader = world.cluster.topic(&place.0).leader(place.1).await;
-        next = next.max(
-            client
-                .offset(leader, &place.0, place.1, -2)
-                .await
-                .unwrap_or(0),
-        );
+        next = next.max(client.offset(leader, &place.0, place.1, -2).await.unwrap_or(0));
         if next >= end {
             return Ok(all);
         }
-        match client
-            .fetch_set(leader, (&place.0, place.1), next, 200)
-            .await
-        {
+        match client.fetch_set(leader, (&place.0, place.1), next, 200).await {
             Ok((set, _)) if !set.is_empty() => {
                 all.extend(entries::read(&set).split_off(&next));
                 next = headers(&set).last().map_or(next, |last| last.next_offset());
@@ -78,19 +67,10 @@ pub fn check_committed(world: &World, place: &Place) -> Result<(), String> {
     }
     // Until a tombstone expires, only a later record with its key replaces it.
     let known = world.known();
-    let records = known
-        .records
-        .get(place)
-        .into_iter()
-        .flat_map(|records| records.range(start..));
+    let records = known.records.get(place).into_iter().flat_map(|records| records.range(start..));
     for (offset, tombstone) in records.filter(|(_, entry)| entry.ends_with('=')) {
-        if !log
-            .range(*offset..)
-            .any(|(_, entry)| entry.starts_with(tombstone.as_str()))
-        {
-            return Err(format!(
-                "{place:?}: the tombstone at {offset} is removed early"
-            ));
+        if !log.range(*offset..).any(|(_, entry)| entry.starts_with(tombstone.as_str())) {
+            return Err(format!("{place:?}: the tombstone at {offset} is removed early"));
         }
     }
     Ok(())
@@ -107,9 +87,7 @@ fn compare(world: &World, place: &Place, end: i64) -> Result<(i64, Entries), Str
             local_start(log) < start && !missed_failed_deletion(world, place, log, start)
         })
     {
-        return Err(format!(
-            "{place:?}: replicas differ: only some start at {start}"
-        ));
+        return Err(format!("{place:?}: replicas differ: only some start at {start}"));
     }
     for (id, log) in logs {
         let read = read(&log, start, end.min(log.view().log_end()));
@@ -176,9 +154,7 @@ fn alike(held: &BTreeMap<NodeId, Bytes>, has_table: bool) -> Result<Entries, Str
 /// The logs of the nodes to which the partition is assigned.
 pub fn replicas(world: &World, place: &Place) -> Result<BTreeMap<NodeId, Log>, String> {
     let image = world.image();
-    let partition = image
-        .partition(&place.0, place.1)
-        .ok_or(format!("{place:?} is gone"))?;
+    let partition = image.partition(&place.0, place.1).ok_or(format!("{place:?} is gone"))?;
     let log_of = |id: &NodeId| match world.cluster.log(*id, &place.0, place.1) {
         Some(log) => Ok((*id, log)),
         None => Err(format!("{place:?} has no log on node {id}")),

@@ -28,10 +28,7 @@ fn stored(world: &World, place: &Place) -> Option<Stored> {
     {
         return None;
     }
-    let (prefix, bucket) = (
-        format!("{id}/{}/", place.1),
-        world.cluster.store(1).objects(),
-    );
+    let (prefix, bucket) = (format!("{id}/{}/", place.1), world.cluster.store(1).objects());
     let (mut newest, mut objects) = (None, BTreeSet::new());
     for (key, bytes) in bucket.range(prefix.clone()..) {
         match key.strip_prefix(&prefix) {
@@ -40,9 +37,7 @@ fn stored(world: &World, place: &Place) -> Option<Stored> {
             None => break,
         }
     }
-    let manifest = newest
-        .map(|bytes| Manifest::decode(bytes).unwrap())
-        .unwrap_or_default();
+    let manifest = newest.map(|bytes| Manifest::decode(bytes).unwrap()).unwrap_or_default();
     let listed = manifest
         .segments
         .iter()
@@ -62,16 +57,9 @@ pub fn check(world: &World) {
         let Some(stored) = stored(world, &place) else {
             continue;
         };
-        let uploaded = stored
-            .manifest
-            .tiered_end()
-            .unwrap_or(0)
-            .max(stored.manifest.log_start);
+        let uploaded = stored.manifest.tiered_end().unwrap_or(0).max(stored.manifest.log_start);
         for log in &stored.logs {
-            let (safe, local) = (
-                uploaded.max(log.view().log_start()),
-                log.view().local_start(),
-            );
+            let (safe, local) = (uploaded.max(log.view().log_start()), log.view().local_start());
             if local > safe {
                 world.known().wrong(format!(
                     "{place:?}: a replica removed {safe}..{local} before their upload"
@@ -79,9 +67,7 @@ pub fn check(world: &World) {
             }
         }
         if let Some(name) = stored.listed.difference(&stored.objects).next() {
-            world
-                .known()
-                .wrong(format!("{place:?}: the listed object {name} is missing"));
+            world.known().wrong(format!("{place:?}: the listed object {name} is missing"));
         }
     }
 }
@@ -89,17 +75,17 @@ pub fn check(world: &World) {
 /// The producers must have stopped. After an unclean election, the store may have another history than the leader.
 pub async fn check_at_rest(world: &World) -> Result<(), String> {
     for place in world.places() {
-        let is_tidy =
-            || match stored(world, &place).filter(|_| !world.known().may_have_lost(&place)) {
-                Some(stored) if stored.logs.iter().any(|log| log.reader().size_bytes() > 0) => {
-                    Err(format!("{place:?} stays on a local disk"))
-                }
-                Some(stored) if stored.listed != stored.objects => Err(format!(
-                    "{place:?} leaks the objects {:?}",
-                    &stored.objects - &stored.listed
-                )),
-                _ => Ok(()),
-            };
+        let is_tidy = || match stored(world, &place)
+            .filter(|_| !world.known().may_have_lost(&place))
+        {
+            Some(stored) if stored.logs.iter().any(|log| log.reader().size_bytes() > 0) => {
+                Err(format!("{place:?} stays on a local disk"))
+            }
+            Some(stored) if stored.listed != stored.objects => {
+                Err(format!("{place:?} leaks the objects {:?}", &stored.objects - &stored.listed))
+            }
+            _ => Ok(()),
+        };
         world.eventually(TIMEOUT, is_tidy).await?;
     }
     Ok(())

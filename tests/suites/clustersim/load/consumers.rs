@@ -41,10 +41,7 @@ pub(super) async fn take_part(world: World, number: usize) {
     let mut lives = 0;
     while !world.is_over() {
         lives += 1;
-        let mut member = Member {
-            id: format!("{name}.{lives}"),
-            ..Member::default()
-        };
+        let mut member = Member { id: format!("{name}.{lives}"), ..Member::default() };
         while !world.is_over() {
             world.pause(1_200).await;
             let Some(coordinator) = member.beat(&world, &mut client).await else {
@@ -115,13 +112,11 @@ impl Member {
         for (id, (_, partition)) in self.works_on.keys().filter_map(|place| topics.get(*place)) {
             owned.entry(*id).or_default().push(*partition);
         }
-        let owned = owned
-            .into_iter()
-            .map(|(topic_id, partitions)| TopicPartitions {
-                topic_id,
-                partitions,
-                ..Default::default()
-            });
+        let owned = owned.into_iter().map(|(topic_id, partitions)| TopicPartitions {
+            topic_id,
+            partitions,
+            ..Default::default()
+        });
         let mut names: Vec<String> = topics.iter().map(|(_, (name, _))| name.clone()).collect();
         names.dedup();
         ConsumerGroupHeartbeatRequest {
@@ -146,10 +141,7 @@ impl Member {
             let mut told = told.iter().filter(|topic| topic.topic_id == *id);
             told.any(|topic| topic.partitions.contains(partition))
         };
-        let owns = topics
-            .iter()
-            .enumerate()
-            .filter(|(_, topic)| is_told(topic));
+        let owns = topics.iter().enumerate().filter(|(_, topic)| is_told(topic));
         let owns: Vec<usize> = owns.map(|(place, _)| place).collect();
         let mut known = world.known();
         if is_it {
@@ -170,7 +162,5 @@ impl Member {
 fn topics(world: &World, node: NodeId) -> Option<Vec<(TopicId, Place)>> {
     let image = world.cluster.image(node)?;
     let places = world.group_places().into_iter();
-    places
-        .map(|place| Some((image.topic(&place.0)?.id, place)))
-        .collect()
+    places.map(|place| Some((image.topic(&place.0)?.id, place))).collect()
 }

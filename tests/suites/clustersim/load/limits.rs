@@ -11,12 +11,7 @@ const REJECTIONS: usize = 3;
 
 pub async fn reach(world: &World) -> Result<(), String> {
     let image = world.image();
-    let replicas = world
-        .cluster
-        .ids()
-        .map(|id| image.replica_count(id))
-        .max()
-        .unwrap_or(0);
+    let replicas = world.cluster.ids().map(|id| image.replica_count(id)).max().unwrap_or(0);
     let limits = [
         format!("odeon.limit.replicas={}", replicas + world.rng.below(2)),
         format!("odeon.limit.metadata.bytes={}", image.estimated_bytes()),
@@ -26,9 +21,7 @@ pub async fn reach(world: &World) -> Result<(), String> {
     let limits = world.rng.subset(&limits).join(" ");
     world
         .operator
-        .run(&format!(
-            "cluster config set odeon.limit.groups.bytes=40000 {limits}"
-        ))
+        .run(&format!("cluster config set odeon.limit.groups.bytes=40000 {limits}"))
         .await?;
     if !world.setup.has_groups {
         return Ok(());
@@ -37,21 +30,11 @@ pub async fn reach(world: &World) -> Result<(), String> {
     for number in 0..200 {
         // Long names fill the limit with few groups.
         let group = format!("{number:x>2000}");
-        let Ok(coordinator) = client
-            .find_coordinator(world.operator.brokers()[0], &group)
-            .await
+        let Ok(coordinator) = client.find_coordinator(world.operator.brokers()[0], &group).await
         else {
             continue;
         };
-        match client
-            .commit(
-                coordinator,
-                &group,
-                None,
-                (world.setup.topics[0].name, 0, 0),
-            )
-            .await
-        {
+        match client.commit(coordinator, &group, None, (world.setup.topics[0].name, 0, 0)).await {
             Err(Trouble::Code(ErrorCode::PolicyViolation)) => rejections += 1,
             _ => rejections = 0,
         }
@@ -65,8 +48,6 @@ pub async fn reach(world: &World) -> Result<(), String> {
 /// Checks the error code that a member of an existing group has received.
 pub fn check_admitted(world: &World, group: &str, code: i16) {
     if code == ErrorCode::PolicyViolation.code() {
-        world
-            .known()
-            .wrong(format!("a limit locks out the existing group {group}"));
+        world.known().wrong(format!("a limit locks out the existing group {group}"));
     }
 }

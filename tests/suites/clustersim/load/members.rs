@@ -103,15 +103,9 @@ async fn join(world: &World, client: &mut ClusterClient, id: &mut String) -> Opt
     }
     let owns: Vec<usize> = synced.assignment.iter().copied().map(usize::from).collect();
     let (generation, member) = (joined.generation_id, id.as_str());
-    world
-        .cluster
-        .note(|| format!("{member} owns {owns:?} in generation {generation}"));
+    world.cluster.note(|| format!("{member} owns {owns:?} in generation {generation}"));
     invariants::groups::owned(&mut world.known(), GROUP, (generation, member), &owns);
-    Some(Membership {
-        coordinator,
-        generation,
-        owns,
-    })
+    Some(Membership { coordinator, generation, owns })
 }
 
 /// What the leader of a generation gives to a member by its number: the numbers of its partitions.
@@ -128,11 +122,7 @@ async fn stay(
     id: &str,
     membership: &Membership,
 ) -> bool {
-    let Membership {
-        coordinator,
-        generation,
-        ..
-    } = *membership;
+    let Membership { coordinator, generation, .. } = *membership;
     world.known().counts.operations += 1;
     let request = heartbeat_request(GROUP, (id, generation));
     let beat = client.call(coordinator, 4, &request).await;
@@ -140,14 +130,7 @@ async fn stay(
         return false;
     }
     let member = (id, generation);
-    commit_own(
-        world,
-        client,
-        coordinator,
-        (GROUP, member),
-        &membership.owns,
-    )
-    .await
+    commit_own(world, client, coordinator, (GROUP, member), &membership.owns).await
 }
 
 /// A member, by its id and its generation or epoch, commits an offset for one of its partitions; whether it
@@ -171,14 +154,8 @@ pub(super) async fn commit_own(
         commit.tried += 1;
         commit.tried
     };
-    let committed = client
-        .commit(
-            coordinator,
-            group,
-            Some(member),
-            (&place.0, place.1, offset),
-        )
-        .await;
+    let committed =
+        client.commit(coordinator, group, Some(member), (&place.0, place.1, offset)).await;
     if committed.is_err() {
         return false;
     }

@@ -66,9 +66,7 @@ pub async fn consume(world: World) {
 
 impl Session {
     fn new(world: &World, role: &str, place: Place) -> Self {
-        let client = world
-            .cluster
-            .client(&format!("{role}-{}-{}", place.0, place.1));
+        let client = world.cluster.client(&format!("{role}-{}-{}", place.0, place.1));
         Self {
             world: world.clone(),
             place,
@@ -102,9 +100,7 @@ impl Session {
                 continue;
             };
             if !world.known().producer_ids.insert(id) {
-                world
-                    .known()
-                    .wrong(format!("the producer id {id} is given out twice"));
+                world.known().wrong(format!("the producer id {id} is given out twice"));
             }
             let mut sequence = 0;
             while !world.is_over() {
@@ -114,11 +110,7 @@ impl Session {
                     (id, epoch, sequence as i32),
                     &entries,
                     world.setup.value_bytes,
-                    if world.ever(&self.place, EXPIRY) {
-                        world.clock.now_ms()
-                    } else {
-                        1_000
-                    },
+                    if world.ever(&self.place, EXPIRY) { world.clock.now_ms() } else { 1_000 },
                 );
                 if !self.send(batch.clone(), &entries).await {
                     break;
@@ -153,10 +145,7 @@ impl Session {
                 continue;
             };
             let term = world.term(leader, &place);
-            let response = self
-                .client
-                .produce(leader, &place.0, place.1, batch.clone())
-                .await;
+            let response = self.client.produce(leader, &place.0, place.1, batch.clone()).await;
             let history = world.history_of(&place, term.or(world.term(leader, &place)).or(earlier));
             world
                 .cluster
@@ -167,11 +156,7 @@ impl Session {
                     (self.leader, self.history) = (Some(leader), history);
                     for (offset, entry) in (base..).zip(entries).filter(|_| history.is_some()) {
                         known.lies_at(&place, offset, entry, "acknowledged as");
-                        known
-                            .acknowledged
-                            .entry(place.clone())
-                            .or_default()
-                            .insert(offset);
+                        known.acknowledged.entry(place.clone()).or_default().insert(offset);
                         known
                             .timestamps_ms
                             .entry(place.clone())
@@ -179,9 +164,7 @@ impl Session {
                             .insert(offset, headers(&batch)[0].max_timestamp);
                         known.counts.acknowledged += 1;
                     }
-                    known
-                        .written_at
-                        .insert(place.clone(), world.clock.monotonic());
+                    known.written_at.insert(place.clone(), world.clock.monotonic());
                     known.write_errors.remove(&place);
                     world.promise(leader, &place);
                     return true;
@@ -212,20 +195,13 @@ impl Session {
         let leader = self.take_leader().await?;
         let (world, place) = (&self.world, &self.place);
         let term = world.term(leader, place);
-        let response = self
-            .client
-            .fetch_set(leader, (&place.0, place.1), from, 200)
-            .await;
+        let response = self.client.fetch_set(leader, (&place.0, place.1), from, 200).await;
         let history = world.history_of(place, term.or(world.term(leader, place)))?;
         if self.history.replace(history) != Some(history) {
             return Some(0);
         }
         if response == Err(Trouble::Code(ErrorCode::OffsetOutOfRange)) {
-            let start = world
-                .cluster
-                .log(leader, &place.0, place.1)?
-                .view()
-                .log_start();
+            let start = world.cluster.log(leader, &place.0, place.1)?.view().log_start();
             if start <= from {
                 world.known().wrong(format!(
                     "{place:?}: the consumer had read up to {from}, which node {leader} lacks"
@@ -242,9 +218,7 @@ impl Session {
         let has_gaps = world.is_compacted(place) || history.1 > 0;
         for (expected, (offset, entry)) in (from..).zip(entries::read(&set).range(from..)) {
             if *offset != expected && !has_gaps {
-                known.wrong(format!(
-                    "{place:?}: a fetch skips from {expected} to {offset}"
-                ));
+                known.wrong(format!("{place:?}: a fetch skips from {expected} to {offset}"));
             }
             known.lies_at(place, *offset, entry, "read as");
             known.counts.read += 1;

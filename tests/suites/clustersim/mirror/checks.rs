@@ -93,10 +93,7 @@ impl Logs {
             for log in logs {
                 let end = log.view().high_watermark();
                 while self.end(place) < end {
-                    let found = log
-                        .reader()
-                        .read(self.end(place), 1 << 20, end, true)
-                        .unwrap();
+                    let found = log.reader().read(self.end(place), 1 << 20, end, true).unwrap();
                     assert!(found.next_offset > self.end(place), "{name} cannot be read");
                     let batches = Batch::split(found.records.to_vec().into());
                     self.0.entry(place).or_default().extend(batches);
@@ -156,11 +153,7 @@ impl World {
         }
         for Dependency { record, needs } in &ledger.dependencies {
             let end = ledger.copies.end(needs.0);
-            let what = if needs.0 == SCHEMAS {
-                "its schema"
-            } else {
-                "its records"
-            };
+            let what = if needs.0 == SCHEMAS { "its schema" } else { "its records" };
             assert!(
                 ledger.copies.end(record.0) <= record.1 || end >= needs.1,
                 "{record:?} is copied before {what}: it needs {needs:?}, but that copy ends at {end}"
@@ -170,20 +163,11 @@ impl World {
 
     /// Reads the group's offset at the target, and checks that the records before it are there.
     async fn check_position(&self) -> Option<i64> {
-        let (coordinator, _) = self
-            .pair
-            .target
-            .leader_of("__consumer_offsets", 0)
-            .filter(|(id, _)| *id > 0)?;
-        let mut client = self
-            .pair
-            .target
-            .client("monitor")
-            .answers_within(Duration::from_millis(500));
-        let position = client
-            .committed(coordinator, GROUP, ORDERS.0, ORDERS.1)
-            .await
-            .ok()?;
+        let (coordinator, _) =
+            self.pair.target.leader_of("__consumer_offsets", 0).filter(|(id, _)| *id > 0)?;
+        let mut client =
+            self.pair.target.client("monitor").answers_within(Duration::from_millis(500));
+        let position = client.committed(coordinator, GROUP, ORDERS.0, ORDERS.1).await.ok()?;
         if position >= 0 {
             self.observe();
             let mut ledger = self.ledger();
@@ -204,31 +188,22 @@ impl World {
         let ends = PLACES.map(|place| (place, self.ledger().source.end(place)));
         let have_passed = || async {
             let ledger = self.ledger();
-            ends.iter()
-                .all(|(place, end)| ledger.copies.end(*place) > *end)
+            ends.iter().all(|(place, end)| ledger.copies.end(*place) > *end)
         };
-        self.pair
-            .until("the copies pass the backup", have_passed)
-            .await;
+        self.pair.until("the copies pass the backup", have_passed).await;
     }
 
     /// Checks what applications find at the target after the hand-over.
     pub(super) async fn check(&self, command: HandOver) {
         let topics = PLACES.map(|place| ConfigResource::topic(place.0));
         for resource in topics.iter().chain([&ConfigResource::group(GROUP)]) {
-            assert_eq!(
-                self.pair.state(resource),
-                Some(MirrorState::Promoted),
-                "{resource:?}"
-            );
+            assert_eq!(self.pair.state(resource), Some(MirrorState::Promoted), "{resource:?}");
         }
         for place in [ORDERS, PAYMENTS[0], PAYMENTS[1], POSITIONS] {
             self.check_copy(place, command).await;
         }
         let is_readable = || async { self.check_position().await.is_some() };
-        self.pair
-            .until("the group's offset is readable", is_readable)
-            .await;
+        self.pair.until("the group's offset is readable", is_readable).await;
         let (position, payments) = {
             let ledger = self.ledger();
             (ledger.position, ledger.payments.clone())
@@ -240,10 +215,7 @@ impl World {
             let mut found = self.read_committed(place).await;
             if place == PAYMENTS[1] {
                 // A transaction that is still open would hide them.
-                assert_eq!(
-                    found.split_off(found.len().saturating_sub(EARLY.len())),
-                    EARLY
-                );
+                assert_eq!(found.split_off(found.len().saturating_sub(EARLY.len())), EARLY);
             }
             let own = payments.iter().filter(|(_, payment)| payment.0 == place);
             let all = Vec::from_iter(own.clone().map(|(next, _)| format!("up to {next}")));
@@ -255,9 +227,8 @@ impl World {
         }
         let target = &self.pair.target;
         for id in target.topic(ORDERS.0).fetch(0, 0).await {
-            let found = self
-                .registry(target, "GET", &format!("/schemas/ids/{id}"), &Value::Null)
-                .await;
+            let found =
+                self.registry(target, "GET", &format!("/schemas/ids/{id}"), &Value::Null).await;
             let mut ledger = self.ledger();
             assert_eq!(found["schema"], ledger.schemas[&id.parse::<i64>().unwrap()]);
             ledger.counts.read += 1;
@@ -288,24 +259,13 @@ impl World {
         let (copied, mut rest) = served.split_at(ledger.copied[&place]);
         if command == HandOver::Promote {
             let late = usize::from(place == ORDERS);
-            assert_eq!(
-                copied.len() + late,
-                ledger.source.of(place).len(),
-                "{place:?}"
-            );
+            assert_eq!(copied.len() + late, ledger.source.of(place).len(), "{place:?}");
         } else if rest.first().is_some_and(Batch::is_abort_marker) {
             rest = &rest[1..];
         }
-        let own = Vec::from_iter(
-            rest.iter()
-                .flat_map(|batch| read(&batch.1))
-                .map(|(.., value)| value),
-        );
-        assert_eq!(
-            own,
-            EARLY[..if place == PAYMENTS[1] { EARLY.len() } else { 0 }],
-            "{place:?}"
-        );
+        let own =
+            Vec::from_iter(rest.iter().flat_map(|batch| read(&batch.1)).map(|(.., value)| value));
+        assert_eq!(own, EARLY[..if place == PAYMENTS[1] { EARLY.len() } else { 0 }], "{place:?}");
         let transactional = served.iter().rfind(|batch| batch.0.is_transactional());
         assert!(
             transactional.is_none_or(|last| last.0.is_control()),

@@ -60,10 +60,7 @@ impl World {
     pub(super) async fn register(&self, cluster: &TestCluster) -> i64 {
         let size = self.ledger().schemas.len() + 1;
         let schema = json!({"type": "fixed", "name": "Order", "size": size}).to_string();
-        let (path, body) = (
-            format!("/subjects/s{size}/versions"),
-            json!({"schema": schema}),
-        );
+        let (path, body) = (format!("/subjects/s{size}/versions"), json!({"schema": schema}));
         let response = self.registry(cluster, "POST", &path, &body).await;
         let id = response["id"].as_i64().unwrap();
         let other = self.ledger().schemas.insert(id, response["schema"].clone());
@@ -86,9 +83,7 @@ impl World {
                     let id = self.register(source).await;
                     let needs = (SCHEMAS, schemas.end(0).await);
                     let record = (ORDERS, offset);
-                    self.ledger()
-                        .dependencies
-                        .push(Dependency { record, needs });
+                    self.ledger().dependencies.push(Dependency { record, needs });
                     *schema.insert(id)
                 }
             };
@@ -111,10 +106,7 @@ impl World {
             if next == position {
                 continue;
             }
-            let (place, value) = (
-                PAYMENTS[self.rng.below(2) as usize],
-                format!("up to {next}"),
-            );
+            let (place, value) = (PAYMENTS[self.rng.below(2) as usize], format!("up to {next}"));
             let offset = producer.send(place.0, place.1, &value).await.unwrap();
             self.ledger().payments.insert(next, (place, offset));
             self.pause(500).await;
@@ -127,9 +119,7 @@ impl World {
             }
             // The marker follows the record.
             let (record, needs) = ((POSITIONS, stored), (place, offset + 2));
-            self.ledger()
-                .dependencies
-                .push(Dependency { record, needs });
+            self.ledger().dependencies.push(Dependency { record, needs });
             (stored, position) = (positions.produce(0, &value).await + 1, next);
             self.ledger().counts.commits += 1;
         }

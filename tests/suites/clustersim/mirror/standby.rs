@@ -58,12 +58,9 @@ pub async fn run(clock: SimClock, rng: Arc<Rng>, history: History) -> Counts {
     let sizes = rng.one_of(&[&[[1, 1]; 9][..], &[[1, 3], [3, 1], [3, 3]]].concat());
     let (has_store, has_expiring_tombstones) = (rng.one_in(4), rng.one_in(4));
     let [source, target] = [0, 1].map(|side| {
-        let mut builder = builder(sizes[side])
-            .simulated(&clock, &rng)
-            .watched(history.clone());
-        for (key, value) in SETTINGS
-            .iter()
-            .filter(|(key, _)| key.contains("log.") && !key.starts_with("meta"))
+        let mut builder = builder(sizes[side]).simulated(&clock, &rng).watched(history.clone());
+        for (key, value) in
+            SETTINGS.iter().filter(|(key, _)| key.contains("log.") && !key.starts_with("meta"))
         {
             builder = builder.set(key, value);
         }
@@ -87,9 +84,7 @@ pub async fn run(clock: SimClock, rng: Arc<Rng>, history: History) -> Counts {
     }
     let mut config = MirrorConfig::default();
     if rng.one_in(6) {
-        config
-            .topic_configs
-            .insert("retention.ms".into(), "-1".into());
+        config.topic_configs.insert("retention.ms".into(), "-1".into());
     }
     config.bytes_per_second = rng.one_in(6).then_some(4_000);
     history.note(|| format!("{sizes:?} nodes, {topics:?}, {config:?}"));
@@ -112,20 +107,11 @@ fn random_topics(nodes: usize, has_store: bool, rng: &Rng) -> Vec<Topic> {
     let mut topics = Vec::new();
     for (name, safety) in PLAIN.into_iter().zip([Safety::Lossless, Safety::Lossy]) {
         let mut topic = Topic::random(name, 1, safety, true, nodes, has_store, rng);
-        topic
-            .configs
-            .extend(rng.one_in(2).then_some(("retention.ms", "20000")));
+        topic.configs.extend(rng.one_in(2).then_some(("retention.ms", "20000")));
         topics.push(topic);
     }
-    let mut payments = Topic::random(
-        TRANSACTIONAL,
-        1,
-        Safety::Lossless,
-        false,
-        nodes,
-        has_store,
-        rng,
-    );
+    let mut payments =
+        Topic::random(TRANSACTIONAL, 1, Safety::Lossless, false, nodes, has_store, rng);
     if !payments.configs.contains(&TIERED) && rng.one_in(2) {
         payments.configs.push(COMPACTED);
     }
@@ -139,9 +125,7 @@ impl Standby {
     }
 
     async fn pause(&self, max_ms: u64) {
-        self.clock
-            .sleep(Duration::from_millis(self.rng.below(max_ms)))
-            .await;
+        self.clock.sleep(Duration::from_millis(self.rng.below(max_ms))).await;
     }
 
     async fn scenario(&self) {
@@ -211,10 +195,7 @@ impl Standby {
             self.pause(3_000).await;
         }
         if self.rng.one_in(10) {
-            let _ = self
-                .at_target
-                .run("topic delete-records orders:0 --before 5 --execute")
-                .await;
+            let _ = self.at_target.run("topic delete-records orders:0 --before 5 --execute").await;
         }
     }
 
@@ -239,27 +220,18 @@ impl Standby {
         let mut client = source.client("producer").answers_within(SECOND);
         while self.clock.monotonic() < end {
             self.pause(400).await;
-            let (topic, index) = (
-                self.rng.one_of(&PLAIN),
-                self.rng.one_of(&[0, 0, 0, 0, 1, 2]),
-            );
+            let (topic, index) = (self.rng.one_of(&PLAIN), self.rng.one_of(&[0, 0, 0, 0, 1, 2]));
             let Some((leader @ 1.., _)) = source.leader_of(topic, index) else {
                 continue;
             };
             let mut batch = BatchBuilder::new();
             for _ in 0..=self.rng.below(4) {
-                let (key, value) = (
-                    [self.rng.below(6) as u8],
-                    format!("{:200}", self.rng.next_u64()),
-                );
+                let (key, value) =
+                    ([self.rng.below(6) as u8], format!("{:200}", self.rng.next_u64()));
                 let value = (!self.rng.one_in(6)).then_some(value.as_bytes());
-                batch
-                    .push(self.clock.now_ms(), Some(&key), value, &[])
-                    .unwrap();
+                batch.push(self.clock.now_ms(), Some(&key), value, &[]).unwrap();
             }
-            let written = client
-                .produce(leader, topic, index, batch.build().unwrap().into())
-                .await;
+            let written = client.produce(leader, topic, index, batch.build().unwrap().into()).await;
             self.counts().acknowledged += u64::from(written.is_ok());
         }
     }
@@ -282,29 +254,14 @@ impl Standby {
 
     /// Deletes a copy while an application of the target asks for its topic.
     async fn delete_copy(&self, topic: &str) {
-        if self
-            .at_target
-            .run(&format!("topic delete {topic}"))
-            .await
-            .is_ok()
-        {
+        if self.at_target.run(&format!("topic delete {topic}")).await.is_ok() {
             self.counts().copies += 1;
             let mut request = metadata_request(topic);
             request.allow_auto_topic_creation = true;
-            let _ = self
-                .pair
-                .target
-                .client("application")
-                .call(1, 12, &request)
-                .await;
+            let _ = self.pair.target.client("application").call(1, 12, &request).await;
             let image = self.pair.target.newest_image().unwrap();
-            let is_taken = image
-                .topic(topic)
-                .is_some_and(|one| !image.is_mirror_copy(&one.name));
-            assert!(
-                !is_taken,
-                "an ordinary topic has replaced the copy of {topic}"
-            );
+            let is_taken = image.topic(topic).is_some_and(|one| !image.is_mirror_copy(&one.name));
+            assert!(!is_taken, "an ordinary topic has replaced the copy of {topic}");
         }
     }
 }

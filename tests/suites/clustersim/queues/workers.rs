@@ -41,10 +41,7 @@ pub async fn run(world: World, number: usize) {
 
 async fn work(world: World, machine: Machine) {
     let config = ClientConfig {
-        transport: Some(Arc::new(Checked {
-            world: world.clone(),
-            inner: machine.clone(),
-        })),
+        transport: Some(Arc::new(Checked { world: world.clone(), inner: machine.clone() })),
         request_timeout: Duration::from_secs(5),
         ..machine.client_config()
     };
@@ -60,15 +57,11 @@ async fn work(world: World, machine: Machine) {
         let records = match consumer.poll(Duration::from_secs(10)).await {
             Ok(records) => records,
             Err(error) => {
-                return world
-                    .known()
-                    .wrong(format!("{} fails: {error}", machine.name));
+                return world.known().wrong(format!("{} fails: {error}", machine.name));
             }
         };
         // Some jobs outlast their lock, which the client then renews.
-        world
-            .pause(if world.rng.below(20) == 0 { 2_000 } else { 50 })
-            .await;
+        world.pause(if world.rng.below(20) == 0 { 2_000 } else { 50 }).await;
         let mut outcomes = Vec::new();
         for record in &records {
             let job = (record.record.partition.partition, record.record.offset);
@@ -86,13 +79,10 @@ async fn work(world: World, machine: Machine) {
             outcomes.push((job, outcome));
         }
         let result = consumer.commit().await;
-        world
-            .cluster
-            .note(|| format!("{} commits {outcomes:?}: {result:?}", machine.name));
+        world.cluster.note(|| format!("{} commits {outcomes:?}: {result:?}", machine.name));
         if result.is_ok() {
-            for (job, outcome) in outcomes
-                .into_iter()
-                .filter(|(_, outcome)| *outcome != Outcome::Release)
+            for (job, outcome) in
+                outcomes.into_iter().filter(|(_, outcome)| *outcome != Outcome::Release)
             {
                 confirm(&world, job, outcome);
             }
@@ -101,10 +91,8 @@ async fn work(world: World, machine: Machine) {
 }
 
 fn confirm(world: &World, job: Job, outcome: Outcome) {
-    if let Some((leader, _)) = world
-        .cluster
-        .leader_of(TOPIC, job.0)
-        .filter(|(leader, _)| *leader >= 0)
+    if let Some((leader, _)) =
+        world.cluster.leader_of(TOPIC, job.0).filter(|(leader, _)| *leader >= 0)
     {
         world.promise(leader, &(TOPIC.to_owned(), job.0));
     }
@@ -112,11 +100,7 @@ fn confirm(world: &World, job: Job, outcome: Outcome) {
     known.counts.commits += 1;
     known.progresses(GROUP);
     // As in Kafka, a late acknowledgement below the group's start offset succeeds without an effect.
-    known
-        .jobs
-        .confirmed
-        .entry(job)
-        .or_insert((outcome, world.clock.monotonic()));
+    known.jobs.confirmed.entry(job).or_insert((outcome, world.clock.monotonic()));
 }
 
 /// A transport, or one of its sessions, that checks the responses to ShareFetch.
@@ -160,27 +144,20 @@ impl Session for Checked<Box<dyn Session>> {
 
 fn check_deliveries(world: &World, sent: Duration, response: &ShareFetchResponse) {
     let mut known = world.known();
-    for partition in response
-        .responses
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-    {
+    for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
         for offset in partition
             .acquired_records
             .iter()
             .flat_map(|range| range.first_offset..=range.last_offset)
         {
             let job = (partition.partition_index, offset);
-            world
-                .cluster
-                .note(|| format!("job {job:?} is delivered to a fetch from {sent:?}"));
+            world.cluster.note(|| format!("job {job:?} is delivered to a fetch from {sent:?}"));
             known.counts.read += 1;
             if let Some(&(outcome, confirmed)) = known.jobs.confirmed.get(&job)
                 && confirmed < sent
             {
-                known.wrong(format!(
-                    "job {job:?} is delivered after its {outcome:?} was confirmed"
-                ));
+                known
+                    .wrong(format!("job {job:?} is delivered after its {outcome:?} was confirmed"));
             }
         }
     }

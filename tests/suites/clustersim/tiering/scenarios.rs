@@ -18,20 +18,12 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let (clock, rng) = (SimClock::default(), Arc::new(Rng::from_seed(1)));
-    let start = Box::pin(Tiered::start(
-        ClusterBuilder::new(nodes).simulated(&clock, &rng),
-        copies,
-    ));
-    sim::run(&clock, &rng, async move {
-        Box::pin(scenario(start.await)).await
-    });
+    let start = Box::pin(Tiered::start(ClusterBuilder::new(nodes).simulated(&clock, &rng), copies));
+    sim::run(&clock, &rng, async move { Box::pin(scenario(start.await)).await });
 }
 
 fn outage() -> StoreFaults {
-    StoreFaults {
-        failure_percent: 100,
-        ..StoreFaults::default()
-    }
+    StoreFaults { failure_percent: 100, ..StoreFaults::default() }
 }
 
 impl Tiered {
@@ -41,10 +33,7 @@ impl Tiered {
     }
 
     async fn until_tiered(&self, id: NodeId, end: i64) {
-        self.until("it is tiered", || {
-            self.log(id).unwrap().view().tiered_end() == Some(end)
-        })
-        .await;
+        self.until("it is tiered", || self.log(id).unwrap().view().tiered_end() == Some(end)).await;
     }
 
     async fn values(&self) -> Vec<String> {
@@ -56,28 +45,15 @@ impl Tiered {
 fn a_new_replica_copies_only_the_tail_and_as_leader_serves_offset_0_and_recognizes_a_retry() {
     simulate(2, 1, |world| async move {
         world.set("local.retention.bytes", "-1").await;
-        let (old, retried) = (
-            world.topic.leader(0).await,
-            batch_of((77, 0, 0), &["tiered"]),
-        );
+        let (old, retried) = (world.topic.leader(0).await, batch_of((77, 0, 0), &["tiered"]));
         world.topic.produce_batch(0, retried.clone()).await;
         world.until_tiered(old, 1).await;
         world.set_store_faults(outage());
         world.topic.produce(0, "tail").await;
         let new = 3 - old;
-        world
-            .cluster
-            .client("operator")
-            .reassign(old, TOPIC, 0, &[new])
-            .await
-            .unwrap();
-        world
-            .until("the old replica is gone", || world.log(old).is_none())
-            .await;
-        assert_eq!(
-            world.log(new).unwrap().reader().segments()[0].base_offset,
-            1
-        );
+        world.cluster.client("operator").reassign(old, TOPIC, 0, &[new]).await.unwrap();
+        world.until("the old replica is gone", || world.log(old).is_none()).await;
+        assert_eq!(world.log(new).unwrap().reader().segments()[0].base_offset, 1);
         assert_eq!(world.topic.produce_batch(0, retried).await, 0);
         world.set_store_faults(StoreFaults::default());
         assert_eq!(world.values().await, ["tiered", "tail"]);
@@ -90,11 +66,8 @@ fn an_unclean_leader_waits_for_the_store_and_continues_at_the_tiered_end() {
         world.set("unclean.leader.election.enable", "true").await;
         world.topic.produce(0, "both").await;
         let leader = world.topic.leader(0).await;
-        let stale = world
-            .cluster
-            .ids()
-            .find(|id| *id != leader && world.log(*id).is_some())
-            .unwrap();
+        let stale =
+            world.cluster.ids().find(|id| *id != leader && world.log(*id).is_some()).unwrap();
         world.cluster.stop(stale).await;
         world.topic.produce(0, "tiered").await;
         world.until_tiered(leader, 2).await;
@@ -102,19 +75,10 @@ fn an_unclean_leader_waits_for_the_store_and_continues_at_the_tiered_end() {
         world.cluster.store(stale).set_faults(outage());
         world.cluster.restart(stale).await;
         world
-            .until("it is elected", || {
-                world.cluster.leader_of(TOPIC, 0).unwrap().0 == stale
-            })
+            .until("it is elected", || world.cluster.leader_of(TOPIC, 0).unwrap().0 == stale)
             .await;
         world.sleep(300).await;
-        assert!(
-            world
-                .cluster
-                .client("early")
-                .offset(stale, TOPIC, 0, -1)
-                .await
-                .is_err()
-        );
+        assert!(world.cluster.client("early").offset(stale, TOPIC, 0, -1).await.is_err());
         world.set_store_faults(StoreFaults::default());
         assert_eq!(world.topic.produce(0, "new").await, 2);
         world.cluster.restart(leader).await;
@@ -134,17 +98,8 @@ fn a_leader_that_lost_its_log_ends_the_tiered_transactions_as_they_ended_before(
             producers.push((producer, name == "committed"));
         }
         let leader = world.topic.leader(0).await;
-        let has_rolled = || {
-            world
-                .log(leader)
-                .unwrap()
-                .reader()
-                .segments()
-                .last()
-                .unwrap()
-                .base_offset
-                == 2
-        };
+        let has_rolled =
+            || world.log(leader).unwrap().reader().segments().last().unwrap().base_offset == 2;
         world.until("the segment is closed", has_rolled).await;
         world.set("odeon.remote.roll.ms", "3600000").await;
         for (mut producer, commits) in producers {
@@ -165,13 +120,7 @@ fn a_leader_that_lost_its_log_ends_the_tiered_transactions_as_they_ended_before(
         let leader = world.topic.leader(0).await;
         let log = world.log(leader).unwrap();
         let aborted = log.reader().aborted(2..offset).unwrap();
-        assert_eq!(
-            aborted
-                .iter()
-                .map(|txn| txn.first_offset)
-                .collect::<Vec<_>>(),
-            [1]
-        );
+        assert_eq!(aborted.iter().map(|txn| txn.first_offset).collect::<Vec<_>>(), [1]);
         assert_eq!(log.view().first_unstable_offset(), i64::MAX);
         assert_eq!(log.lost_ranges().first().map(|lost| lost.start), Some(2));
         assert_eq!(world.topic.fetch(0, 0).await[..2], ["committed", "aborted"]);
@@ -185,11 +134,7 @@ fn a_sole_replica_serves_its_corrupt_segment_from_the_store() {
         world.topic.produce(0, "tiered").await;
         world.until_tiered(1, 1).await;
         world.topic.produce(0, "tail").await;
-        let first = world
-            .log(1)
-            .unwrap()
-            .folder()
-            .join(format!("{:020}.log", 0));
+        let first = world.log(1).unwrap().folder().join(format!("{:020}.log", 0));
         world.cluster.stop(1).await;
         world.cluster.disk(1).corrupt(&first, 70, 1).unwrap();
         world.cluster.restart(1).await;
@@ -216,17 +161,8 @@ fn a_replica_that_missed_disabling_and_enabling_tiering_gives_up_only_the_old_ob
         world.topic.produce(0, "new").await;
         world.until_disks_are_free().await;
         world.cluster.restart(3).await;
-        world
-            .cluster
-            .client("operator")
-            .reassign(1, TOPIC, 0, &[3])
-            .await
-            .unwrap();
-        world
-            .until("it leads", || {
-                world.cluster.leader_of(TOPIC, 0).unwrap().0 == 3
-            })
-            .await;
+        world.cluster.client("operator").reassign(1, TOPIC, 0, &[3]).await.unwrap();
+        world.until("it leads", || world.cluster.leader_of(TOPIC, 0).unwrap().0 == 3).await;
         assert_eq!(world.log(3).unwrap().view().log_start(), 1);
         assert_eq!(world.topic.fetch(0, 1).await, ["new"]);
     });

@@ -23,24 +23,14 @@ pub(super) fn find(sample: &Sample) -> Vec<Array<'_>> {
     let frame = &sample.frame;
     let header = decode_request_header(Bytes::copy_from_slice(&frame[4..])).unwrap();
     let arrays = (4 + header.body.position()..frame.len()).filter_map(|position| {
-        let mut array = Array {
-            sample,
-            position,
-            end: 0,
-        };
+        let mut array = Array { sample, position, end: 0 };
         array.end = Some(array.start()).filter(|start| *start <= frame.len())?;
         let probed = array.parse(PROBE, &[]);
-        if !matches!(
-            probed,
-            Err(DecodeError::TooManyElements { count: PROBE, .. })
-        ) {
+        if !matches!(probed, Err(DecodeError::TooManyElements { count: PROBE, .. })) {
             return None;
         }
-        let mut candidates = (array.start()..=frame.len()).map(|end| Array {
-            sample,
-            position,
-            end,
-        });
+        let mut candidates =
+            (array.start()..=frame.len()).map(|end| Array { sample, position, end });
         candidates.find(|array| array.holds(array.count(), array.elements()))
     });
     arrays.collect()
@@ -76,13 +66,7 @@ impl Array<'_> {
             false => encoded.i32(i32::try_from(count).unwrap()),
         }
         let (frame, count) = (&self.sample.frame, encoded.finish_contiguous());
-        let mut frame = [
-            &frame[..self.position],
-            &count,
-            elements,
-            &frame[self.end..],
-        ]
-        .concat();
+        let mut frame = [&frame[..self.position], &count, elements, &frame[self.end..]].concat();
         let length = u32::try_from(frame.len() - 4).unwrap();
         frame[..4].copy_from_slice(&length.to_be_bytes());
         frame
@@ -99,19 +83,14 @@ impl Array<'_> {
 
     /// At least the number of elements in this array's first element, itself included.
     pub(super) fn weight(&self, all: &[Array<'_>]) -> usize {
-        let inner = all
-            .iter()
-            .filter(|other| (self.start()..self.end).contains(&other.position));
+        let inner = all.iter().filter(|other| (self.start()..self.end).contains(&other.position));
         1 + inner.map(Array::count).sum::<usize>()
     }
 
     /// The sample's first element, if it has one.
     pub(super) fn first_element(&self) -> Option<Vec<u8>> {
         let prefixes = (1..=self.elements().len()).map(|length| &self.elements()[..length]);
-        prefixes
-            .into_iter()
-            .find(|prefix| self.holds(1, prefix))
-            .map(<[u8]>::to_vec)
+        prefixes.into_iter().find(|prefix| self.holds(1, prefix)).map(<[u8]>::to_vec)
     }
 
     /// An element whose strings and arrays are all empty.
@@ -121,9 +100,7 @@ impl Array<'_> {
         let candidates = (1..80).flat_map(|length| {
             [0, empty].map(|last| [vec![empty; length - 1], vec![last]].concat())
         });
-        candidates
-            .into_iter()
-            .find(|element| self.holds(1, element))
+        candidates.into_iter().find(|element| self.holds(1, element))
     }
 
     /// `count` copies of an element that differ in the first four bytes of a name or number.
@@ -135,11 +112,6 @@ impl Array<'_> {
         };
         let at =
             (0..element.len().saturating_sub(3)).find(|at| self.holds(1, &numbered(*at, 0)))?;
-        Some(
-            (0..count)
-                .map(|number| numbered(at, number))
-                .collect::<Vec<_>>()
-                .concat(),
-        )
+        Some((0..count).map(|number| numbered(at, number)).collect::<Vec<_>>().concat())
     }
 }

@@ -35,32 +35,21 @@ pub(super) async fn rows(t: &mut Table) {
     let make = |n: Names| crate::gateway::samples::reassign(n.topic);
     let codes = |a: &m::AlterPartitionReassignmentsResponse| vec![a.error_code];
     t.row((1, CHANGES), make, codes, failed, &alter).await;
-    let make = |_: Names| m::ListPartitionReassignmentsRequest {
-        topics: None,
-        ..Default::default()
-    };
+    let make =
+        |_: Names| m::ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
     let codes = |a: &m::ListPartitionReassignmentsResponse| vec![a.error_code];
     let describe = [(Describe, On::Cluster)];
     t.row((0, READS), make, codes, failed, &describe).await;
-    let make = |_: Names| m::UnregisterBrokerRequest {
-        broker_id: 99,
-        ..Default::default()
-    };
+    let make = |_: Names| m::UnregisterBrokerRequest { broker_id: 99, ..Default::default() };
     let codes = |a: &m::UnregisterBrokerResponse| vec![a.error_code];
     t.row((0, READS), make, codes, failed, &alter).await;
     let make = |_: Names| m::UpdateFeaturesRequest::default();
     let codes = |a: &m::UpdateFeaturesResponse| vec![a.error_code];
     t.row((2, READS), make, codes, failed, &alter).await;
-    let make = |_: Names| m::AddRaftVoterRequest {
-        cluster_id: None,
-        ..Default::default()
-    };
+    let make = |_: Names| m::AddRaftVoterRequest { cluster_id: None, ..Default::default() };
     let codes = |a: &m::AddRaftVoterResponse| vec![a.error_code];
     t.row((1, READS), make, codes, failed, &alter).await;
-    let make = |_: Names| m::RemoveRaftVoterRequest {
-        cluster_id: None,
-        ..Default::default()
-    };
+    let make = |_: Names| m::RemoveRaftVoterRequest { cluster_id: None, ..Default::default() };
     let codes = |a: &m::RemoveRaftVoterResponse| vec![a.error_code];
     t.row((0, READS), make, codes, failed, &alter).await;
     let make = |_: Names| m::DescribeUserScramCredentialsRequest::default();
@@ -79,49 +68,28 @@ async fn acls(t: &mut Table) {
     let (failed, alter) = (ClusterAuthorizationFailed, [(Alter, On::Cluster)]);
     let codes = |a: &m::DescribeAclsResponse| vec![a.error_code];
     let asked = [(Describe, On::Cluster)];
-    t.row((3, READS), |n| describe(n.topic), codes, failed, &asked)
-        .await;
+    t.row((3, READS), |n| describe(n.topic), codes, failed, &asked).await;
     let codes = |a: &m::CreateAclsResponse| vec![a.results[0].error_code];
-    t.row((3, CHANGES), |n| create(n.topic), codes, failed, &alter)
-        .await;
+    t.row((3, CHANGES), |n| create(n.topic), codes, failed, &alter).await;
     let codes = |a: &m::DeleteAclsResponse| vec![a.filter_results[0].error_code];
-    t.row((3, CHANGES), |n| delete(n.topic), codes, failed, &alter)
-        .await;
+    t.row((3, CHANGES), |n| delete(n.topic), codes, failed, &alter).await;
 }
 
 /// What an anonymous client may not do, whatever the authorizer would say.
 async fn logins(t: &mut Table) {
     let make = |_: Names| m::SaslHandshakeRequest::default();
-    t.row(
-        (1, READS),
-        make,
-        |a| vec![a.error_code],
-        IllegalSaslState,
-        &[],
-    )
-    .await;
+    t.row((1, READS), make, |a| vec![a.error_code], IllegalSaslState, &[]).await;
     let make = |_: Names| m::SaslAuthenticateRequest::default();
-    t.row(
-        (2, READS),
-        make,
-        |a| vec![a.error_code],
-        IllegalSaslState,
-        &[],
-    )
-    .await;
+    t.row((2, READS), make, |a| vec![a.error_code], IllegalSaslState, &[]).await;
     let failed = DelegationTokenRequestNotAllowed;
     let make = |_: Names| m::CreateDelegationTokenRequest::default();
-    t.row((3, READS), make, |a| vec![a.error_code], failed, &[])
-        .await;
+    t.row((3, READS), make, |a| vec![a.error_code], failed, &[]).await;
     let make = |_: Names| m::RenewDelegationTokenRequest::default();
-    t.row((2, READS), make, |a| vec![a.error_code], failed, &[])
-        .await;
+    t.row((2, READS), make, |a| vec![a.error_code], failed, &[]).await;
     let make = |_: Names| m::ExpireDelegationTokenRequest::default();
-    t.row((2, READS), make, |a| vec![a.error_code], failed, &[])
-        .await;
+    t.row((2, READS), make, |a| vec![a.error_code], failed, &[]).await;
     let make = |_: Names| m::DescribeDelegationTokenRequest::default();
-    t.row((3, READS), make, |a| vec![a.error_code], failed, &[])
-        .await;
+    t.row((3, READS), make, |a| vec![a.error_code], failed, &[]).await;
 }
 
 /// What takes the rights to the cluster's settings.

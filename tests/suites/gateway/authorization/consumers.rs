@@ -20,8 +20,7 @@ pub(super) async fn rows(t: &mut Table) {
 
     let make = |n: Names| streams::describe(n.group);
     let codes = |a: &m::StreamsGroupDescribeResponse| vec![a.groups[0].error_code];
-    t.row((0, false), make, codes, failed, &[(Describe, On::Group)])
-        .await;
+    t.row((0, false), make, codes, failed, &[(Describe, On::Group)]).await;
 
     let make = |n: Names| m::ConsumerGroupDescribeRequest {
         group_ids: vec![n.group.to_owned()],
@@ -34,10 +33,7 @@ pub(super) async fn rows(t: &mut Table) {
 
 pub(super) async fn share_record_rows(t: &mut Table) {
     let id = t.node.node.handle().image.get().topic(TOPIC).unwrap().id;
-    let (failed, asked) = (
-        GroupAuthorizationFailed,
-        [(Read, On::Group), (Read, On::Topic)],
-    );
+    let (failed, asked) = (GroupAuthorizationFailed, [(Read, On::Group), (Read, On::Topic)]);
     let make = |n: Names| share_records::fetch(n.group, "member", id);
     let codes = |a: &m::ShareFetchResponse| vec![a.error_code];
     t.row((2, false), make, codes, failed, &asked).await;

@@ -25,20 +25,14 @@ pub(super) const READS: bool = false;
 pub(super) const CHANGES: bool = true;
 
 fn list_offsets(topic: &str) -> m::ListOffsetsRequest {
-    let partition = list_offsets_request::ListOffsetsPartition {
-        timestamp: -1,
-        ..Default::default()
-    };
+    let partition =
+        list_offsets_request::ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let topic = list_offsets_request::ListOffsetsTopic {
         name: topic.to_owned(),
         partitions: vec![partition],
         ..Default::default()
     };
-    m::ListOffsetsRequest {
-        replica_id: -1,
-        topics: vec![topic],
-        ..Default::default()
-    }
+    m::ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() }
 }
 
 pub(super) async fn end_offset(table: &mut Table) -> i64 {
@@ -49,20 +43,9 @@ pub(super) async fn end_offset(table: &mut Table) -> i64 {
 pub(super) async fn data(t: &mut Table) {
     let make = |n: Names| produce_request(n.topic, 0, batch(1, &["x"]));
     let codes = |a: &m::ProduceResponse| {
-        a.responses[0]
-            .partition_responses
-            .iter()
-            .map(|p| p.error_code)
-            .collect()
+        a.responses[0].partition_responses.iter().map(|p| p.error_code).collect()
     };
-    t.row(
-        (12, CHANGES),
-        make,
-        codes,
-        TopicAuthorizationFailed,
-        &[(Write, On::Topic)],
-    )
-    .await;
+    t.row((12, CHANGES), make, codes, TopicAuthorizationFailed, &[(Write, On::Topic)]).await;
 
     let make = |n: Names| m::FetchRequest {
         topics: vec![fetch_request::FetchTopic {
@@ -72,32 +55,13 @@ pub(super) async fn data(t: &mut Table) {
         }],
         ..Default::default()
     };
-    let codes = |a: &m::FetchResponse| {
-        a.responses[0]
-            .partitions
-            .iter()
-            .map(|p| p.error_code)
-            .collect()
-    };
-    t.row(
-        (12, READS),
-        make,
-        codes,
-        TopicAuthorizationFailed,
-        &[(Read, On::Topic)],
-    )
-    .await;
+    let codes =
+        |a: &m::FetchResponse| a.responses[0].partitions.iter().map(|p| p.error_code).collect();
+    t.row((12, READS), make, codes, TopicAuthorizationFailed, &[(Read, On::Topic)]).await;
 
     let codes = |a: &m::ListOffsetsResponse| vec![a.topics[0].partitions[0].error_code];
     let make = |n: Names| list_offsets(n.topic);
-    t.row(
-        (7, READS),
-        make,
-        codes,
-        TopicAuthorizationFailed,
-        &[(Describe, On::Topic)],
-    )
-    .await;
+    t.row((7, READS), make, codes, TopicAuthorizationFailed, &[(Describe, On::Topic)]).await;
 
     let make = |n: Names| m::MetadataRequest {
         topics: Some(vec![metadata_request::MetadataRequestTopic {
@@ -107,14 +71,7 @@ pub(super) async fn data(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::MetadataResponse| a.topics.iter().map(|t| t.error_code).collect();
-    t.row(
-        (12, READS),
-        make,
-        codes,
-        TopicAuthorizationFailed,
-        &[(Describe, On::Topic)],
-    )
-    .await;
+    t.row((12, READS), make, codes, TopicAuthorizationFailed, &[(Describe, On::Topic)]).await;
 
     let make = |n: Names| m::DeleteRecordsRequest {
         topics: vec![delete_records_request::DeleteRecordsTopic {
@@ -128,23 +85,12 @@ pub(super) async fn data(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::DeleteRecordsResponse| vec![a.topics[0].partitions[0].error_code];
-    t.row(
-        (2, CHANGES),
-        make,
-        codes,
-        TopicAuthorizationFailed,
-        &[(Delete, On::Topic)],
-    )
-    .await;
+    t.row((2, CHANGES), make, codes, TopicAuthorizationFailed, &[(Delete, On::Topic)]).await;
 
-    let make = |_: Names| m::InitProducerIdRequest {
-        transactional_id: None,
-        ..Default::default()
-    };
+    let make = |_: Names| m::InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let codes = |a: &m::InitProducerIdResponse| vec![a.error_code];
     let asked = [(IdempotentWrite, On::Cluster)];
-    t.row((4, READS), make, codes, ClusterAuthorizationFailed, &asked)
-        .await;
+    t.row((4, READS), make, codes, ClusterAuthorizationFailed, &asked).await;
 
     let make = |n: Names| m::OffsetForLeaderEpochRequest {
         replica_id: -1,
@@ -156,14 +102,7 @@ pub(super) async fn data(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::OffsetForLeaderEpochResponse| vec![a.topics[0].partitions[0].error_code];
-    t.row(
-        (4, READS),
-        make,
-        codes,
-        TopicAuthorizationFailed,
-        &[(Describe, On::Topic)],
-    )
-    .await;
+    t.row((4, READS), make, codes, TopicAuthorizationFailed, &[(Describe, On::Topic)]).await;
 
     let make = |n: Names| m::DescribeProducersRequest {
         topics: vec![describe_producers_request::TopicRequest {
@@ -174,14 +113,7 @@ pub(super) async fn data(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::DescribeProducersResponse| vec![a.topics[0].partitions[0].error_code];
-    t.row(
-        (0, READS),
-        make,
-        codes,
-        TopicAuthorizationFailed,
-        &[(Read, On::Topic)],
-    )
-    .await;
+    t.row((0, READS), make, codes, TopicAuthorizationFailed, &[(Read, On::Topic)]).await;
 }
 
 pub(super) async fn groups(t: &mut Table) {
@@ -213,43 +145,29 @@ pub(super) async fn groups(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::OffsetFetchResponse| vec![a.groups[0].error_code];
-    t.row(
-        (9, READS),
-        make,
-        codes,
-        failed,
-        &[(Describe, On::Group), (Describe, On::Topic)],
-    )
-    .await;
+    t.row((9, READS), make, codes, failed, &[(Describe, On::Group), (Describe, On::Topic)]).await;
 
     let make = |n: Names| m::FindCoordinatorRequest {
         coordinator_keys: vec![n.group.to_owned()],
         ..Default::default()
     };
     let codes = |a: &m::FindCoordinatorResponse| vec![a.coordinators[0].error_code];
-    t.row((4, READS), make, codes, failed, &[(Describe, On::Group)])
-        .await;
+    t.row((4, READS), make, codes, failed, &[(Describe, On::Group)]).await;
 
     let read = [(Read, On::Group)];
     let make = |n: Names| crate::gateway::samples::join(9, n.group);
     let codes = |a: &m::JoinGroupResponse| vec![a.error_code];
     t.row((9, CHANGES), make, codes, failed, &read).await;
-    let make = |n: Names| m::SyncGroupRequest {
-        group_id: n.group.to_owned(),
-        ..Default::default()
-    };
+    let make =
+        |n: Names| m::SyncGroupRequest { group_id: n.group.to_owned(), ..Default::default() };
     let codes = |a: &m::SyncGroupResponse| vec![a.error_code];
     t.row((4, READS), make, codes, failed, &read).await;
-    let make = |n: Names| m::HeartbeatRequest {
-        group_id: n.group.to_owned(),
-        ..Default::default()
-    };
+    let make =
+        |n: Names| m::HeartbeatRequest { group_id: n.group.to_owned(), ..Default::default() };
     let codes = |a: &m::HeartbeatResponse| vec![a.error_code];
     t.row((4, READS), make, codes, failed, &read).await;
-    let make = |n: Names| m::LeaveGroupRequest {
-        group_id: n.group.to_owned(),
-        ..Default::default()
-    };
+    let make =
+        |n: Names| m::LeaveGroupRequest { group_id: n.group.to_owned(), ..Default::default() };
     let codes = |a: &m::LeaveGroupResponse| vec![a.error_code];
     t.row((4, READS), make, codes, failed, &read).await;
 
@@ -258,27 +176,18 @@ pub(super) async fn groups(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::DescribeGroupsResponse| vec![a.groups[0].error_code];
-    t.row((6, READS), make, codes, failed, &[(Describe, On::Group)])
-        .await;
+    t.row((6, READS), make, codes, failed, &[(Describe, On::Group)]).await;
     // A list of groups leaves out what may not be seen.
     let make = |_: Names| m::ListGroupsRequest::default();
     let codes = |a: &m::ListGroupsResponse| vec![a.error_code, a.groups.len() as i16];
-    t.row(
-        (5, READS),
-        make,
-        codes,
-        ErrorCode::None,
-        &[(Describe, On::Cluster)],
-    )
-    .await;
+    t.row((5, READS), make, codes, ErrorCode::None, &[(Describe, On::Cluster)]).await;
 
     let make = |n: Names| m::DeleteGroupsRequest {
         groups_names: vec![n.group.to_owned()],
         ..Default::default()
     };
     let codes = |a: &m::DeleteGroupsResponse| vec![a.results[0].error_code];
-    t.row((2, CHANGES), make, codes, failed, &[(Delete, On::Group)])
-        .await;
+    t.row((2, CHANGES), make, codes, failed, &[(Delete, On::Group)]).await;
     let make = |n: Names| m::OffsetDeleteRequest {
         group_id: n.group.to_owned(),
         topics: vec![offset_delete_request::OffsetDeleteRequestTopic {
@@ -298,8 +207,7 @@ pub(super) async fn admin(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::DeleteTopicsResponse| a.responses.iter().map(|r| r.error_code).collect();
-    t.row((5, CHANGES), make, codes, failed, &[(Delete, On::Topic)])
-        .await;
+    t.row((5, CHANGES), make, codes, failed, &[(Delete, On::Topic)]).await;
     let make = |n: Names| m::CreatePartitionsRequest {
         topics: vec![create_partitions_request::CreatePartitionsTopic {
             name: n.topic.to_owned(),
@@ -309,8 +217,7 @@ pub(super) async fn admin(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::CreatePartitionsResponse| vec![a.results[0].error_code];
-    t.row((3, CHANGES), make, codes, failed, &[(Alter, On::Topic)])
-        .await;
+    t.row((3, CHANGES), make, codes, failed, &[(Alter, On::Topic)]).await;
 
     for (kind, failed, on) in [
         (2, TopicAuthorizationFailed, On::Topic),
@@ -324,24 +231,10 @@ pub(super) async fn admin(t: &mut Table) {
     let make = |_: Names| m::DescribeLogDirsRequest::default();
     let codes = |a: &m::DescribeLogDirsResponse| vec![a.error_code];
     let cluster = [(Describe, On::Cluster)];
-    t.row(
-        (4, READS),
-        make,
-        codes,
-        ClusterAuthorizationFailed,
-        &cluster,
-    )
-    .await;
+    t.row((4, READS), make, codes, ClusterAuthorizationFailed, &cluster).await;
     let make = |_: Names| crate::gateway::samples::quorum();
     let codes = |a: &m::DescribeQuorumResponse| vec![a.error_code];
-    t.row(
-        (2, READS),
-        make,
-        codes,
-        ClusterAuthorizationFailed,
-        &cluster,
-    )
-    .await;
+    t.row((2, READS), make, codes, ClusterAuthorizationFailed, &cluster).await;
 
     cluster::rows(t).await;
     let make = |n: Names| m::DescribeTopicPartitionsRequest {
@@ -356,8 +249,7 @@ pub(super) async fn admin(t: &mut Table) {
         |a: &m::DescribeTopicPartitionsResponse| a.topics.iter().map(|t| t.error_code).collect();
     // Its answer always says what else may be done; with an absent name there is nothing to say.
     let asked = [(Describe, On::Topic)];
-    t.row((0, CHANGES), make, codes, TopicAuthorizationFailed, &asked)
-        .await;
+    t.row((0, CHANGES), make, codes, TopicAuthorizationFailed, &asked).await;
 }
 
 async fn configs(t: &mut Table, kind: i8, failed: ErrorCode, on: On) {
@@ -376,13 +268,9 @@ async fn configs(t: &mut Table, kind: i8, failed: ErrorCode, on: On) {
         ..Default::default()
     };
     let codes = |a: &m::DescribeConfigsResponse| {
-        vec![
-            a.results[0].error_code,
-            a.results[0].error_code + a.results[0].configs.len() as i16,
-        ]
+        vec![a.results[0].error_code, a.results[0].error_code + a.results[0].configs.len() as i16]
     };
-    t.row((4, READS), make, codes, failed, &[(DescribeConfigs, on)])
-        .await;
+    t.row((4, READS), make, codes, failed, &[(DescribeConfigs, on)]).await;
     let make = |n: Names| m::AlterConfigsRequest {
         resources: vec![alter_configs_request::AlterConfigsResource {
             resource_type: kind,
@@ -393,8 +281,7 @@ async fn configs(t: &mut Table, kind: i8, failed: ErrorCode, on: On) {
         ..Default::default()
     };
     let codes = |a: &m::AlterConfigsResponse| vec![a.responses[0].error_code];
-    t.row((2, CHANGES), make, codes, failed, &[(AlterConfigs, on)])
-        .await;
+    t.row((2, CHANGES), make, codes, failed, &[(AlterConfigs, on)]).await;
     let make = |n: Names| m::IncrementalAlterConfigsRequest {
         resources: vec![incremental_alter_configs_request::AlterConfigsResource {
             resource_type: kind,
@@ -405,8 +292,7 @@ async fn configs(t: &mut Table, kind: i8, failed: ErrorCode, on: On) {
         ..Default::default()
     };
     let codes = |a: &m::IncrementalAlterConfigsResponse| vec![a.responses[0].error_code];
-    t.row((1, CHANGES), make, codes, failed, &[(AlterConfigs, on)])
-        .await;
+    t.row((1, CHANGES), make, codes, failed, &[(AlterConfigs, on)]).await;
 }
 
 pub(super) async fn creation(t: &mut Table) {
@@ -422,6 +308,5 @@ pub(super) async fn creation(t: &mut Table) {
     };
     let codes = |a: &m::CreateTopicsResponse| vec![a.topics[0].error_code];
     let asked = [(Create, On::Cluster), (DescribeConfigs, On::Topic)];
-    t.row((7, CHANGES), make, codes, TopicAuthorizationFailed, &asked)
-        .await;
+    t.row((7, CHANGES), make, codes, TopicAuthorizationFailed, &asked).await;
 }

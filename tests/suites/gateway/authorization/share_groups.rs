@@ -53,10 +53,7 @@ impl Authorizer for DenyTopics {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rights_on_a_group_neither_reveal_nor_change_its_topics() {
     let deny = Arc::new(DenyTopics::default());
-    let node = NodeBuilder::default()
-        .authorizer(deny.clone())
-        .start()
-        .await;
+    let node = NodeBuilder::default().authorizer(deny.clone()).start().await;
     node.create_topic("t", 1, &[]).await;
     node.create_group_coordinators().await;
     let mut c = node.connect().await;
@@ -73,19 +70,13 @@ async fn rights_on_a_group_neither_reveal_nor_change_its_topics() {
         c.call(1, &samples::join("busy", "t")).await.error_code,
         c.call(1, &samples::describe("busy")).await.groups[0].error_code,
         c.call(0, &alter).await.responses[0].partitions[0].error_code,
-        c.call(0, &samples::delete_offsets("idle", "t"))
-            .await
-            .responses[0]
-            .error_code,
+        c.call(0, &samples::delete_offsets("idle", "t")).await.responses[0].error_code,
     ];
     assert_eq!(codes, [TopicAuthorizationFailed.code(); 5]);
     assert!(described.topic_id.is_zero() && described.partitions[0].start_offset == -1);
     offsets.groups[0].topics = None;
     assert!(c.call(1, &offsets).await.groups[0].topics.is_empty());
     deny.0.store(false, Ordering::SeqCst);
-    assert_eq!(
-        c.call(1, &offsets).await.groups[0].topics[0].partitions[0].start_offset,
-        0
-    );
+    assert_eq!(c.call(1, &offsets).await.groups[0].topics[0].partitions[0].start_offset, 0);
     node.stop().await;
 }

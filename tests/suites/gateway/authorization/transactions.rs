@@ -70,10 +70,8 @@ pub(super) async fn rows(t: &mut Table) {
     let asked = [(Write, On::Transaction), (Read, On::Group)];
     t.row((3, CHANGES), make, codes, failed, &asked).await;
 
-    let make = |n: Names| m::EndTxnRequest {
-        transactional_id: n.group.to_owned(),
-        ..Default::default()
-    };
+    let make =
+        |n: Names| m::EndTxnRequest { transactional_id: n.group.to_owned(), ..Default::default() };
     let codes = |a: &m::EndTxnResponse| vec![a.error_code];
     t.row((5, CHANGES), make, codes, failed, &write).await;
 
@@ -104,11 +102,7 @@ pub(super) async fn rows(t: &mut Table) {
         ..Default::default()
     };
     let codes = |a: &m::TxnOffsetCommitResponse| vec![a.topics[0].partitions[0].error_code];
-    let asked = [
-        (Write, On::Transaction),
-        (Read, On::Group),
-        (Read, On::Topic),
-    ];
+    let asked = [(Write, On::Transaction), (Read, On::Group), (Read, On::Topic)];
     t.row((3, CHANGES), make, codes, failed, &asked).await;
 
     let make = |n: Names| m::DescribeTransactionsRequest {

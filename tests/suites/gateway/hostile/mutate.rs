@@ -5,18 +5,8 @@ use odeon_kernel::Rng;
 use super::Sample;
 
 /// Numbers that lengths and counts are replaced by.
-const NUMBERS: [i32; 10] = [
-    -1,
-    0,
-    1,
-    i32::MAX,
-    i32::MIN,
-    0x00FF_FFFF,
-    1_000_000,
-    1_000_001,
-    0x4000_0000,
-    -2,
-];
+const NUMBERS: [i32; 10] =
+    [-1, 0, 1, i32::MAX, i32::MIN, 0x00FF_FFFF, 1_000_000, 1_000_001, 0x4000_0000, -2];
 
 /// Where the body of a sample begins at the earliest: length, key, version, correlation id.
 const HEAD_BYTES: usize = 12;
@@ -103,12 +93,7 @@ fn repeat(rng: &mut Rng, frame: &mut Vec<u8>) {
     let part = frame[from.min(to)..to].to_vec();
     let times = at(rng, 3_000);
     let place = from.min(frame.len());
-    let many: Vec<u8> = part
-        .iter()
-        .copied()
-        .cycle()
-        .take(part.len() * times)
-        .collect();
+    let many: Vec<u8> = part.iter().copied().cycle().take(part.len() * times).collect();
     frame.splice(place..place, many);
 }
 

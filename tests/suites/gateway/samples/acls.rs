@@ -38,10 +38,7 @@ pub fn create(topic: &str) -> m::CreateAclsRequest {
         permission_type: 3,
         ..Default::default()
     };
-    m::CreateAclsRequest {
-        creations: vec![creation],
-        ..Default::default()
-    }
+    m::CreateAclsRequest { creations: vec![creation], ..Default::default() }
 }
 
 /// Deletes the ACLs of a topic.
@@ -56,8 +53,5 @@ pub fn delete(topic: &str) -> m::DeleteAclsRequest {
         permission_type: 1,
         ..Default::default()
     };
-    m::DeleteAclsRequest {
-        filters: vec![filter],
-        ..Default::default()
-    }
+    m::DeleteAclsRequest { filters: vec![filter], ..Default::default() }
 }

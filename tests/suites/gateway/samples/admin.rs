@@ -35,11 +35,7 @@ pub(super) fn add(samples: &mut Samples, _: &World) {
     samples.add(|_, label| describe_quorum(if label == "wrong" { "other" } else { "" }));
     samples.add(|version, label| m::DescribeClusterRequest {
         include_cluster_authorized_operations: true,
-        endpoint_type: if version >= 1 && label == "wrong" {
-            2
-        } else {
-            1
-        },
+        endpoint_type: if version >= 1 && label == "wrong" { 2 } else { 1 },
         include_fenced_brokers: version >= 2,
         ..Default::default()
     });
@@ -75,13 +71,11 @@ fn replicas(samples: &mut Samples) {
     samples.add(|_, label| move_to("/nowhere", &name(label)));
     samples.add(|_, label| m::ListPartitionReassignmentsRequest {
         topics: (label == "wrong").then(|| {
-            vec![
-                list_partition_reassignments_request::ListPartitionReassignmentsTopics {
-                    name: name(label),
-                    partition_indexes: vec![0],
-                    ..Default::default()
-                },
-            ]
+            vec![list_partition_reassignments_request::ListPartitionReassignmentsTopics {
+                name: name(label),
+                partition_indexes: vec![0],
+                ..Default::default()
+            }]
         }),
         ..Default::default()
     });
@@ -108,10 +102,7 @@ pub(super) fn move_to(path: &str, topic: &str) -> m::AlterReplicaLogDirsRequest 
 /// Moves a partition to where it is.
 pub(super) fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
-    let partition = ReassignablePartition {
-        replicas: Some(vec![1]),
-        ..Default::default()
-    };
+    let partition = ReassignablePartition { replicas: Some(vec![1]), ..Default::default() };
     m::AlterPartitionReassignmentsRequest {
         topics: vec![ReassignableTopic {
             name: topic.to_owned(),
@@ -124,10 +115,7 @@ pub(super) fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
 
 /// Nothing here names what is there: the node shall go on.
 fn members(samples: &mut Samples) {
-    samples.add(|_, _| m::UnregisterBrokerRequest {
-        broker_id: 99,
-        ..Default::default()
-    });
+    samples.add(|_, _| m::UnregisterBrokerRequest { broker_id: 99, ..Default::default() });
     samples.add(|_, label| m::UpdateFeaturesRequest {
         feature_updates: vec![update_features_request::FeatureUpdateKey {
             feature: label.to_owned(),
@@ -153,22 +141,10 @@ fn members(samples: &mut Samples) {
 
 /// The quorum of a topic; the metadata's for an empty name.
 pub(super) fn describe_quorum(topic: &str) -> m::DescribeQuorumRequest {
-    let topic_name = if topic.is_empty() {
-        "__cluster_metadata"
-    } else {
-        topic
-    }
-    .to_owned();
+    let topic_name = if topic.is_empty() { "__cluster_metadata" } else { topic }.to_owned();
     let partitions = vec![describe_quorum_request::PartitionData::default()];
-    let topic = describe_quorum_request::TopicData {
-        topic_name,
-        partitions,
-        ..Default::default()
-    };
-    m::DescribeQuorumRequest {
-        topics: vec![topic],
-        ..Default::default()
-    }
+    let topic = describe_quorum_request::TopicData { topic_name, partitions, ..Default::default() };
+    m::DescribeQuorumRequest { topics: vec![topic], ..Default::default() }
 }
 
 fn topics(samples: &mut Samples) {
@@ -200,29 +176,16 @@ fn topics(samples: &mut Samples) {
         samples.push(version, "empty", &m::CreateTopicsRequest::default());
     }
     samples.add(|version, label| {
-        let name = if label == "wrong" {
-            "missing".to_owned()
-        } else {
-            format!("created-{version}")
-        };
-        let mut request = m::DeleteTopicsRequest {
-            timeout_ms: 5_000,
-            ..Default::default()
-        };
+        let name =
+            if label == "wrong" { "missing".to_owned() } else { format!("created-{version}") };
+        let mut request = m::DeleteTopicsRequest { timeout_ms: 5_000, ..Default::default() };
         if version < 6 {
             request.topic_names = vec![name];
         } else if label == "wrong" {
             let topic_id = MISSING_ID;
-            request.topics = vec![DeleteTopicState {
-                name: None,
-                topic_id,
-                ..Default::default()
-            }];
+            request.topics = vec![DeleteTopicState { name: None, topic_id, ..Default::default() }];
         } else {
-            request.topics = vec![DeleteTopicState {
-                name: Some(name),
-                ..Default::default()
-            }];
+            request.topics = vec![DeleteTopicState { name: Some(name), ..Default::default() }];
         }
         request
     });
@@ -239,28 +202,13 @@ fn topics(samples: &mut Samples) {
 }
 
 /// Kinds of resources, with names.
-const RESOURCES: [(i8, &str); 5] = [
-    (2, TOPIC),
-    (4, "1"),
-    (4, ""),
-    (16, "some-metrics"),
-    (32, "some-group"),
-];
-const WRONG_RESOURCES: [(i8, &str); 6] = [
-    (2, "missing"),
-    (4, "77"),
-    (4, "x"),
-    (16, ""),
-    (32, ""),
-    (99, "what"),
-];
+const RESOURCES: [(i8, &str); 5] =
+    [(2, TOPIC), (4, "1"), (4, ""), (16, "some-metrics"), (32, "some-group")];
+const WRONG_RESOURCES: [(i8, &str); 6] =
+    [(2, "missing"), (4, "77"), (4, "x"), (16, ""), (32, ""), (99, "what")];
 
 fn resources(label: &str) -> &'static [(i8, &'static str)] {
-    if label == "wrong" {
-        &WRONG_RESOURCES
-    } else {
-        &RESOURCES
-    }
+    if label == "wrong" { &WRONG_RESOURCES } else { &RESOURCES }
 }
 
 /// Only validated, and of a kind that bounds nobody: the node shall go on as fast.
@@ -336,18 +284,16 @@ fn configs(samples: &mut Samples) {
     samples.add(|_, label| m::AlterConfigsRequest {
         resources: resources(label)
             .iter()
-            .map(
-                |(resource_type, name)| alter_configs_request::AlterConfigsResource {
-                    resource_type: *resource_type,
-                    resource_name: (*name).to_owned(),
-                    configs: vec![alter_configs_request::AlterableConfig {
-                        name: "retention.ms".to_owned(),
-                        value: Some("70000".to_owned()),
-                        ..Default::default()
-                    }],
+            .map(|(resource_type, name)| alter_configs_request::AlterConfigsResource {
+                resource_type: *resource_type,
+                resource_name: (*name).to_owned(),
+                configs: vec![alter_configs_request::AlterableConfig {
+                    name: "retention.ms".to_owned(),
+                    value: Some("70000".to_owned()),
                     ..Default::default()
-                },
-            )
+                }],
+                ..Default::default()
+            })
             .collect(),
         validate_only: true,
         ..Default::default()
@@ -355,19 +301,17 @@ fn configs(samples: &mut Samples) {
     samples.add(|_, label| m::IncrementalAlterConfigsRequest {
         resources: resources(label)
             .iter()
-            .map(
-                |(resource_type, name)| incremental_alter_configs_request::AlterConfigsResource {
-                    resource_type: *resource_type,
-                    resource_name: (*name).to_owned(),
-                    configs: vec![incremental_alter_configs_request::AlterableConfig {
-                        name: "cleanup.policy".to_owned(),
-                        config_operation: 2,
-                        value: Some("compact".to_owned()),
-                        ..Default::default()
-                    }],
+            .map(|(resource_type, name)| incremental_alter_configs_request::AlterConfigsResource {
+                resource_type: *resource_type,
+                resource_name: (*name).to_owned(),
+                configs: vec![incremental_alter_configs_request::AlterableConfig {
+                    name: "cleanup.policy".to_owned(),
+                    config_operation: 2,
+                    value: Some("compact".to_owned()),
                     ..Default::default()
-                },
-            )
+                }],
+                ..Default::default()
+            })
             .collect(),
         validate_only: true,
         ..Default::default()

@@ -14,14 +14,7 @@ pub(super) fn add(samples: &mut Samples) {
         request
     });
     samples.add(|_, label| m::ConsumerGroupDescribeRequest {
-        group_ids: vec![
-            if label == "wrong" {
-                "unknown"
-            } else {
-                "beating"
-            }
-            .to_owned(),
-        ],
+        group_ids: vec![if label == "wrong" { "unknown" } else { "beating" }.to_owned()],
         include_authorized_operations: true,
         ..Default::default()
     });

@@ -27,16 +27,8 @@ pub(super) fn add(samples: &mut Samples, world: &World) {
     samples.add(|version, label| list_offsets(version, label, &[-1, -2, 1_500]));
     for (since, timestamp) in [(7, -3), (8, -4), (9, -5), (11, -6)] {
         for version in 1..=11 {
-            let label = if version < since {
-                "a name it does not know"
-            } else {
-                "a new name"
-            };
-            samples.push(
-                version,
-                label,
-                &list_offsets(version, "sensible", &[timestamp]),
-            );
+            let label = if version < since { "a name it does not know" } else { "a new name" };
+            samples.push(version, label, &list_offsets(version, "sensible", &[timestamp]));
         }
     }
     metadata(samples, world);
@@ -72,11 +64,8 @@ fn produce(samples: &mut Samples, world: &World) {
                 "broken" => bytes::Bytes::from_static(&[0; 70]),
                 _ => batch(9_000, &["sample"]),
             };
-            let data = PartitionProduceData {
-                index: 1,
-                records: Some(records),
-                ..Default::default()
-            };
+            let data =
+                PartitionProduceData { index: 1, records: Some(records), ..Default::default() };
             let topic = TopicProduceData {
                 name,
                 topic_id,
@@ -91,29 +80,13 @@ fn produce(samples: &mut Samples, world: &World) {
             };
             samples.push(version, label, &request);
         }
-        let nothing = m::ProduceRequest {
-            acks: -1,
-            ..Default::default()
-        };
+        let nothing = m::ProduceRequest { acks: -1, ..Default::default() };
         samples.push(version, "empty", &nothing);
         let (name, topic_id) = name_and_id(world, version >= 13, "sensible");
-        let data = PartitionProduceData {
-            index: 1,
-            records: None,
-            ..Default::default()
-        };
+        let data = PartitionProduceData { index: 1, records: None, ..Default::default() };
         let partition_data = vec![data];
-        let topic = TopicProduceData {
-            name,
-            topic_id,
-            partition_data,
-            ..Default::default()
-        };
-        let null = m::ProduceRequest {
-            acks: 1,
-            topic_data: vec![topic],
-            ..Default::default()
-        };
+        let topic = TopicProduceData { name, topic_id, partition_data, ..Default::default() };
+        let null = m::ProduceRequest { acks: 1, topic_data: vec![topic], ..Default::default() };
         samples.push(version, "null records", &null);
     }
 }
@@ -128,12 +101,7 @@ fn fetch(world: &World, version: i16, label: &str) -> m::FetchRequest {
         partition_max_bytes: 1 << 20,
         ..Default::default()
     };
-    let topic = FetchTopic {
-        topic,
-        topic_id,
-        partitions: vec![partition],
-        ..Default::default()
-    };
+    let topic = FetchTopic { topic, topic_id, partitions: vec![partition], ..Default::default() };
     m::FetchRequest {
         max_wait_ms: 10,
         min_bytes: 1,
@@ -147,73 +115,45 @@ fn fetch(world: &World, version: i16, label: &str) -> m::FetchRequest {
 /// Offsets of partition 0, one request partition for each timestamp (partitions count on).
 fn list_offsets(version: i16, label: &str, timestamps: &[i64]) -> m::ListOffsetsRequest {
     // One topic entry each, because a partition may be asked once.
-    let partitions = timestamps
-        .iter()
-        .enumerate()
-        .map(|(index, timestamp)| ListOffsetsPartition {
-            partition_index: index as i32,
-            current_leader_epoch: if version >= 4 && index < 2 { 0 } else { -1 },
-            timestamp: *timestamp,
-            ..Default::default()
-        });
+    let partitions = timestamps.iter().enumerate().map(|(index, timestamp)| ListOffsetsPartition {
+        partition_index: index as i32,
+        current_leader_epoch: if version >= 4 && index < 2 { 0 } else { -1 },
+        timestamp: *timestamp,
+        ..Default::default()
+    });
     let partitions = partitions.collect();
     m::ListOffsetsRequest {
         replica_id: -1,
         isolation_level: if version >= 2 { 1 } else { 0 },
-        topics: vec![ListOffsetsTopic {
-            name: name(label),
-            partitions,
-            ..Default::default()
-        }],
+        topics: vec![ListOffsetsTopic { name: name(label), partitions, ..Default::default() }],
         ..Default::default()
     }
 }
 
 fn metadata(samples: &mut Samples, world: &World) {
-    let by_name = |label| MetadataRequestTopic {
-        name: Some(name(label)),
-        ..Default::default()
-    };
+    let by_name = |label| MetadataRequestTopic { name: Some(name(label)), ..Default::default() };
     samples.add(|version, label| m::MetadataRequest {
         topics: Some(vec![by_name(label)]),
         ..metadata_of(version)
     });
     for version in 1..=13 {
-        let everything = m::MetadataRequest {
-            topics: None,
-            ..Default::default()
-        };
+        let everything = m::MetadataRequest { topics: None, ..Default::default() };
         samples.push(version, "everything", &everything);
     }
     for version in 10..=13 {
         for (label, topic_id) in [("by id", world.topic_id), ("by a wrong id", MISSING_ID)] {
-            let topic = MetadataRequestTopic {
-                topic_id,
-                name: None,
-                ..Default::default()
-            };
-            let request = m::MetadataRequest {
-                topics: Some(vec![topic]),
-                ..Default::default()
-            };
+            let topic = MetadataRequestTopic { topic_id, name: None, ..Default::default() };
+            let request = m::MetadataRequest { topics: Some(vec![topic]), ..Default::default() };
             samples.push(version, label, &request);
         }
     }
 }
 
 fn delete_records(label: &str) -> m::DeleteRecordsRequest {
-    let partition = DeleteRecordsPartition {
-        partition_index: 1,
-        offset: 0,
-        ..Default::default()
-    };
+    let partition = DeleteRecordsPartition { partition_index: 1, offset: 0, ..Default::default() };
     let partitions = vec![partition];
     m::DeleteRecordsRequest {
-        topics: vec![DeleteRecordsTopic {
-            name: name(label),
-            partitions,
-            ..Default::default()
-        }],
+        topics: vec![DeleteRecordsTopic { name: name(label), partitions, ..Default::default() }],
         timeout_ms: 5_000,
         ..Default::default()
     }
@@ -231,10 +171,7 @@ pub fn list_one_offset(version: i16, timestamp: i64) -> m::ListOffsetsRequest {
 
 /// The metadata of the topic with records, with everything the version can be asked for.
 pub fn metadata_of(version: i16) -> m::MetadataRequest {
-    let topic = MetadataRequestTopic {
-        name: Some(name("sensible")),
-        ..Default::default()
-    };
+    let topic = MetadataRequestTopic { name: Some(name("sensible")), ..Default::default() };
     m::MetadataRequest {
         topics: Some(vec![topic]),
         // Versions before 4 cannot say no.

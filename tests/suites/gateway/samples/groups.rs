@@ -24,21 +24,9 @@ pub(super) fn add(samples: &mut Samples, world: &World) {
         samples.push(version, "all topics", &all_offsets(version));
     }
     samples.add(|version, label| m::FindCoordinatorRequest {
-        key: if version < 4 {
-            GROUP.to_owned()
-        } else {
-            String::new()
-        },
-        key_type: if version >= 1 && label == "wrong" {
-            9
-        } else {
-            0
-        },
-        coordinator_keys: if version >= 4 {
-            vec![GROUP.to_owned()]
-        } else {
-            Vec::new()
-        },
+        key: if version < 4 { GROUP.to_owned() } else { String::new() },
+        key_type: if version >= 1 && label == "wrong" { 9 } else { 0 },
+        coordinator_keys: if version >= 4 { vec![GROUP.to_owned()] } else { Vec::new() },
         ..Default::default()
     });
     members(samples);
@@ -48,22 +36,8 @@ pub(super) fn add(samples: &mut Samples, world: &World) {
         ..Default::default()
     });
     samples.add(|version, label| m::ListGroupsRequest {
-        states_filter: filter(
-            version >= 4,
-            if label == "wrong" {
-                "Nonsense"
-            } else {
-                "Empty"
-            },
-        ),
-        types_filter: filter(
-            version >= 5,
-            if label == "wrong" {
-                "nonsense"
-            } else {
-                "classic"
-            },
-        ),
+        states_filter: filter(version >= 4, if label == "wrong" { "Nonsense" } else { "Empty" }),
+        types_filter: filter(version >= 5, if label == "wrong" { "nonsense" } else { "classic" }),
         ..Default::default()
     });
     samples.add(|_, _| m::DeleteGroupsRequest {
@@ -73,14 +47,8 @@ pub(super) fn add(samples: &mut Samples, world: &World) {
     samples.add(|_, label| {
         let partition = OffsetDeleteRequestPartition { partition_index: 1 };
         let partitions = vec![partition];
-        let topic = OffsetDeleteRequestTopic {
-            name: name(label),
-            partitions,
-        };
-        m::OffsetDeleteRequest {
-            group_id: GROUP.into(),
-            topics: vec![topic],
-        }
+        let topic = OffsetDeleteRequestTopic { name: name(label), partitions };
+        m::OffsetDeleteRequest { group_id: GROUP.into(), topics: vec![topic] }
     });
 }
 
@@ -89,11 +57,7 @@ fn group(label: &str) -> String {
 }
 
 fn filter(present: bool, word: &str) -> Vec<String> {
-    if present {
-        vec![word.to_owned()]
-    } else {
-        Vec::new()
-    }
+    if present { vec![word.to_owned()] } else { Vec::new() }
 }
 
 /// A commit of offset 5 of partition 0 without a member.
@@ -111,12 +75,7 @@ pub(super) fn commit(world: &World, version: i16, label: &str) -> m::OffsetCommi
         group_id: GROUP.to_owned(),
         generation_id_or_member_epoch: -1,
         retention_time_ms: -1,
-        topics: vec![OffsetCommitRequestTopic {
-            name,
-            topic_id,
-            partitions,
-            ..Default::default()
-        }],
+        topics: vec![OffsetCommitRequestTopic { name, topic_id, partitions, ..Default::default() }],
         ..Default::default()
     }
 }
@@ -126,11 +85,7 @@ fn offset_fetch(world: &World, version: i16, label: &str) -> m::OffsetFetchReque
     let (name, topic_id) = name_and_id(world, version >= 10, label);
     let partition_indexes = vec![0, 1];
     if version < 8 {
-        let topic = OffsetFetchRequestTopic {
-            name,
-            partition_indexes,
-            ..Default::default()
-        };
+        let topic = OffsetFetchRequestTopic { name, partition_indexes, ..Default::default() };
         return m::OffsetFetchRequest {
             group_id: GROUP.to_owned(),
             topics: Some(vec![topic]),
@@ -138,43 +93,25 @@ fn offset_fetch(world: &World, version: i16, label: &str) -> m::OffsetFetchReque
             ..Default::default()
         };
     }
-    let topic = OffsetFetchRequestTopics {
-        name,
-        topic_id,
-        partition_indexes,
-        ..Default::default()
-    };
+    let topic =
+        OffsetFetchRequestTopics { name, topic_id, partition_indexes, ..Default::default() };
     let group = OffsetFetchRequestGroup {
         group_id: GROUP.to_owned(),
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    m::OffsetFetchRequest {
-        groups: vec![group],
-        require_stable: true,
-        ..Default::default()
-    }
+    m::OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() }
 }
 
 /// Everything that [`GROUP`] committed.
 pub fn all_offsets(version: i16) -> m::OffsetFetchRequest {
     if version < 8 {
         let group_id = GROUP.to_owned();
-        return m::OffsetFetchRequest {
-            group_id,
-            topics: None,
-            ..Default::default()
-        };
+        return m::OffsetFetchRequest { group_id, topics: None, ..Default::default() };
     }
-    let group = OffsetFetchRequestGroup {
-        group_id: GROUP.into(),
-        topics: None,
-        ..Default::default()
-    };
-    m::OffsetFetchRequest {
-        groups: vec![group],
-        ..Default::default()
-    }
+    let group =
+        OffsetFetchRequestGroup { group_id: GROUP.into(), topics: None, ..Default::default() };
+    m::OffsetFetchRequest { groups: vec![group], ..Default::default() }
 }
 
 /// A join of a group of one; `member` empty for a first time.
@@ -214,19 +151,12 @@ pub fn sync(version: i16, group: &str, member: &str, generation: i32) -> m::Sync
 
 /// A member leaves.
 pub fn leave(version: i16, group: &str, member: &str) -> m::LeaveGroupRequest {
-    let mut request = m::LeaveGroupRequest {
-        group_id: group.to_owned(),
-        ..Default::default()
-    };
+    let mut request = m::LeaveGroupRequest { group_id: group.to_owned(), ..Default::default() };
     if version < 3 {
         request.member_id = member.to_owned();
     } else {
         let reason = (version >= 5).then(|| "done".to_owned());
-        let member = MemberIdentity {
-            member_id: member.to_owned(),
-            reason,
-            ..Default::default()
-        };
+        let member = MemberIdentity { member_id: member.to_owned(), reason, ..Default::default() };
         request.members = vec![member];
     }
     request

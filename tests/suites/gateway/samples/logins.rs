@@ -12,18 +12,13 @@ use odeon_protocol::messages::describe_user_scram_credentials_request::UserName;
 use super::Samples;
 
 pub(super) fn add(samples: &mut Samples) {
-    samples.add(|_, label| m::SaslHandshakeRequest {
-        mechanism: label.to_owned(),
-    });
+    samples.add(|_, label| m::SaslHandshakeRequest { mechanism: label.to_owned() });
     samples.add(|_, _| m::SaslAuthenticateRequest {
         auth_bytes: Bytes::from_static(b"\0alice\0secret"),
         ..Default::default()
     });
     samples.add(|_, label| m::DescribeUserScramCredentialsRequest {
-        users: Some(vec![UserName {
-            name: label.to_owned(),
-            ..Default::default()
-        }]),
+        users: Some(vec![UserName { name: label.to_owned(), ..Default::default() }]),
         ..Default::default()
     });
     samples.add(|_, label| m::AlterUserScramCredentialsRequest {
@@ -46,14 +41,9 @@ pub(super) fn add(samples: &mut Samples) {
         ..Default::default()
     });
     let hmac = Bytes::from_static(&[7; 64]);
-    samples.add(|_, _| m::RenewDelegationTokenRequest {
-        hmac: hmac.clone(),
-        ..Default::default()
-    });
-    samples.add(|_, _| m::ExpireDelegationTokenRequest {
-        hmac: hmac.clone(),
-        ..Default::default()
-    });
+    samples.add(|_, _| m::RenewDelegationTokenRequest { hmac: hmac.clone(), ..Default::default() });
+    samples
+        .add(|_, _| m::ExpireDelegationTokenRequest { hmac: hmac.clone(), ..Default::default() });
     samples.add(|_, label| m::DescribeDelegationTokenRequest {
         owners: Some(vec![DescribeDelegationTokenOwner {
             principal_type: "User".to_owned(),

@@ -13,13 +13,7 @@ use super::{Samples, name};
 
 pub(super) fn add(samples: &mut Samples) {
     samples.add(|_, label| join(if label == "wrong" { "" } else { "working" }, &name(label)));
-    samples.add(|_, label| {
-        describe(if label == "wrong" {
-            "unknown"
-        } else {
-            "working"
-        })
-    });
+    samples.add(|_, label| describe(if label == "wrong" { "unknown" } else { "working" }));
     samples.add(|_, label| alter_offsets("resting", &name(label)));
     samples.add(|_, label| describe_offsets("resting", &name(label)));
     samples.add(|_, label| delete_offsets("resting", &name(label)));
@@ -35,10 +29,7 @@ pub fn join(group: &str, topic: &str) -> m::ShareGroupHeartbeatRequest {
 }
 
 pub fn describe(group: &str) -> m::ShareGroupDescribeRequest {
-    m::ShareGroupDescribeRequest {
-        group_ids: vec![group.to_owned()],
-        ..Default::default()
-    }
+    m::ShareGroupDescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() }
 }
 
 /// Sets the start offset of partition 0 to 0.
@@ -66,17 +57,12 @@ pub fn describe_offsets(group: &str, topic: &str) -> m::DescribeShareGroupOffset
         topics: Some(vec![topic]),
         ..Default::default()
     };
-    m::DescribeShareGroupOffsetsRequest {
-        groups: vec![group],
-        ..Default::default()
-    }
+    m::DescribeShareGroupOffsetsRequest { groups: vec![group], ..Default::default() }
 }
 
 pub fn delete_offsets(group: &str, topic: &str) -> m::DeleteShareGroupOffsetsRequest {
-    let topic = DeleteShareGroupOffsetsRequestTopic {
-        topic_name: topic.to_owned(),
-        ..Default::default()
-    };
+    let topic =
+        DeleteShareGroupOffsetsRequestTopic { topic_name: topic.to_owned(), ..Default::default() };
     m::DeleteShareGroupOffsetsRequest {
         group_id: group.to_owned(),
         topics: vec![topic],

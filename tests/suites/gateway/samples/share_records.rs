@@ -12,24 +12,14 @@ use super::{Samples, World, name_and_id};
 pub(super) fn add(samples: &mut Samples, world: &World) {
     samples.add(|_, label| {
         let topic_id = name_and_id(world, true, label).1;
-        let forgotten = ForgottenTopic {
-            topic_id,
-            partitions: vec![1],
-            ..Default::default()
-        };
+        let forgotten = ForgottenTopic { topic_id, partitions: vec![1], ..Default::default() };
         ShareFetchRequest {
             forgotten_topics_data: vec![forgotten],
             ..fetch("fetching", "a", topic_id)
         }
     });
     samples.add(|_, label| {
-        acknowledge(
-            "fetching",
-            "a",
-            name_and_id(world, true, label).1,
-            (0, 0),
-            &[1],
-        )
+        acknowledge("fetching", "a", name_and_id(world, true, label).1, (0, 0), &[1])
     });
 }
 
@@ -63,10 +53,8 @@ pub fn acknowledge(
         acknowledge_types: types.to_vec(),
         ..Default::default()
     };
-    let partition = AcknowledgePartition {
-        acknowledgement_batches: vec![batch],
-        ..Default::default()
-    };
+    let partition =
+        AcknowledgePartition { acknowledgement_batches: vec![batch], ..Default::default() };
     ShareAcknowledgeRequest {
         group_id: Some(group.to_owned()),
         member_id: Some(member.to_owned()),

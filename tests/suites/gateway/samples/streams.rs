@@ -7,20 +7,10 @@ use super::{Samples, TOPIC};
 
 pub(super) fn add(samples: &mut Samples) {
     samples.add(|_, label| {
-        let topic = if label == "wrong" {
-            "not a name"
-        } else {
-            TOPIC
-        };
+        let topic = if label == "wrong" { "not a name" } else { TOPIC };
         join("streaming", "a", vec![reading(topic)])
     });
-    samples.add(|_, label| {
-        describe(if label == "wrong" {
-            "unknown"
-        } else {
-            "streaming"
-        })
-    });
+    samples.add(|_, label| describe(if label == "wrong" { "unknown" } else { "streaming" }));
 }
 
 /// A stateless subtopology with one source.
@@ -43,10 +33,7 @@ pub fn join(
         member_id: member.to_owned(),
         process_id: Some(member.to_owned()),
         rebalance_timeout_ms: 60_000,
-        topology: Some(Topology {
-            subtopologies,
-            ..Default::default()
-        }),
+        topology: Some(Topology { subtopologies, ..Default::default() }),
         active_tasks: Some(Vec::new()),
         standby_tasks: Some(Vec::new()),
         warmup_tasks: Some(Vec::new()),
@@ -57,8 +44,5 @@ pub fn join(
 
 /// Describes one group.
 pub fn describe(group: &str) -> m::StreamsGroupDescribeRequest {
-    m::StreamsGroupDescribeRequest {
-        group_ids: vec![group.to_owned()],
-        ..Default::default()
-    }
+    m::StreamsGroupDescribeRequest { group_ids: vec![group.to_owned()], ..Default::default() }
 }

@@ -38,10 +38,7 @@ impl World {
     }
 
     fn take_over(&self, properties: &str) -> Process {
-        self.pair.copier(MirrorConfig {
-            take_over: true,
-            ..config(properties)
-        })
+        self.pair.copier(MirrorConfig { take_over: true, ..config(properties) })
     }
 
     async fn expect_status(&self, properties: &str, what: &str, holds: impl Fn(&Status) -> bool) {
@@ -74,15 +71,9 @@ impl World {
 
     async fn write_price(&self, key: &str, value: &str) {
         let mut batch = BatchBuilder::new();
-        batch
-            .push(1_000, Some(key.as_bytes()), Some(value.as_bytes()), &[])
-            .unwrap();
+        batch.push(1_000, Some(key.as_bytes()), Some(value.as_bytes()), &[]).unwrap();
         let batch = batch.build().unwrap().into();
-        self.pair
-            .source
-            .topic("prices")
-            .produce_batch(0, batch)
-            .await;
+        self.pair.source.topic("prices").produce_batch(0, batch).await;
     }
 }
 
@@ -104,9 +95,7 @@ fn status_finds_a_restored_source_with_the_same_end_and_its_copy_can_be_kept() {
         assert_eq!(state, Some(MirrorState::Copying));
         part.topics.insert("orders".to_owned());
         let plan = Box::pin(Failover::plan(mirror.target(), &config(""), &part)).await;
-        Box::pin(plan.unwrap().execute(mirror.target()))
-            .await
-            .unwrap();
+        Box::pin(plan.unwrap().execute(mirror.target())).await.unwrap();
         world.expect_promotion("").await;
         assert_eq!(target.topic("orders").fetch(0, 2).await, ["lost"]);
     });
@@ -117,10 +106,7 @@ fn an_earlier_batch_decides_if_the_source_has_compacted_the_last_one_of_the_copy
     for value in ["old", "new"] {
         simulate(async move |world| {
             let source = &world.pair.source;
-            let settings = [
-                ("cleanup.policy", "compact"),
-                ("internal.segment.bytes", "1000"),
-            ];
+            let settings = [("cleanup.policy", "compact"), ("internal.segment.bytes", "1000")];
             source.create_topic_with("prices", 1, 1, &settings).await;
             world.write_price("common", "1").await;
             let saved = backup(source);
@@ -137,16 +123,11 @@ fn an_earlier_batch_decides_if_the_source_has_compacted_the_last_one_of_the_copy
             assert!(source.topic("prices").fetch(0, 0).await.len() < 20);
             let _copier = world.pair.copier(config(""));
             if value == "new" {
-                world
-                    .expect_remedy("", "records that the source lost")
-                    .await;
+                world.expect_remedy("", "records that the source lost").await;
                 run(&world.pair.target, "topic delete prices").await;
             }
             world.expect_clear("").await;
-            assert_eq!(
-                world.pair.target.topic("prices").fetch(0, 0).await[1],
-                value
-            );
+            assert_eq!(world.pair.target.topic("prices").fetch(0, 0).await[1], value);
         });
     }
 }
@@ -201,30 +182,18 @@ fn the_way_back_carries_removals_and_the_standby_can_follow_again() {
         world.source.create_acls(&acls).await.unwrap();
         let bob = [("user".to_owned(), Some("bob".to_owned()))].into();
         let quota = |limit| [("producer_byte_rate".to_owned(), limit)].into();
-        world
-            .source
-            .alter_client_quotas(&bob, &quota(Some(1e6)))
-            .await
-            .unwrap();
-        let copiers = [
-            world.pair.copier(config(SYNC)),
-            back.pair.copier(config("")),
-        ];
+        world.source.alter_client_quotas(&bob, &quota(Some(1e6))).await.unwrap();
+        let copiers = [world.pair.copier(config(SYNC)), back.pair.copier(config(""))];
         world.expect_clear(SYNC).await;
-        back.expect_remedy("", "promote the source's topic first")
-            .await;
+        back.expect_remedy("", "promote the source's topic first").await;
         world.pair.hand_over(HandOver::Failover).await;
         back.expect_remedy("", "add --take-over").await;
         drop(copiers);
 
         back.source.delete_acls(&all).await.unwrap();
-        back.source
-            .alter_client_quotas(&bob, &quota(None))
-            .await
-            .unwrap();
+        back.source.alter_client_quotas(&bob, &quota(None)).await.unwrap();
         run(&back.pair.source, "topic delete audit").await;
-        back.expect_remedy(SYNC, "--take-over on the way back")
-            .await;
+        back.expect_remedy(SYNC, "--take-over on the way back").await;
         let copier = back.take_over(SYNC);
         back.expect_problem(SYNC, "topic:audit").await;
         run(&back.pair.target, "topic delete audit").await;
@@ -234,21 +203,11 @@ fn the_way_back_carries_removals_and_the_standby_can_follow_again() {
         drop(copier);
 
         let offsets = [(TopicPartition::new("orders", 0), 2)].into();
-        world
-            .source
-            .alter_group_offsets("billing", &offsets)
-            .await
-            .unwrap();
+        world.source.alter_group_offsets("billing", &offsets).await.unwrap();
         let _copier = world.take_over("");
         world.expect_remedy("", "make it a copy again").await;
-        run(
-            &world.pair.target,
-            "topic alter orders --unset odeon.mirror.state",
-        )
-        .await;
-        world
-            .expect_remedy("", "unset its odeon.mirror.state")
-            .await;
+        run(&world.pair.target, "topic alter orders --unset odeon.mirror.state").await;
+        world.expect_remedy("", "unset its odeon.mirror.state").await;
         let group = odeon_client::ConfigResource::Group("billing".to_owned());
         let unset = [ConfigChange::Unset(mirror::STATE.into())];
         world.target.alter_configs(&group, &unset).await.unwrap();
@@ -270,9 +229,7 @@ fn the_copies_follow_a_recovered_source_after_a_failover_and_a_take_over() {
         assert!(reports.contains("restart the copier"), "{reports}");
         drop(copier);
         let copier = world.pair.copier(config(""));
-        world
-            .expect_remedy("", "if that cluster was recovered")
-            .await;
+        world.expect_remedy("", "if that cluster was recovered").await;
         drop(copier);
         world.pair.hand_over(HandOver::Failover).await;
         let _copier = world.take_over("");
@@ -298,9 +255,7 @@ fn open_transactions_are_aborted_at_the_source_or_end_with_a_fresh_copy() {
         }
         run(source, "topic delete-records orders --before 5 --execute").await;
         let _copier = world.pair.copier(config(""));
-        world
-            .expect_remedy("", "if you need what the source deleted")
-            .await;
+        world.expect_remedy("", "if you need what the source deleted").await;
         run(&world.pair.target, "topic delete orders").await;
         world.commit(2).await;
         world.expect_offsets(&[2, 2]).await;
@@ -313,9 +268,7 @@ fn topics_that_do_not_match_their_source_are_replaced_or_excluded() {
     simulate(async |world| {
         let (source, target) = (&world.pair.source, &world.pair.target);
         let copier = world.pair.copier(config("replication.factor=2"));
-        world
-            .expect_remedy("", "lower the mirror's replication.factor")
-            .await;
+        world.expect_remedy("", "lower the mirror's replication.factor").await;
         drop(copier);
         drop(world.copy().await);
         run(target, "topic alter orders --partitions 2").await;
@@ -326,11 +279,7 @@ fn topics_that_do_not_match_their_source_are_replaced_or_excluded() {
 
         world.pair.hand_over(HandOver::Failover).await;
         run(source, "topic delete orders").await;
-        source
-            .create_topic("orders", 1, 1)
-            .await
-            .produce(0, "new")
-            .await;
+        source.create_topic("orders", 1, 1).await.produce(0, "new").await;
         world.expect_remedy("", "delete the target's topic").await;
         run(target, "topic delete orders").await;
         world.expect_same_orders().await;
@@ -353,9 +302,6 @@ fn a_promotion_reports_the_notes_of_both_its_comparisons() {
         };
         let (result, ()) = tokio::join!(Box::pin(promote(&mirror, &all, true)), late);
         let notes = result.unwrap().notes.concat();
-        assert!(
-            notes.contains("billing") && notes.contains("User:late"),
-            "{notes}"
-        );
+        assert!(notes.contains("billing") && notes.contains("User:late"), "{notes}");
     });
 }

@@ -20,20 +20,11 @@ async fn alter(cluster: &TestCluster, topic: &str, change: ConfigChange) {
 }
 
 async fn set(cluster: &TestCluster, key: &str, value: &str) {
-    alter(
-        cluster,
-        "orders",
-        ConfigChange::Set(key.into(), value.into()),
-    )
-    .await;
+    alter(cluster, "orders", ConfigChange::Set(key.into(), value.into())).await;
 }
 
 async fn offset(cluster: &TestCluster, timestamp: i64) -> Option<i64> {
-    cluster
-        .client("tester")
-        .offset(1, "orders", 0, timestamp)
-        .await
-        .ok()
+    cluster.client("tester").offset(1, "orders", 0, timestamp).await.ok()
 }
 
 /// Writes records with one key, and waits until they are copied.
@@ -47,20 +38,14 @@ async fn copy_more(pair: &Pair, count: usize) {
 
 async fn count(cluster: &TestCluster) -> usize {
     let mut client = cluster.client("tester");
-    odeon_tests::cluster::read_committed(&mut client, 1, "orders", 0)
-        .await
-        .unwrap()
-        .len()
+    odeon_tests::cluster::read_committed(&mut client, 1, "orders", 0).await.unwrap().len()
 }
 
 #[test]
 fn a_copy_is_compacted_as_far_as_its_source_and_no_further() {
     simulate(async |pair| {
-        let settings = [
-            SMALL_SEGMENTS,
-            ("cleanup.policy", "compact"),
-            ("min.cleanable.dirty.ratio", "0.01"),
-        ];
+        let settings =
+            [SMALL_SEGMENTS, ("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")];
         let copier = copy_first_order(&pair, &settings).await;
         copy_more(&pair, 60).await;
         let is_compacted = || async { count(&pair.target).await < 20 };
@@ -81,10 +66,7 @@ fn an_overridden_retention_applies_whether_it_is_longer_or_shorter() {
             let _copier = pair.copier(retention(at_target));
             set(&pair.source, "retention.ms", at_source).await;
             pair.sleep(45 * SECOND).await;
-            let starts = [
-                offset(&pair.source, -2).await,
-                offset(&pair.target, -2).await,
-            ];
+            let starts = [offset(&pair.source, -2).await, offset(&pair.target, -2).await];
             assert_eq!(starts, expected.map(Some));
         });
     }
@@ -123,12 +105,7 @@ fn a_deleted_promoted_topic_holds_nothing_back_and_returns_only_on_request() {
         assert_eq!(offset(&pair.target, -1).await, None);
         let report = admin.mirror_reports(5 * SECOND).await.unwrap().remove(0);
         assert_eq!((report.problems, report.round_held_by), (vec![], None));
-        alter(
-            &pair.target,
-            "mirror:deleted",
-            ConfigChange::Unset("orders".into()),
-        )
-        .await;
+        alter(&pair.target, "mirror:deleted", ConfigChange::Unset("orders".into())).await;
         copy_more(&pair, 0).await;
     });
 }
@@ -146,10 +123,7 @@ fn only_a_limited_retention_explains_records_that_a_copy_lacks() {
             target.admin().delete_records(&before).await.unwrap();
             let mirror = Mirror::new(source, target, config).await.unwrap();
             let status = Box::pin(Status::of_mirror(&mirror)).await.unwrap();
-            let is_reported = status
-                .problems
-                .iter()
-                .any(|one| one.cause.contains("removed"));
+            let is_reported = status.problems.iter().any(|one| one.cause.contains("removed"));
             assert_eq!(is_reported, is_problem, "{status:?}");
         });
     }

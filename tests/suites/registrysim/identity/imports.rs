@@ -33,10 +33,7 @@ fn a_copy_of_several_ranges_is_imported_and_further_topics_skip_no_more_ids() {
             assert_eq!(original.send(1, &line, body).await.0, 200);
         }
         let configs = [("remote.storage.enable", "true")];
-        original
-            .cluster
-            .create_topic_with("refunds", 1, 1, &configs)
-            .await;
+        original.cluster.create_topic_with("refunds", 1, 1, &configs).await;
         original.until(|| world.keys("/schemas.").len() == 2).await;
         original.cluster.kill(1);
 
@@ -70,9 +67,7 @@ fn a_recovered_cluster_reports_ambiguous_ids_and_missing_copies_until_the_store_
         let of_clone = Backup::take(clone.cluster.disk(1), Path::new("/data")).unwrap();
 
         let early = world.recover(&before_both).await;
-        early
-            .until(|| early.failure().contains("not restored"))
-            .await;
+        early.until(|| early.failure().contains("not restored")).await;
         assert_eq!([early.size(2).await, early.size(3).await], [None, Some(4)]);
         let health = Box::pin(early.admin().await.health(Duration::from_secs(5))).await;
         let problems = health.unwrap().problems;
@@ -94,17 +89,9 @@ fn a_recovered_cluster_reports_ambiguous_ids_and_missing_copies_until_the_store_
         world.restore(&late, true).await.unwrap();
         late.cluster.kill(1);
 
-        world
-            .bucket
-            .objects()
-            .retain(|key, _| !key.starts_with("schemas/"));
-        early
-            .until(|| early.failure().contains("has no schemas under"))
-            .await;
-        world
-            .bucket
-            .objects()
-            .retain(|key, _| !key.contains("schemas"));
+        world.bucket.objects().retain(|key, _| !key.starts_with("schemas/"));
+        early.until(|| early.failure().contains("has no schemas under")).await;
+        world.bucket.objects().retain(|key, _| !key.contains("schemas"));
         early.until(|| early.failure().is_empty()).await;
     });
 }
@@ -120,13 +107,8 @@ fn schemas_are_saved_again_once_too_many_unreadable_copies_are_deleted() {
             world.bucket.objects().insert(key, "corrupt".into());
         }
         original.add("later", 2).await;
-        original
-            .until(|| original.failure().contains("delete those"))
-            .await;
-        world
-            .bucket
-            .objects()
-            .retain(|_, bytes| &bytes[..] != b"corrupt");
+        original.until(|| original.failure().contains("delete those")).await;
+        world.bucket.objects().retain(|_, bytes| &bytes[..] != b"corrupt");
         original.until(|| original.failure().is_empty()).await;
         assert_eq!(world.saved(), ["first later"]);
     });

@@ -31,7 +31,6 @@ async fn a_converter_has_its_owners_rights_and_skips_no_record_while_it_is_denie
     let config = json!({"value.converter": "AvroConverter", "transforms": "t", "transforms.t.type": "InsertHeader",
         "transforms.t.header": "__value_schema_id", "transforms.t.value.literal": "stale"});
     assert_eq!(site.put("alice", "source", source(config)).await, 201);
-    site.until_file_is("users/alice/out.txt", "one\ntwo\n")
-        .await;
+    site.until_file_is("users/alice/out.txt", "one\ntwo\n").await;
     site.stop().await;
 }

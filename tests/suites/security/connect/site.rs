@@ -50,26 +50,15 @@ impl Site {
             created.unwrap();
         }
         let http = Http::to(nodes[0].connect_rest().unwrap());
-        let site = Self {
-            nodes,
-            admin,
-            pki,
-            http,
-        };
+        let site = Self { nodes, admin, pki, http };
         site.produce("payroll", "salary").await;
         site.produce("alice-in", "one").await;
         site
     }
 
     pub async fn produce(&self, topic: &str, value: &'static str) {
-        let producer = login(&self.nodes[0], "worker")
-            .await
-            .producer(Default::default())
-            .unwrap();
-        producer
-            .send(Record::to(topic).partition(0).value(value))
-            .await
-            .unwrap();
+        let producer = login(&self.nodes[0], "worker").await.producer(Default::default()).unwrap();
+        producer.send(Record::to(topic).partition(0).value(value)).await.unwrap();
     }
 
     pub async fn put(&self, user: &str, name: &str, config: Value) -> u16 {
@@ -80,14 +69,8 @@ impl Site {
     }
 
     pub async fn until_trace_has(&self, name: &str, expected: &str) {
-        let (alice, path) = (
-            self.http.user("alice"),
-            format!("/connectors/{name}/status"),
-        );
-        until(expected, async || {
-            alice.get(&path).await.text.contains(expected)
-        })
-        .await;
+        let (alice, path) = (self.http.user("alice"), format!("/connectors/{name}/status"));
+        until(expected, async || alice.get(&path).await.text.contains(expected)).await;
     }
 
     pub async fn until_file_is(&self, file: &str, expected: &str) {
@@ -96,17 +79,8 @@ impl Site {
 
     pub async fn end_offset(&self, topic: &str) -> i64 {
         let wanted = [(TopicPartition::new(topic, 0), OffsetSpec::Latest)].into();
-        let found = self
-            .admin
-            .list_offsets(&wanted, odeon_client::Isolation::ReadUncommitted);
-        found
-            .await
-            .unwrap()
-            .into_values()
-            .flatten()
-            .next()
-            .unwrap()
-            .offset
+        let found = self.admin.list_offsets(&wanted, odeon_client::Isolation::ReadUncommitted);
+        found.await.unwrap().into_values().flatten().next().unwrap().offset
     }
 
     pub async fn stop(self) {
@@ -126,9 +100,6 @@ pub fn with_worker() -> NodeBuilder {
 
 pub async fn login(node: &Node, user: &str) -> Client {
     let sasl = Some(Sasl::plain(user, format!("{user}-secret")));
-    let config = ClientConfig {
-        sasl,
-        ..config(node.bootstrap(), None)
-    };
+    let config = ClientConfig { sasl, ..config(node.bootstrap(), None) };
     Client::with_config(config).await.unwrap()
 }

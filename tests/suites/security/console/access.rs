@@ -17,11 +17,7 @@ fn changes() -> Vec<(&'static str, &'static str, Value)> {
         ("POST", "/topics", json!({"name": "new"})),
         ("DELETE", "/topics/orders", Value::Null),
         ("POST", "/topics/orders/partitions", json!({"count": 9})),
-        (
-            "PATCH",
-            "/topics/orders/configs",
-            json!({"configs": {"retention.ms": 1}}),
-        ),
+        ("PATCH", "/topics/orders/configs", json!({"configs": {"retention.ms": 1}})),
         ("POST", "/topics/orders/records", json!({"records": [{}]})),
         ("DELETE", "/groups/billing", Value::Null),
         ("POST", "/groups/billing/reset", json!({"to": "end"})),
@@ -32,11 +28,7 @@ fn changes() -> Vec<(&'static str, &'static str, Value)> {
         ("POST", "/connectors/c/resume", json!({})),
         ("POST", "/connectors/c/restart", json!({})),
         ("POST", "/connectors/c/dead-letters/resend", letters),
-        (
-            "POST",
-            "/plugins/FileStreamSink/validate",
-            json!({"name": "c", "config": {}}),
-        ),
+        ("POST", "/plugins/FileStreamSink/validate", json!({"name": "c", "config": {}})),
         ("POST", "/calls/orders/retry", json!({"id": "1"})),
         ("POST", "/calls/orders/cancel", json!({"id": "1"})),
         ("POST", "/calls/orders/discard", json!({"id": "1"})),
@@ -63,42 +55,24 @@ async fn a_user_has_the_rights_and_quotas_of_kafka_clients_on_every_node() {
     let (nodes, apis) = cluster(secured().set("odeon.audit.log.file", files.path("audit"))).await;
     let (admin, bob) = (apis[0].user("admin"), apis[0].user("bob"));
     admin.create_topic("orders", 3).await;
-    admin
-        .post("/groups/billing/reset", json!({"to": 0, "topic": "orders"}))
-        .await;
+    admin.post("/groups/billing/reset", json!({"to": 0, "topic": "orders"})).await;
 
     for (method, path, body) in changes() {
-        assert_eq!(
-            apis[0].status(method, path, body.clone()).await,
-            401,
-            "{path}"
-        );
+        assert_eq!(apis[0].status(method, path, body.clone()).await, 401, "{path}");
         assert_eq!(bob.status(method, path, body).await, 403, "{method} {path}");
     }
     // Rights are checked before a body is parsed, and a body with too many values is never parsed.
     let costly = json!({"name": "c", "config": {"a": vec![json!({}); 30_000]}});
     for (method, path, _) in changes().into_iter().filter(|one| one.0 != "DELETE") {
-        assert_eq!(
-            bob.status(method, path, costly.clone()).await,
-            403,
-            "{path}"
-        );
+        assert_eq!(bob.status(method, path, costly.clone()).await, 403, "{path}");
         let expected = if path.ends_with("/records") { 400 } else { 413 };
-        assert_eq!(
-            admin.status(method, path, costly.clone()).await,
-            expected,
-            "{path}"
-        );
+        assert_eq!(admin.status(method, path, costly.clone()).await, expected, "{path}");
     }
     let hidden = "overview nodes nodes/1 actors topics/orders topics/orders/partitions topics/orders/configs calls/orders \
                   topics/orders/records topics/unknown groups/billing groups/billing/offsets connectors/c \
                   connectors/c/dead-letters users acls acls/explain?principal=a&operation=alter&resource_type=cluster";
     for path in hidden.split(' ').map(|path| format!("/{path}")) {
-        assert_eq!(
-            apis[0].status("GET", &path, Value::Null).await,
-            401,
-            "{path}"
-        );
+        assert_eq!(apis[0].status("GET", &path, Value::Null).await, 401, "{path}");
         assert_eq!(bob.status("GET", &path, Value::Null).await, 403, "{path}");
     }
     for list in ["/topics?internal=true", "/groups", "/connectors"] {
@@ -110,39 +84,24 @@ async fn a_user_has_the_rights_and_quotas_of_kafka_clients_on_every_node() {
 
     let explain = "/acls/explain?principal=bob&operation=write&resource_type=topic&name=orders";
     let denial = admin.get(explain).await;
-    assert_eq!(
-        (&denial["allowed"], &denial["fix"]["action"]),
-        (&json!(false), &json!("create"))
-    );
+    assert_eq!((&denial["allowed"], &denial["fix"]["action"]), (&json!(false), &json!("create")));
     let acls = json!({"acls": [denial["fix"]["acl"]]});
     admin.post("/acls", acls.clone()).await;
     assert_eq!(admin.get(explain).await["allowed"], true);
-    assert_eq!(
-        column(&admin.get("/acls?search=bob").await["items"], "/name"),
-        json!(["orders"])
-    );
+    assert_eq!(column(&admin.get("/acls?search=bob").await["items"], "/name"), json!(["orders"]));
     for api in &apis {
         let allowed = json!(["write", "describe"]);
-        let topic = api
-            .user("bob")
-            .until("/topics/orders", "/allowed", allowed)
-            .await;
+        let topic = api.user("bob").until("/topics/orders", "/allowed", allowed).await;
         assert_eq!(topic["size_bytes"], Value::Null);
     }
     let to = |partition: usize, bytes| json!({"records": [{"partition": partition, "value": "x".repeat(bytes)}]});
     for partition in 0..3 {
         bob.post("/topics/orders/records", to(partition, 1)).await;
     }
-    assert_eq!(
-        bob.status("GET", "/topics/orders/records", Value::Null)
-            .await,
-        403
-    );
+    assert_eq!(bob.status("GET", "/topics/orders/records", Value::Null).await, 403);
     until("the denial is audited", async || {
         let is_denial = |line: &str| {
-            ["User:bob", "denied", "odeon-console"]
-                .iter()
-                .all(|one| line.contains(one))
+            ["User:bob", "denied", "odeon-console"].iter().all(|one| line.contains(one))
         };
         files.read("audit").lines().any(is_denial)
     })
@@ -151,24 +110,14 @@ async fn a_user_has_the_rights_and_quotas_of_kafka_clients_on_every_node() {
     let read = json!({"acls": [{"principal": "bob", "operation": "read", "resource_type": "topic", "name": "orders"}]});
     admin.post("/acls", read).await;
     let remote = admin.get("/topics/orders/partitions").await["items"].take();
-    let remote = remote
-        .as_array()
-        .unwrap()
-        .iter()
-        .position(|one| one["leader"] == 2)
-        .unwrap();
-    admin
-        .post("/topics/orders/records", to(remote, 100_000))
-        .await;
+    let remote = remote.as_array().unwrap().iter().position(|one| one["leader"] == 2).unwrap();
+    admin.post("/topics/orders/records", to(remote, 100_000)).await;
     let entity = [("user".to_owned(), Some("bob".to_owned()))].into();
     let limits = [("consumer_byte_rate".to_owned(), Some(1_000.0))].into();
     let local = nodes[1].client().await.unwrap().admin();
     local.alter_client_quotas(&entity, &limits).await.unwrap();
     let path = format!("/topics/orders/records?partition={remote}");
-    until("the quota applies", async || {
-        bob.status("GET", &path, Value::Null).await == 429
-    })
-    .await;
+    until("the quota applies", async || bob.status("GET", &path, Value::Null).await == 429).await;
     assert_eq!(admin.post("/acls/delete", acls).await["deleted"], 1);
     stop(nodes).await;
 }
@@ -209,10 +158,7 @@ async fn a_session_ends_with_a_logout_a_new_password_or_the_deletion_of_its_user
     let acl = json!({"principal": "carol", "operation": "read", "resource_type": "topic", "name": "orders"});
     admin.post("/acls", json!({"acls": [acl]})).await;
     let path = "/topics/orders/records?from=0";
-    until("carol may read", async || {
-        session.status("GET", path, Value::Null).await == 200
-    })
-    .await;
+    until("carol may read", async || session.status("GET", path, Value::Null).await == 200).await;
     let long_poll = format!("{path}&wait_ms=30000");
     let (status, _) = tokio::join!(
         session.status("GET", &long_poll, Value::Null),
@@ -222,10 +168,7 @@ async fn a_session_ends_with_a_logout_a_new_password_or_the_deletion_of_its_user
     assert!(has_ended(&session).await);
 
     let challenges = async |http: &super::Http| {
-        http.get("/api/v1/session")
-            .await
-            .text
-            .contains("www-authenticate")
+        http.get("/api/v1/session").await.text.contains("www-authenticate")
     };
     assert!(challenges(&api.0).await);
     assert!(!challenges(&api.0.with("sec-fetch-site", "same-origin")).await);
@@ -234,44 +177,23 @@ async fn a_session_ends_with_a_logout_a_new_password_or_the_deletion_of_its_user
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_login_only_this_host_and_this_origin_reach_the_api() {
-    let (node, http) = exposed(vec![(
-        "odeon.http.allowed.hosts",
-        "proxy.example,localhost".to_owned(),
-    )])
-    .await;
+    let (node, http) =
+        exposed(vec![("odeon.http.allowed.hosts", "proxy.example,localhost".to_owned())]).await;
     let api = Api(http.clone());
     api.create_topic("orders", 1).await;
     let reply = http.get("/api/v1/topics").await;
-    assert!(
-        reply
-            .text
-            .contains("content-security-policy: default-src 'none'")
-    );
+    assert!(reply.text.contains("content-security-policy: default-src 'none'"));
     assert!(!reply.text.contains("access-control"));
 
-    for other in [
-        http.with("x-forwarded-for", "192.0.2.7"),
-        http.host("proxy.example"),
-    ] {
+    for other in [http.with("x-forwarded-for", "192.0.2.7"), http.host("proxy.example")] {
         let index = other.with("accept", "text/html").get("/").await;
-        assert!(
-            index
-                .text
-                .ends_with("Odeon\n\n/health\n/metrics\n/clients\n/tree\n")
-        );
+        assert!(index.text.ends_with("Odeon\n\n/health\n/metrics\n/clients\n/tree\n"));
         assert_eq!(other.get("/metrics").await.status, 200);
-        for path in [
-            "/api/v1/topics/orders/records",
-            "/%61pi/v1/topics",
-            "/topics",
-        ] {
+        for path in ["/api/v1/topics/orders/records", "/%61pi/v1/topics", "/topics"] {
             assert_eq!(other.get(path).await.status, 404, "{path}");
         }
     }
-    for (name, value) in [
-        ("origin", "http://other.example"),
-        ("sec-fetch-site", "same-site"),
-    ] {
+    for (name, value) in [("origin", "http://other.example"), ("sec-fetch-site", "same-site")] {
         let foreign = Api(http.with(name, value));
         assert_eq!(foreign.status("GET", "/topics", Value::Null).await, 403);
         for (method, path, body) in changes() {
@@ -280,40 +202,22 @@ async fn without_a_login_only_this_host_and_this_origin_reach_the_api() {
     }
     let form = http.send_text("POST", "/api/v1/topics", "text/plain", r#"{"name":"new"}"#);
     assert_eq!(form.await.status, 415);
-    assert_eq!(
-        column(&api.get("/topics").await["items"], "/records"),
-        json!([0])
-    );
+    assert_eq!(column(&api.get("/topics").await["items"], "/records"), json!([0]));
     node.abandon().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_console_can_be_read_only_open_or_off() {
     let mode = |mode: &str| ("odeon.http.console.mode", mode.to_owned());
-    let (node, http) = exposed(vec![
-        mode("read-only"),
-        ("odeon.http.console.open", "true".to_owned()),
-    ])
-    .await;
+    let (node, http) =
+        exposed(vec![mode("read-only"), ("odeon.http.console.open", "true".to_owned())]).await;
     let api = Api(http.with("x-forwarded-for", "192.0.2.7"));
-    assert_eq!(
-        api.get("/session").await["allowed"],
-        json!(["describe", "describe_configs"])
-    );
+    assert_eq!(api.get("/session").await["allowed"], json!(["describe", "describe_configs"]));
     for (method, path, body) in changes() {
         let (status, error) = api.send(method, path, body).await;
-        assert!(
-            status == 403 && error.to_string().contains("read-only"),
-            "{path}: {error}"
-        );
+        assert!(status == 403 && error.to_string().contains("read-only"), "{path}: {error}");
     }
-    assert_eq!(
-        http.host("rebound.example")
-            .get("/api/v1/topics")
-            .await
-            .status,
-        404
-    );
+    assert_eq!(http.host("rebound.example").get("/api/v1/topics").await.status, 404);
     node.abandon().await;
 
     let (node, http) = exposed(vec![mode("off")]).await;

@@ -42,17 +42,10 @@ async fn failing_calls_are_listed_retried_and_cancelled_from_any_node() {
     for key in ["ann", "bob"] {
         caller.ask(key, Some(5)).await.unwrap();
     }
-    api.until("/calls/orders?limit=1", "/counts/failing", json!(2))
-        .await;
-    assert_eq!(
-        api.get("/calls").await["items"],
-        json!([{"name": "orders"}])
-    );
+    api.until("/calls/orders?limit=1", "/counts/failing", json!(2)).await;
+    assert_eq!(api.get("/calls").await["items"], json!([{"name": "orders"}]));
     let page = api.0.send("GET", "/calls/orders", Value::Null).await.text;
-    assert!(
-        page.contains("&lt;b&gt;down") && page.contains("Retry now"),
-        "{page}"
-    );
+    assert!(page.contains("&lt;b&gt;down") && page.contains("Retry now"), "{page}");
 
     let ann = "/calls/orders?key=ann";
     let call = json!({"id": api.get(ann).await["items"][0]["id"]});

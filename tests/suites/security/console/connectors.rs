@@ -14,12 +14,7 @@ async fn a_connector_is_managed_without_showing_secrets_and_its_dead_letter_is_s
     let api = &apis[1];
     assert_eq!(api.get("/connectors").await["total"], 0);
     let plugin = api.get("/plugins/FileStreamSink").await;
-    assert!(
-        column(&plugin["keys"], "/name")
-            .as_array()
-            .unwrap()
-            .contains(&json!("topics"))
-    );
+    assert!(column(&plugin["keys"], "/name").as_array().unwrap().contains(&json!("topics")));
     let mut connector = json!({"name": "to/file", "config": {
         "connector.class": "FileStreamSink",
         "file": "out.txt",
@@ -30,9 +25,7 @@ async fn a_connector_is_managed_without_showing_secrets_and_its_dead_letter_is_s
         "errors.deadletterqueue.context.headers.enable": true,
         "some.password": "hunter2",
     }});
-    let validated = api
-        .post("/plugins/FileStreamSink/validate", connector.clone())
-        .await;
+    let validated = api.post("/plugins/FileStreamSink/validate", connector.clone()).await;
     assert_eq!(
         (&validated["valid"], &validated["errors"][0]["key"]),
         (&json!(false), &json!("topics"))
@@ -77,10 +70,7 @@ async fn a_connector_is_managed_without_showing_secrets_and_its_dead_letter_is_s
     let resent = &api.get("/topics/orders/records").await["records"][0];
     assert_eq!(column(&resent["headers"], "/key"), json!(["own"]));
     api.post(&format!("{path}/resume"), json!({})).await;
-    until("the sink has the record", async || {
-        files.read("out.txt") == "not json\n"
-    })
-    .await;
+    until("the sink has the record", async || files.read("out.txt") == "not json\n").await;
 
     api.post(&format!("{path}/restart"), json!({})).await;
     api.ok("DELETE", path, Value::Null).await;

@@ -11,15 +11,11 @@ async fn a_reset_is_previewed_and_then_changes_a_groups_lag() {
     let (nodes, apis) = cluster(Node::builder()).await;
     let api = &apis[2];
     api.create_topic("orders", 3).await;
-    let records: Vec<_> = (0..9)
-        .map(|index| json!({"partition": index % 3}))
-        .collect();
-    api.post("/topics/orders/records", json!({"records": records}))
-        .await;
+    let records: Vec<_> = (0..9).map(|index| json!({"partition": index % 3})).collect();
+    api.post("/topics/orders/records", json!({"records": records})).await;
     let group = "/groups/a%2F%3Cb%3E";
     let reset = format!("{group}/reset");
-    api.post(&reset, json!({"to": "beginning", "topic": "orders"}))
-        .await;
+    api.post(&reset, json!({"to": "beginning", "topic": "orders"})).await;
     let list = api.until("/groups", "/items/0/lag", json!(9)).await;
     assert_eq!(list["items"][0]["id"], "a/<b>");
     assert_eq!(list["items"][0]["topics"], json!(["orders"]));
@@ -27,11 +23,7 @@ async fn a_reset_is_previewed_and_then_changes_a_groups_lag() {
     let preview = api.post(&reset, json!({"shift": 2, "dry_run": true})).await;
     assert_eq!(column(&preview["changes"], "/new_offset"), json!([2, 2, 2]));
     assert_eq!(api.get(group).await["history"][0]["lag"], 9);
-    api.post(
-        &reset,
-        json!({"to": 99, "topic": "orders", "partitions": [1]}),
-    )
-    .await;
+    api.post(&reset, json!({"to": 99, "topic": "orders", "partitions": [1]})).await;
     let offsets = api.get(&format!("{group}/offsets")).await;
     assert_eq!(column(&offsets["items"], "/lag"), json!([3, 0, 3]));
 
@@ -40,10 +32,7 @@ async fn a_reset_is_previewed_and_then_changes_a_groups_lag() {
     let config = odeon_client::GroupConfig::new("a/<b>", vec!["orders".to_owned()]);
     consumer.subscribe(config);
     while consumer.assignment().is_empty() {
-        consumer
-            .poll(std::time::Duration::from_millis(50))
-            .await
-            .unwrap();
+        consumer.poll(std::time::Duration::from_millis(50)).await.unwrap();
     }
     api.until(group, "/members/0/partitions", json!(3)).await;
     assert_eq!(api.status("POST", &reset, json!({"to": "end"})).await, 409);
@@ -74,23 +63,14 @@ async fn lag_is_unknown_without_a_commit_and_lists_are_sorted_by_it_across_pages
         let reset = json!({"to": offset, "topic": topic, "partitions": [partition]});
         api.post(&format!("/groups/{group}/reset"), reset).await;
     }
-    let mut consumer = nodes[0]
-        .client()
-        .await
-        .unwrap()
-        .consumer(Default::default());
+    let mut consumer = nodes[0].client().await.unwrap().consumer(Default::default());
     let mut config = odeon_client::GroupConfig::new("b", vec!["orders".to_owned()]);
     config.auto_commit_interval = None;
     consumer.subscribe(config);
     while consumer.assignment().is_empty() {
-        consumer
-            .poll(std::time::Duration::from_millis(50))
-            .await
-            .unwrap();
+        consumer.poll(std::time::Duration::from_millis(50)).await.unwrap();
     }
-    let group = api
-        .until("/groups/b", "/members/0/partitions", json!(2))
-        .await;
+    let group = api.until("/groups/b", "/members/0/partitions", json!(2)).await;
     for pointer in ["/lag", "/members/0/lag", "/topics/0/lag"] {
         assert_eq!(group.pointer(pointer), Some(&Value::Null), "{pointer}");
     }
@@ -101,16 +81,9 @@ async fn lag_is_unknown_without_a_commit_and_lists_are_sorted_by_it_across_pages
         ("/groups?topic=orders&sort=lag", json!([1, null, 0])),
         ("/groups/d/offsets?sort=lag&per_page=1", json!([2])),
     ] {
-        assert_eq!(
-            column(&api.get(path).await["items"], "/lag"),
-            lags,
-            "{path}"
-        );
+        assert_eq!(column(&api.get(path).await["items"], "/lag"), lags, "{path}");
     }
-    assert_eq!(
-        api.status("GET", "/groups?topic=none", Value::Null).await,
-        404
-    );
+    assert_eq!(api.status("GET", "/groups?topic=none", Value::Null).await, 404);
     stop(nodes).await;
 }
 
@@ -123,18 +96,14 @@ async fn a_queue_shows_its_unfinished_records_as_lag_and_is_reset() {
     work(&at, 10, &[2, 7]).await;
     let list = api.until("/groups", "/items/0/lag", json!(2)).await;
     assert_eq!(list["items"][0]["type"], "share");
-    assert_eq!(
-        api.get("/groups/workers/offsets").await["items"][0]["offset"],
-        2
-    );
+    assert_eq!(api.get("/groups/workers/offsets").await["items"][0]["offset"], 2);
     let mut metrics = String::new();
     for node in &nodes {
         metrics += &node.metrics().await;
     }
     assert!(metrics.contains("odeon_group_lag_records{group=\"workers\",topic=\"jobs\"} 2\n"));
 
-    api.post("/groups/workers/reset", json!({"to": "beginning"}))
-        .await;
+    api.post("/groups/workers/reset", json!({"to": "beginning"})).await;
     let offsets = api.get("/groups/workers/offsets").await;
     assert_eq!(column(&offsets["items"], "/lag"), json!([10, 0, 0]));
     api.ok("DELETE", "/groups/workers", Value::Null).await;

@@ -46,10 +46,7 @@ async fn records_of_all_nodes_are_browsed_filtered_and_followed() {
     let follow = cursor(&newest, "follow") + "&wait_ms=20000&truncate=18";
     let (followed, _) = tokio::join!(read(&follow), apis[1].post(RECORDS, new));
     let record = &followed["records"][0];
-    assert_eq!(
-        record["key"],
-        json!({"base64": "AAH/", "size": 3, "truncated": false})
-    );
+    assert_eq!(record["key"], json!({"base64": "AAH/", "size": 3, "truncated": false}));
     assert_eq!(
         record["value"],
         json!({"text": r#"{"html":"<script>"#, "size": 21, "truncated": true})
@@ -59,11 +56,7 @@ async fn records_of_all_nodes_are_browsed_filtered_and_followed() {
 
     for (query, status) in [("partition=3", 404), ("from=soon", 400), ("cursor=x", 400)] {
         let path = format!("{RECORDS}?{query}");
-        assert_eq!(
-            api.status("GET", &path, Value::Null).await,
-            status,
-            "{query}"
-        );
+        assert_eq!(api.status("GET", &path, Value::Null).await, status, "{query}");
     }
     stop(nodes).await;
 }
@@ -93,15 +86,9 @@ async fn a_record_larger_than_a_message_of_the_mesh_is_read_and_transactions_sho
 
     let path = format!("{RECORDS}?truncate=0&isolation=read_committed");
     let committed = api.until(&path, "/records/0/value/size", json!(1)).await;
-    assert_eq!(
-        column(&committed["records"], "/value/size"),
-        json!([1, 999_000])
-    );
+    assert_eq!(column(&committed["records"], "/value/size"), json!([1, 999_000]));
     let all = api.get(&format!("{RECORDS}?truncate=0")).await;
-    assert_eq!(
-        column(&all["records"], "/value/size"),
-        json!([1, 1_200_000, 999_000])
-    );
+    assert_eq!(column(&all["records"], "/value/size"), json!([1, 1_200_000, 999_000]));
 
     let transaction = producer.begin().await.unwrap();
     transaction.send(Record::to("orders")).await.unwrap();
@@ -109,14 +96,10 @@ async fn a_record_larger_than_a_message_of_the_mesh_is_read_and_transactions_sho
         let page = api.get(&format!("{RECORDS}?truncate=0&from={from}")).await;
         column(&page["records"], "/transaction")
     };
-    assert_eq!(
-        outcomes("newest").await,
-        json!(["pending", null, "aborted", null])
-    );
+    assert_eq!(outcomes("newest").await, json!(["pending", null, "aborted", null]));
     assert_eq!(outcomes("1").await, json!(["aborted", null, "pending"]));
     transaction.commit().await.unwrap();
-    api.until(&path, "/records/0/transaction", json!("committed"))
-        .await;
+    api.until(&path, "/records/0/transaction", json!("committed")).await;
     stop(nodes).await;
 }
 
@@ -133,10 +116,7 @@ async fn records_that_would_take_too_much_memory_are_limited_with_a_reason() {
     producer.send(record).await.unwrap();
     let page = api.get(RECORDS).await;
     assert_eq!(column(&page["records"], "/offset"), json!([1]));
-    assert_eq!(
-        page["records"][0]["headers"].as_array().unwrap().len(),
-        10_000
-    );
+    assert_eq!(page["records"][0]["headers"].as_array().unwrap().len(), 10_000);
     assert!(page["more"] == true && page["warnings"].to_string().contains("100000 headers"));
     stop(nodes).await;
 }

@@ -25,8 +25,7 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
     // The keys are the 64-bit number 2^24, which starts like schema 1.
     let key = json!({"base64": "AAAAAAEAAAA="});
     let records = values.map(|value| json!({"key": key, "value": {"base64": value}}));
-    api.post("/topics/orders/records", json!({"records": records}))
-        .await;
+    api.post("/topics/orders/records", json!({"records": records})).await;
     let path = "/topics/orders/records?from=beginning&decode=true";
     let plain = json!({"base64": values[0], "size": 6, "truncated": false});
     assert_eq!(api.get(path).await["records"][0]["value"], plain);
@@ -34,11 +33,7 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
     let registry = &node.gateway().registry;
     assert_eq!(registry.statistics().responses, [0; 3]);
 
-    for (subject, field) in [
-        ("orders-value", "a"),
-        ("orders-value", "b"),
-        ("secret-value", "c"),
-    ] {
+    for (subject, field) in [("orders-value", "a"), ("orders-value", "b"), ("secret-value", "c")] {
         let field = json!({"name": field, "type": "int", "default": 0});
         let schema =
             json!({"type": "record", "name": "Order", "doc": "<marquee>", "fields": [field]});
@@ -53,11 +48,7 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
     assert_eq!(column(&records, "/value/decoded/text"), texts);
     let error = records[0]["key"]["decode_error"].as_str().unwrap();
     assert!(error.contains("64-bit number"), "{error}");
-    for (index, reason) in [
-        (2_usize, "needs Describe"),
-        (3, "not found"),
-        (4, "cannot read"),
-    ] {
+    for (index, reason) in [(2_usize, "needs Describe"), (3, "not found"), (4, "cannot read")] {
         let error = records[index]["value"]["decode_error"].as_str().unwrap();
         assert!(error.contains(reason), "{error}");
     }
@@ -72,11 +63,7 @@ async fn records_are_decoded_and_versions_compared_with_the_users_rights() {
 
     let subjects = json!([{"name": "orders-value", "version": 2, "id": 2, "format": "AVRO"}]);
     assert_eq!(api.get("/schemas").await["items"], subjects);
-    assert_eq!(
-        api.status("GET", "/schemas/secret-value", Value::Null)
-            .await,
-        403
-    );
+    assert_eq!(api.status("GET", "/schemas/secret-value", Value::Null).await, 403);
     let page = api.0.get("/schemas/orders-value").await.text;
     let counts = ["<del>", "<ins>", "<marquee>"].map(|tag| page.matches(tag).count());
     assert_eq!(counts, [1, 1, 0], "{page}");

@@ -28,9 +28,7 @@ pub(super) fn file(requests: &[&MessageSpec]) -> Result<String> {
             flexible.first,
             spec.latest_version_unstable,
             spec.listeners.iter().any(|listener| listener == "broker"),
-            spec.listeners
-                .iter()
-                .any(|listener| listener == "controller"),
+            spec.listeners.iter().any(|listener| listener == "controller"),
         );
     }
     out.push_str("];\n\n");
@@ -58,11 +56,7 @@ fn emit_enum(out: &mut String, requests: &[&MessageSpec]) {
     out.push_str("#[repr(i16)]\npub enum ApiKey {\n");
     for spec in requests {
         let (name, key) = (api_name(spec), spec.api_key.unwrap_or(-1));
-        let _ = writeln!(
-            out,
-            "/// Key {key}, versions {}.\n{name} = {key},",
-            spec.valid_versions
-        );
+        let _ = writeln!(out, "/// Key {key}, versions {}.\n{name} = {key},", spec.valid_versions);
     }
     out.push_str("}\n\n");
 }

@@ -25,20 +25,8 @@ pub(super) fn message_file(message: &Message, schema: &str) -> String {
         head.push_str("use odeon_model::Uuid;\n");
     }
     head.push('\n');
-    let mut names = vec![
-        "DecodeError",
-        "Decoder",
-        "EncodeError",
-        "Encoder",
-        "Message",
-    ];
-    names.extend([
-        "RawTaggedField",
-        "TagWriter",
-        "Wire",
-        "decode_nullable",
-        "encode_nullable",
-    ]);
+    let mut names = vec!["DecodeError", "Decoder", "EncodeError", "Encoder", "Message"];
+    names.extend(["RawTaggedField", "TagWriter", "Wire", "decode_nullable", "encode_nullable"]);
     names.retain(|name| mentions(&body, name));
     let _ = writeln!(head, "use {schema}::{{{}}};\n", names.join(", "));
     head + &body
@@ -46,8 +34,7 @@ pub(super) fn message_file(message: &Message, schema: &str) -> String {
 
 /// Whether `text` has the word.
 pub(super) fn mentions(text: &str, word: &str) -> bool {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_')
-        .any(|found| found == word)
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').any(|found| found == word)
 }
 
 fn span(versions: Versions) -> String {
@@ -61,41 +48,21 @@ fn span(versions: Versions) -> String {
 fn emit_struct(out: &mut String, message: &Message, part: &Struct, top: bool) {
     let flexible = !message.flexible.and(part.versions).is_empty();
     if top {
-        let _ = writeln!(
-            out,
-            "/// Kafka's `{}`, versions {}.",
-            part.name,
-            span(part.versions)
-        );
+        let _ = writeln!(out, "/// Kafka's `{}`, versions {}.", part.name, span(part.versions));
     } else {
         let within = span(part.versions);
-        let _ = writeln!(
-            out,
-            "/// A `{}` in a [`{}`], versions {within}.",
-            part.name, message.name
-        );
+        let _ =
+            writeln!(out, "/// A `{}` in a [`{}`], versions {within}.", part.name, message.name);
     }
-    let plain_default = part
-        .fields
-        .iter()
-        .all(|field| default_expression(field).is_none());
+    let plain_default = part.fields.iter().all(|field| default_expression(field).is_none());
     let names = || part.fields.iter().map(|field| field.name.as_str());
     let has_secret = names().any(|field| super::secrets::is_secret(&part.name, field));
     let debug = if has_secret { "" } else { " Debug," };
     let derive = if plain_default { ", Default" } else { "" };
-    let _ = writeln!(
-        out,
-        "#[derive(Clone,{debug} PartialEq{derive})]\npub struct {} {{",
-        part.name
-    );
+    let _ =
+        writeln!(out, "#[derive(Clone,{debug} PartialEq{derive})]\npub struct {} {{", part.name);
     for field in &part.fields {
-        let _ = writeln!(
-            out,
-            "/// {}\npub {}: {},",
-            doc(field),
-            field.name,
-            field.rust()
-        );
+        let _ = writeln!(out, "/// {}\npub {}: {},", doc(field), field.name, field.rust());
     }
     if flexible {
         out.push_str("/// Tagged fields that the schema does not know.\n");
@@ -141,11 +108,7 @@ fn doc(field: &Field) -> String {
 }
 
 fn emit_default(out: &mut String, part: &Struct, flexible: bool) {
-    let _ = writeln!(
-        out,
-        "impl Default for {} {{\nfn default() -> Self {{\nSelf {{",
-        part.name
-    );
+    let _ = writeln!(out, "impl Default for {} {{\nfn default() -> Self {{\nSelf {{", part.name);
     for field in &part.fields {
         let value = default_expression(field).unwrap_or_else(|| match field.kind {
             _ if field.is_option() => "None".into(),
@@ -168,11 +131,7 @@ fn emit_default(out: &mut String, part: &Struct, flexible: bool) {
 
 /// `v` or, where the body does not name it, `_v`; the same for any parameter.
 fn parameter(body: &str, name: &str) -> String {
-    if mentions(body, name) {
-        name.into()
-    } else {
-        format!("_{name}")
-    }
+    if mentions(body, name) { name.into() } else { format!("_{name}") }
 }
 
 fn emit_read(out: &mut String, part: &Struct, flexible: bool) {
@@ -190,33 +149,21 @@ fn emit_read(out: &mut String, part: &Struct, flexible: bool) {
         let _ = writeln!(body, "m.{} = {};", field.name, read_expression(field));
     }
     body.push_str(if open.is_some() { "}\n" } else { "" });
-    let tagged: Vec<&Field> = part
-        .fields
-        .iter()
-        .filter(|field| field.tag.is_some())
-        .collect();
+    let tagged: Vec<&Field> = part.fields.iter().filter(|field| field.tag.is_some()).collect();
     if !tagged.is_empty() {
         body.push_str("m.unknown_tagged_fields = d.tags(&mut |tag, d| {\nmatch tag {\n");
         for field in tagged {
             let when = condition(field.versions, part.versions);
             let when = when.map_or(String::new(), |when| format!(" if {when}"));
             let tag = field.tag.unwrap_or_default();
-            let _ = writeln!(
-                body,
-                "{tag}{when} => m.{} = {},",
-                field.name,
-                read_expression(field)
-            );
+            let _ = writeln!(body, "{tag}{when} => m.{} = {},", field.name, read_expression(field));
         }
         body.push_str("_ => return Ok(false),\n}\nOk(true)\n})?;\n");
     } else if flexible {
         body.push_str("m.unknown_tagged_fields = d.unknown_tags()?;\n");
     }
     let (d, v) = (parameter(&body, "d"), parameter(&body, "v"));
-    let _ = writeln!(
-        out,
-        "fn read({d}: &mut Decoder, {v}: i16) -> Result<Self, DecodeError> {{"
-    );
+    let _ = writeln!(out, "fn read({d}: &mut Decoder, {v}: i16) -> Result<Self, DecodeError> {{");
     let mutable = if body.is_empty() { "" } else { "mut " };
     let _ = writeln!(out, "let {mutable}m = Self::default();\n{body}Ok(m)\n}}\n");
 }
@@ -226,29 +173,18 @@ fn emit_write(out: &mut String, part: &Struct, flexible: bool) {
     let mut group: Vec<&Field> = Vec::new();
     let untagged = part.fields.iter().filter(|field| field.tag.is_none());
     for field in untagged {
-        if group
-            .last()
-            .is_some_and(|last| last.versions != field.versions)
-        {
+        if group.last().is_some_and(|last| last.versions != field.versions) {
             emit_write_group(&mut body, part, &std::mem::take(&mut group));
         }
         group.push(field);
     }
     emit_write_group(&mut body, part, &group);
-    let mut tagged: Vec<&Field> = part
-        .fields
-        .iter()
-        .filter(|field| field.tag.is_some())
-        .collect();
+    let mut tagged: Vec<&Field> = part.fields.iter().filter(|field| field.tag.is_some()).collect();
     tagged.sort_by_key(|field| field.tag);
     for field in tagged.iter().filter(|field| !field.ignorable) {
         if condition(field.versions, part.versions).is_some() {
             let (first, last) = (field.versions.first, field.versions.last);
-            let _ = writeln!(
-                body,
-                "if !({first}..={last}).contains(&v) {{\n{}\n}}",
-                absent(field)
-            );
+            let _ = writeln!(body, "if !({first}..={last}).contains(&v) {{\n{}\n}}", absent(field));
         }
     }
     if !tagged.is_empty() {
@@ -260,11 +196,7 @@ fn emit_write(out: &mut String, part: &Struct, flexible: bool) {
                 .map_or(set.clone(), |when| format!("{when} && {set}"));
             let tag = field.tag.unwrap_or_default();
             let (write, fallible) = write_expression(field);
-            let write = if fallible {
-                write
-            } else {
-                format!("{{ {write}; Ok(()) }}")
-            };
+            let write = if fallible { write } else { format!("{{ {write}; Ok(()) }}") };
             let _ = writeln!(body, "if {when} {{\nt.put({tag}, &mut |e| {write})?;\n}}");
         }
         body.push_str("t.finish(e)?;\n} else {\n");
@@ -273,19 +205,13 @@ fn emit_write(out: &mut String, part: &Struct, flexible: bool) {
         body.push_str("e.unknown_tags(&self.unknown_tagged_fields, v)?;\n");
     }
     let (e, v) = (parameter(&body, "e"), parameter(&body, "v"));
-    let _ = writeln!(
-        out,
-        "fn write(&self, {e}: &mut Encoder, {v}: i16) -> Result<(), EncodeError> {{"
-    );
+    let _ =
+        writeln!(out, "fn write(&self, {e}: &mut Encoder, {v}: i16) -> Result<(), EncodeError> {{");
     let _ = writeln!(out, "{body}Ok(())\n}}");
 }
 
 fn absent(field: &Field) -> String {
-    format!(
-        "e.absent({}, \"{}\", v)?;",
-        is_set(field),
-        field.name.trim_start_matches("r#")
-    )
+    format!("e.absent({}, \"{}\", v)?;", is_set(field), field.name.trim_start_matches("r#"))
 }
 
 /// Writes neighbours that share their versions, under one condition.
@@ -319,10 +245,7 @@ fn emit_message_impl(out: &mut String, message: &Message) {
         true => "i16::MAX".into(),
         false => message.flexible.first.to_string(),
     };
-    let _ = writeln!(
-        out,
-        "impl Message for {name} {{\nconst NAME: &'static str = \"{name}\";"
-    );
+    let _ = writeln!(out, "impl Message for {name} {{\nconst NAME: &'static str = \"{name}\";");
     let _ = writeln!(out, "const MIN_VERSION: i16 = {};", message.versions.first);
     let _ = writeln!(out, "const MAX_VERSION: i16 = {};", message.versions.last);
     let _ = writeln!(out, "const FLEXIBLE_FROM: i16 = {flexible_from};\n}}");

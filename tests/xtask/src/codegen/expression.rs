@@ -14,11 +14,7 @@ pub(super) fn default_expression(field: &Field) -> Option<String> {
                 Type::String => format!("{value}.into()"),
                 _ => value.clone(),
             };
-            Some(if option {
-                format!("Some({value})")
-            } else {
-                value
-            })
+            Some(if option { format!("Some({value})") } else { value })
         }
     }
 }
@@ -101,10 +97,7 @@ pub(super) fn is_set(field: &Field) -> String {
     match (&field.kind, &field.default, field.is_option()) {
         (_, DefaultValue::Null, true) => format!("self.{name}.is_some()"),
         (_, DefaultValue::Literal(_), true) => {
-            format!(
-                "self.{name} != {}",
-                default_expression(field).unwrap_or_default()
-            )
+            format!("self.{name} != {}", default_expression(field).unwrap_or_default())
         }
         (Type::Struct(_), _, true) => format!("self.{name} != Some(Default::default())"),
         (_, _, true) => format!("self.{name}.as_ref().is_none_or(|x| !x.is_empty())"),

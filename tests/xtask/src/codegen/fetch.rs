@@ -27,12 +27,7 @@ pub(super) fn schemas() -> Result<PathBuf> {
         let unpacked = folder.join(artifact);
         fs::create_dir_all(&unpacked)?;
         let mut unzip = Command::new("unzip");
-        unzip
-            .arg("-qo")
-            .arg(jar)
-            .arg("*.json")
-            .arg("-d")
-            .arg(unpacked);
+        unzip.arg("-qo").arg(jar).arg("*.json").arg("-d").arg(unpacked);
         sh::run(&mut unzip)?;
     }
     Ok(folder)
@@ -48,9 +43,7 @@ pub(crate) fn jar(artifact: &str) -> Result<PathBuf> {
     fs::create_dir_all(&jars)?;
     let mut maven = Command::new("mvn");
     maven.args(["-q", "-B", "dependency:copy"]);
-    maven.arg(format!(
-        "-Dartifact=org.apache.kafka:{artifact}:{KAFKA_VERSION}"
-    ));
+    maven.arg(format!("-Dartifact=org.apache.kafka:{artifact}:{KAFKA_VERSION}"));
     maven.arg(format!("-DoutputDirectory={}", jars.display()));
     sh::run(&mut maven)?;
     Ok(path)

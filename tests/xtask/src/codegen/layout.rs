@@ -11,10 +11,8 @@ use super::{api, table};
 use crate::sh::Result;
 
 /// The folders that hold nothing but generated files.
-pub(super) const FOLDERS: [&str; 2] = [
-    "client/schema/src/generated",
-    "client/protocol/src/messages",
-];
+pub(super) const FOLDERS: [&str; 2] =
+    ["client/schema/src/generated", "client/protocol/src/messages"];
 
 const RECORDS: &str = "client/schema/src/generated";
 const MESSAGES: &str = "client/protocol/src/messages";
@@ -28,26 +26,14 @@ const GROUPS: [(&str, &str); 9] = [
         "consumer_protocol",
         "What consumers of the classic protocol tell each other through a group.",
     ),
-    (
-        "group",
-        "The group coordinator's records in `__consumer_offsets`.",
-    ),
-    (
-        "log",
-        "Control records, and the files beside a log's segments.",
-    ),
+    ("group", "The group coordinator's records in `__consumer_offsets`."),
+    ("log", "Control records, and the files beside a log's segments."),
     ("metadata", "The records of the metadata log."),
     ("principal", "A principal, as forwarded requests carry it."),
     ("raft", "The quorum's control records and state."),
     ("remote", "The records of the remote log's metadata topic."),
-    (
-        "share",
-        "The share coordinator's records in `__share_group_state`.",
-    ),
-    (
-        "transaction",
-        "The transaction coordinator's records in `__transaction_state`.",
-    ),
+    ("share", "The share coordinator's records in `__share_group_state`."),
+    ("transaction", "The transaction coordinator's records in `__transaction_state`."),
 ];
 
 fn group_of(spec: &MessageSpec) -> Option<&'static str> {
@@ -89,9 +75,7 @@ pub(super) fn generate(specs: &[MessageSpec], files: &mut BTreeMap<PathBuf, Stri
     list.push_str("macro_rules! for_each_record {\n($callback:ident) => {\n$callback! {\n");
     root.push_str("#![allow(clippy::field_reassign_with_default, clippy::large_enum_variant)]\n\n");
     for (name, about) in GROUPS {
-        let group = groups
-            .remove(name)
-            .ok_or_else(|| format!("no schema of group {name}"))?;
+        let group = groups.remove(name).ok_or_else(|| format!("no schema of group {name}"))?;
         let _ = writeln!(root, "/// {about}\npub mod {name};");
         for (spec, message) in &group {
             table::add(&mut rows, message, name, spec.api_key);
@@ -99,10 +83,7 @@ pub(super) fn generate(specs: &[MessageSpec], files: &mut BTreeMap<PathBuf, Stri
             let path = format!("{RECORDS}/{name}/{}.rs", module_name(&message.name));
             files.insert(path.into(), emit::message_file(message, "crate"));
         }
-        files.insert(
-            format!("{RECORDS}/{name}.rs").into(),
-            group_file(name, about, &group),
-        );
+        files.insert(format!("{RECORDS}/{name}.rs").into(), group_file(name, about, &group));
     }
     files.insert(format!("{RECORDS}.rs").into(), root);
     for (spec, message) in &messages {
@@ -128,12 +109,7 @@ fn messages_file(messages: &[(&MessageSpec, Message)]) -> String {
     }
     out.push('\n');
     for (_, message) in messages {
-        let _ = writeln!(
-            out,
-            "pub use {}::{};",
-            module_name(&message.name),
-            message.name
-        );
+        let _ = writeln!(out, "pub use {}::{};", module_name(&message.name), message.name);
     }
     out
 }
@@ -151,11 +127,7 @@ fn group_file(name: &str, about: &str, group: &[(&MessageSpec, Message)]) -> Str
     }
     out.push('\n');
     for (_, message) in group {
-        let names: Vec<_> = message
-            .structs
-            .iter()
-            .map(|part| part.name.as_str())
-            .collect();
+        let names: Vec<_> = message.structs.iter().map(|part| part.name.as_str()).collect();
         let mut names: Vec<_> = names.into_iter().filter(|name| uses[name] == 1).collect();
         names.sort_unstable();
         let module = module_name(&message.name);

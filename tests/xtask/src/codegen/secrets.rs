@@ -3,15 +3,8 @@
 use std::fmt::Write as _;
 
 /// Fields that are secret wherever they occur.
-const FIELDS: [&str; 7] = [
-    "auth_bytes",
-    "hmac",
-    "request_data",
-    "salt",
-    "salted_password",
-    "server_key",
-    "stored_key",
-];
+const FIELDS: [&str; 7] =
+    ["auth_bytes", "hmac", "request_data", "salt", "salted_password", "server_key", "stored_key"];
 /// The structs whose field `value` may hold a password that is set as a config.
 const CONFIG_VALUES: [&str; 2] = ["AlterableConfig", "ConfigRecord"];
 

@@ -65,10 +65,7 @@ pub(super) struct Versions {
 }
 
 impl Versions {
-    pub(super) const NONE: Self = Self {
-        first: i16::MAX,
-        last: -1,
-    };
+    pub(super) const NONE: Self = Self { first: i16::MAX, last: -1 };
 
     /// Reads `none`, `3`, `3+` or `3-5`.
     pub(super) fn parse(text: &str) -> Result<Self> {
@@ -76,18 +73,9 @@ impl Versions {
         Ok(match text.trim() {
             "none" => Self::NONE,
             text => match (text.strip_suffix('+'), text.split_once('-')) {
-                (Some(first), _) => Self {
-                    first: number(first)?,
-                    last: i16::MAX,
-                },
-                (None, Some((first, last))) => Self {
-                    first: number(first)?,
-                    last: number(last)?,
-                },
-                (None, None) => Self {
-                    first: number(text)?,
-                    last: number(text)?,
-                },
+                (Some(first), _) => Self { first: number(first)?, last: i16::MAX },
+                (None, Some((first, last))) => Self { first: number(first)?, last: number(last)? },
+                (None, None) => Self { first: number(text)?, last: number(text)? },
             },
         })
     }
@@ -102,10 +90,7 @@ impl Versions {
     }
 
     pub(super) fn and(self, other: Self) -> Self {
-        let both = Self {
-            first: self.first.max(other.first),
-            last: self.last.min(other.last),
-        };
+        let both = Self { first: self.first.max(other.first), last: self.last.min(other.last) };
         if both.is_empty() { Self::NONE } else { both }
     }
 

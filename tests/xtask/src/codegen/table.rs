@@ -6,18 +6,10 @@ use super::types::{DefaultValue, Message};
 
 /// Adds a message: an `M` line, then for each struct an `S` line and its fields' `F` lines.
 pub(super) fn add(out: &mut String, message: &Message, category: &str, api_key: Option<i16>) {
-    let flexible = if message.flexible.is_empty() {
-        -1
-    } else {
-        message.flexible.first
-    };
+    let flexible = if message.flexible.is_empty() { -1 } else { message.flexible.first };
     let (first, last) = (message.versions.first, message.versions.last);
     let key = api_key.unwrap_or(-1);
-    let _ = writeln!(
-        out,
-        "M {} {category} {key} {first} {last} {flexible}",
-        message.name
-    );
+    let _ = writeln!(out, "M {} {category} {key} {first} {last} {flexible}", message.name);
     for part in &message.structs {
         let _ = writeln!(out, "S {}", part.name);
         for field in &part.fields {

@@ -90,11 +90,7 @@ impl Field {
     /// The Rust type.
     pub(super) fn rust(&self) -> String {
         let inner = self.kind.rust();
-        if self.is_option() {
-            format!("Option<{inner}>")
-        } else {
-            inner
-        }
+        if self.is_option() { format!("Option<{inner}>") } else { inner }
     }
 }
 
@@ -120,12 +116,7 @@ impl Message {
         let versions = Versions::parse(&spec.valid_versions)?;
         let flexible = Versions::parse_or_none(&spec.flexible_versions)?.and(versions);
         let name = spec.name.replace("KRaft", "Kraft");
-        let mut message = Self {
-            name: name.clone(),
-            versions,
-            flexible,
-            structs: Vec::new(),
-        };
+        let mut message = Self { name: name.clone(), versions, flexible, structs: Vec::new() };
         message.add(name, versions, &spec.fields)?;
         for common in &spec.common_structs {
             let versions = Versions::parse(&common.versions)?.and(versions);
@@ -136,11 +127,7 @@ impl Message {
 
     fn add(&mut self, name: String, versions: Versions, specs: &[FieldSpec]) -> Result<()> {
         let index = self.structs.len();
-        self.structs.push(Struct {
-            name,
-            versions,
-            fields: Vec::new(),
-        });
+        self.structs.push(Struct { name, versions, fields: Vec::new() });
         for spec in specs {
             let field = resolve_field(spec, versions)?;
             if field.versions.is_empty() {

@@ -78,9 +78,7 @@ impl Broker {
         }
         let is_secured = secure::SUITES.contains(&suite);
         if is_secured {
-            broker
-                .environment
-                .extend(secure::prepare(&folder, ports[0])?);
+            broker.environment.extend(secure::prepare(&folder, ports[0])?);
             more.push_str(secure::ODEON_ONLY);
         }
         for (id, own) in (1..).zip(&ports) {
@@ -112,11 +110,8 @@ impl Broker {
         let folder = fresh(&home.join("node-kafka"))?;
         let ports = free_ports(1)[0];
         let environment = secure::prepare(&folder, ports)?;
-        let config = write_config(
-            &folder,
-            ports,
-            &(secure::settings(&folder, ports) + KAFKA_ONLY),
-        )?;
+        let config =
+            write_config(&folder, ports, &(secure::settings(&folder, ports) + KAFKA_ONLY))?;
         let log4j = sh::root().join("tests/compat/lib/log4j2-server.xml");
         let java = |class: &str| {
             let mut java = Command::new("java");
@@ -131,9 +126,7 @@ impl Broker {
         let log = folder.join("node.log");
         let mut command = java("kafka.Kafka");
         command.arg(&config).stdin(Stdio::null());
-        command
-            .stdout(File::create(&log)?)
-            .stderr(File::create(folder.join("node.err"))?);
+        command.stdout(File::create(&log)?).stderr(File::create(folder.join("node.err"))?);
         let broker = Self {
             bootstrap: format!("127.0.0.1:{}", ports[0]),
             name: "Apache Kafka",
@@ -180,9 +173,8 @@ impl Broker {
 
 /// The line of a properties file that names all of them.
 pub(crate) fn voters(ports: &[Ports]) -> String {
-    let voters = (1..)
-        .zip(ports)
-        .map(|(id, [_, controller, ..])| format!("{id}@127.0.0.1:{controller}"));
+    let voters =
+        (1..).zip(ports).map(|(id, [_, controller, ..])| format!("{id}@127.0.0.1:{controller}"));
     let voters: Vec<String> = voters.collect();
     format!("controller.quorum.voters={}\n", voters.join(","))
 }

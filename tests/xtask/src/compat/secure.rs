@@ -30,10 +30,7 @@ const MODULES: [(&str, &str); 4] = [
     ("oauthbearer", "oauthbearer.OAuthBearerLoginModule required"),
     ("scram-sha-256", "scram.ScramLoginModule required"),
     ("scram-sha-512", "scram.ScramLoginModule required"),
-    (
-        "plain",
-        "plain.PlainLoginModule required user_alice=\"alice-secret\"",
-    ),
+    ("plain", "plain.PlainLoginModule required user_alice=\"alice-secret\""),
 ];
 
 /// Creates a key store and a client's certificate in `folder`, and returns the variables that tell a suite of
@@ -45,14 +42,7 @@ pub(super) fn prepare(
     let keytool = |arguments: &str| {
         let mut keytool = Command::new("keytool");
         keytool.current_dir(folder).args(arguments.split(' '));
-        keytool.args([
-            "-keystore",
-            "keystore.p12",
-            "-storepass",
-            "changeit",
-            "-alias",
-            "b",
-        ]);
+        keytool.args(["-keystore", "keystore.p12", "-storepass", "changeit", "-alias", "b"]);
         sh::run(keytool.stdout(Stdio::null()).stderr(Stdio::null()))
     };
     keytool(
@@ -66,12 +56,7 @@ pub(super) fn prepare(
         "pkcs12 -export -inkey carol.key -in carol.pem -passout pass:changeit -out carol.p12",
     ] {
         let mut openssl = Command::new("openssl");
-        sh::run(
-            openssl
-                .current_dir(folder)
-                .args(arguments.split(' '))
-                .stderr(Stdio::null()),
-        )?;
+        sh::run(openssl.current_dir(folder).args(arguments.split(' ')).stderr(Stdio::null()))?;
     }
     Ok(vec![
         ("MTLS", format!("127.0.0.1:{mutual}")),

@@ -55,10 +55,7 @@ pub(crate) fn run(suite: &str, broker: &Broker, home: &Path, only: &[String]) ->
     if let Some(data) = &broker.data {
         command.env("LOGDIR", data);
     }
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
     let stdout = child.stdout.take().ok_or("the suite has no output")?;
     let mut kept = File::create(home.join(format!("{suite}.out")))?;
     let mut tests: Vec<Test> = Vec::new();
@@ -68,10 +65,7 @@ pub(crate) fn run(suite: &str, broker: &Broker, home: &Path, only: &[String]) ->
         writeln!(kept, "{line}")?;
         match (parse(&line), tests.last_mut()) {
             (Some(mut test), _) => {
-                let again = tests
-                    .iter()
-                    .filter(|other| base(other) == test.name)
-                    .count();
+                let again = tests.iter().filter(|other| base(other) == test.name).count();
                 if again > 0 {
                     test.name = format!("{} #{}", test.name, again + 1);
                 }
@@ -105,9 +99,5 @@ fn parse(line: &str) -> Option<Test> {
         _ => return None,
     };
     let (name, output) = rest.split_once('\t').unwrap_or((rest, ""));
-    Some(Test {
-        name: name.trim().to_owned(),
-        outcome,
-        output: output.to_owned(),
-    })
+    Some(Test { name: name.trim().to_owned(), outcome, output: output.to_owned() })
 }

@@ -52,11 +52,7 @@ impl Server {
             Self::Postgres => ("postgresql", conda_forge, "postgresql=18"),
             Self::PostGis => ("postgis", conda_forge, "postgresql=18 postgis=3"),
             Self::MySql => ("mysql", conda_forge, "mysql-server=8.4 mysql-client=8.4"),
-            Self::Debezium => (
-                "debezium",
-                maven,
-                "tests/connectors/fixtures/debezium-pom.xml",
-            ),
+            Self::Debezium => ("debezium", maven, "tests/connectors/fixtures/debezium-pom.xml"),
             Self::ManualPages => (
                 "manpages",
                 debian,
@@ -69,11 +65,9 @@ impl Server {
             Self::Elasticsearch(8) => ("elasticsearch-8", elasticsearch, "8.15.5"),
             Self::Elasticsearch(9..) => ("elasticsearch-9", elasticsearch, "9.1.5"),
             Self::Mosquitto => ("mosquitto", conda_forge, "mosquitto=2"),
-            Self::ContainerTools => (
-                "container-tools",
-                conda_forge,
-                "kubernetes-helm=4 docker-compose",
-            ),
+            Self::ContainerTools => {
+                ("container-tools", conda_forge, "kubernetes-helm=4 docker-compose")
+            }
             Self::Docker => ("docker", debian, "docker.io containerd runc"),
             Self::Kubernetes => (
                 "kubernetes",
@@ -83,11 +77,9 @@ impl Server {
             Self::KubernetesSchemas => ("kubernetes-schemas", pypi, "kubernetes-validate==1.33.1"),
             Self::Prometheus => ("prometheus", debian, "prometheus"),
             Self::Pyarrow => ("pyarrow", pypi, "pyarrow==21.0.0"),
-            Self::PythonAvro => (
-                "python-avro",
-                pypi,
-                "confluent-kafka[avro]==2.16.1 fastavro[snappy,zstandard]",
-            ),
+            Self::PythonAvro => {
+                ("python-avro", pypi, "confluent-kafka[avro]==2.16.1 fastavro[snappy,zstandard]")
+            }
             Self::MariaDb => (
                 "mariadb",
                 debian,
@@ -161,10 +153,7 @@ fn conda_forge(prefix: &Path, packages: &str) -> Result<()> {
         "--channel",
         "conda-forge",
     ]);
-    micromamba
-        .arg("--prefix")
-        .arg(prefix)
-        .args(packages.split(' '));
+    micromamba.arg("--prefix").arg(prefix).args(packages.split(' '));
     sh::run(micromamba.stdin(Stdio::null()))
 }
 
@@ -179,13 +168,7 @@ fn pypi(prefix: &Path, packages: &str) -> Result<()> {
 fn maven(prefix: &Path, pom: &str) -> Result<()> {
     require("mvn", "It fetches Debezium, which also needs Java 17")?;
     let mut maven = Command::new("mvn");
-    maven.args([
-        "-q",
-        "-B",
-        "dependency:copy-dependencies",
-        "-DincludeScope=runtime",
-        "-f",
-    ]);
+    maven.args(["-q", "-B", "dependency:copy-dependencies", "-DincludeScope=runtime", "-f"]);
     maven.arg(sh::root().join(pom));
     sh::run(maven.arg(format!("-DoutputDirectory={}", prefix.display())))
 }
@@ -222,23 +205,14 @@ fn debian(prefix: &Path, packages: &str) -> Result<()> {
     fs::create_dir_all(&downloads)?;
     let download = || {
         let mut apt = Command::new("apt-get");
-        sh::run(
-            apt.args(["download", "-qq"])
-                .args(packages.split(' '))
-                .current_dir(&downloads),
-        )
+        sh::run(apt.args(["download", "-qq"]).args(packages.split(' ')).current_dir(&downloads))
     };
     download().or_else(|_| {
         sh::run(Command::new("apt-get").args(["update", "-qq"]))?;
         download()
     })?;
     for package in fs::read_dir(&downloads)? {
-        sh::run(
-            Command::new("dpkg")
-                .arg("-x")
-                .arg(package?.path())
-                .arg(prefix),
-        )?;
+        sh::run(Command::new("dpkg").arg("-x").arg(package?.path()).arg(prefix))?;
     }
     Ok(fs::remove_dir_all(downloads)?)
 }

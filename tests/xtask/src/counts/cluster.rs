@@ -36,10 +36,7 @@ pub(super) fn run() -> Result<()> {
     let home = fresh(&sh::target().join("counts"))?;
     let cluster = Cluster::start(&compat::odeon("release")?, &home)?;
     let broker = &cluster.brokers()[0];
-    cluster.run(
-        &format!("topic create {TOPIC} -p {PARTITIONS} -b {broker}"),
-        "",
-    )?;
+    cluster.run(&format!("topic create {TOPIC} -p {PARTITIONS} -b {broker}"), "")?;
     let mut stream = TcpStream::connect(broker)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     let led = odeon_launcher::poll(TIMEOUT, || -> Result<Vec<i32>> {
@@ -74,10 +71,7 @@ pub(super) fn run() -> Result<()> {
             print!(" {:.1} |", (loaded - idle) / f64::from(REQUESTS));
         }
         latencies.sort();
-        println!(
-            " {:.2} |",
-            latencies[latencies.len() / 2].as_secs_f64() * 1e3
-        );
+        println!(" {:.2} |", latencies[latencies.len() / 2].as_secs_f64() * 1e3);
     }
     Ok(())
 }
@@ -137,9 +131,7 @@ fn produce(stream: &mut TcpStream, partitions: &[i32]) -> Result<Vec<i32>> {
     let (head_bytes, partition_bytes) = (18 + TOPIC.len(), 22);
     let mut response = vec![0; head_bytes + partitions.len() * partition_bytes + 4];
     stream.read_exact(&mut response)?;
-    let results = response[head_bytes..]
-        .chunks(partition_bytes)
-        .zip(partitions);
+    let results = response[head_bytes..].chunks(partition_bytes).zip(partitions);
     let acknowledged = results.filter(|(result, _)| result[4..6] == [0, 0]);
     Ok(acknowledged.map(|(_, partition)| *partition).collect())
 }

@@ -31,9 +31,7 @@ impl Cluster {
         };
         (0..3).try_for_each(|index| cluster.start_node(index))?;
         for console in cluster.consoles() {
-            until("the nodes are ready", || {
-                http::get(&console, "/health").map(|_| true)
-            })?;
+            until("the nodes are ready", || http::get(&console, "/health").map(|_| true))?;
         }
         Ok(cluster)
     }
@@ -98,10 +96,7 @@ impl Cluster {
             let produce = format!("produce events -p {partition} {brokers}");
             self.run(&produce, "event\n")?;
         }
-        self.run(
-            &format!("consume events -g audit --from beginning -n 3 {brokers}"),
-            "",
-        )?;
+        self.run(&format!("consume events -g audit --from beginning -n 3 {brokers}"), "")?;
         for partition in 0..3 {
             let produce = format!("produce events -p {partition} {brokers}");
             self.run(&produce, &"event\n".repeat(30))?;
@@ -109,10 +104,8 @@ impl Cluster {
         let sink = "--class FileStreamSink --set topics=orders --set file=copy.txt \
                     --set key.converter=StringConverter --set value.converter=StringConverter";
         self.run(&format!("connector create copy {sink} {connect}"), "")?;
-        let consumer = self.spawn(
-            &format!("consume orders -g billing {brokers}"),
-            "consumer.log",
-        )?;
+        let consumer =
+            self.spawn(&format!("consume orders -g billing {brokers}"), "consumer.log")?;
         let mut producer = self.spawn(&format!("produce orders -K : {brokers}"), "producer.log")?;
         let mut input = producer.stdin.take().ok_or("no input")?;
         // Ends when the producer is killed.
@@ -130,9 +123,7 @@ impl Cluster {
 
     fn addresses(&self, kind: usize) -> Vec<String> {
         let ports = self.ports.iter();
-        ports
-            .map(|ports| format!("127.0.0.1:{}", ports[kind]))
-            .collect()
+        ports.map(|ports| format!("127.0.0.1:{}", ports[kind])).collect()
     }
 
     fn command(&self, arguments: &str) -> Command {
@@ -142,18 +133,11 @@ impl Cluster {
     }
 
     fn spawn(&self, arguments: &str, log: &str) -> Result<Process> {
-        Ok(Process::start(
-            self.command(arguments).stdin(Stdio::piped()),
-            &self.home.join(log),
-        )?)
+        Ok(Process::start(self.command(arguments).stdin(Stdio::piped()), &self.home.join(log))?)
     }
 
     pub(crate) fn run(&self, arguments: &str, input: &str) -> Result<()> {
-        match succeeds(
-            &mut self.command(arguments),
-            &self.home.join("commands.log"),
-            input,
-        )? {
+        match succeeds(&mut self.command(arguments), &self.home.join("commands.log"), input)? {
             true => Ok(()),
             false => Err(format!("odeon {arguments} failed").into()),
         }

@@ -23,22 +23,13 @@ pub(super) fn install() -> Result<PathBuf> {
 
 pub(super) fn check_rules(bin: &Path) -> Result<()> {
     let promtool = || Command::new(bin.join("promtool"));
-    sh::run(
-        promtool()
-            .args(["check", "config"])
-            .arg(shipped("prometheus.yml")),
-    )?;
+    sh::run(promtool().args(["check", "config"]).arg(shipped("prometheus.yml")))?;
     let tests = sh::root().join("tests/monitoring/alerts-test.yml");
     sh::run(promtool().args(["test", "rules"]).arg(&tests))?;
-    let (tests, manual) = (
-        fs::read_to_string(tests)?,
-        fs::read_to_string(sh::root().join("docs/alerts.md"))?,
-    );
+    let (tests, manual) =
+        (fs::read_to_string(tests)?, fs::read_to_string(sh::root().join("docs/alerts.md"))?);
     let rules = fs::read_to_string(shipped("alerts.yml"))?;
-    for alert in rules
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("- alert: "))
-    {
+    for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         if !tests.contains(&format!("\"{alert}\"")) || !manual.contains(&format!("# {alert}\n")) {
             return Err(format!("{alert} needs a test and a section in docs/alerts.md").into());
         }
@@ -69,10 +60,7 @@ impl Prometheus {
         let config = fs::read_to_string(shipped("prometheus.yml"))?;
         let (config, targets) = (config.replace("15s", "1500ms"), targets.join(", "));
         let (before, after) = config.split_once("127.0.0.1:9644").ok_or("no target")?;
-        fs::write(
-            home.join("prometheus.yml"),
-            format!("{before}{targets}{after}"),
-        )?;
+        fs::write(home.join("prometheus.yml"), format!("{before}{targets}{after}"))?;
         let address = format!("127.0.0.1:{}", free_ports(1)[0][0]);
         let mut command = Command::new(bin.join("prometheus"));
         command.current_dir(home).args([
@@ -96,11 +84,7 @@ impl Prometheus {
     /// Whether a query returns a finite number.
     pub(super) fn has_data(&self, query: &str) -> Result<bool> {
         let value = |series: &Value| series["value"][1].as_str()?.parse::<f64>().ok();
-        Ok(self
-            .query(query)?
-            .iter()
-            .filter_map(value)
-            .any(f64::is_finite))
+        Ok(self.query(query)?.iter().filter_map(value).any(f64::is_finite))
     }
 }
 
@@ -108,10 +92,7 @@ impl Prometheus {
 fn accelerated(rules: &str) -> String {
     let shortened = |piece: &str| {
         let word = piece.trim_end_matches(|c: char| !c.is_alphanumeric());
-        match word
-            .strip_suffix('m')
-            .and_then(|minutes| minutes.parse::<u32>().ok())
-        {
+        match word.strip_suffix('m').and_then(|minutes| minutes.parse::<u32>().ok()) {
             Some(minutes) => format!("{}s{}", minutes * SECONDS_PER_MINUTE, &piece[word.len()..]),
             None => piece.to_owned(),
         }

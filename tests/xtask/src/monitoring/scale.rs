@@ -23,31 +23,15 @@ pub(super) fn run(odeon: &Path, home: &Path, partitions: i32) -> Result<()> {
     let [port, console, ..] = free_ports(1)[0];
     let (broker, console) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{console}"));
     let mut start = Command::new(odeon);
-    start.args([
-        "start",
-        "--ephemeral",
-        "--listen",
-        &broker,
-        "--console",
-        &console,
-    ]);
+    start.args(["start", "--ephemeral", "--listen", &broker, "--console", &console]);
     let _node = Process::start(&mut start, &home.join("node.log"))?;
-    until("the node is ready", || {
-        http::get(&console, "/health").map(|_| true)
-    })?;
+    until("the node is ready", || http::get(&console, "/health").map(|_| true))?;
 
     let count = (partitions + PARTITIONS_PER_TOPIC - 1) / PARTITIONS_PER_TOPIC;
     let topics: Vec<_> = (0..count).map(|index| format!("topic-{index}")).collect();
     for topics in topics.chunks(100) {
         let mut create = Command::new(odeon);
-        create.args([
-            "topic",
-            "create",
-            "--timeout",
-            "300",
-            "--bootstrap",
-            &broker,
-        ]);
+        create.args(["topic", "create", "--timeout", "300", "--bootstrap", &broker]);
         sh::output(create.arg(format!("-p{PARTITIONS_PER_TOPIC}")).args(topics))?;
     }
     let mut client = Client(TcpStream::connect(&broker)?);
@@ -123,35 +107,17 @@ impl Client {
         // From the attributes on: no timestamps and no producer id, then one record.
         let mut checked = [[0; 6].as_slice(), &[0xff; 30], &int(1)].concat();
         checked.extend([12, 0, 0, 0, 1, 0, 0]);
-        let batch = [
-            int(-1).as_slice(),
-            &[2],
-            &crc32c(&checked).to_be_bytes(),
-            &checked,
-        ]
-        .concat();
+        let batch = [int(-1).as_slice(), &[2], &crc32c(&checked).to_be_bytes(), &checked].concat();
         let batch = [vec![0; 8], sized(&batch)].concat();
         let head = [int(-1), int(30_000), int(1)].concat();
-        let body = [
-            head,
-            string(topic),
-            [int(1), int(0)].concat(),
-            sized(&batch),
-        ]
-        .concat();
+        let body = [head, string(topic), [int(1), int(0)].concat(), sized(&batch)].concat();
         let response = self.call(PRODUCE, &body)?;
         check(&response, 4 + 2 + topic.len() + 4 + 4)
     }
 
     /// Commits offset 0 in the first partitions of a topic, without being a member.
     fn commit(&mut self, topic: &str, partitions: i32) -> Result<()> {
-        let mut body = [
-            string("billing"),
-            int(-1).to_vec(),
-            string(""),
-            vec![0xff; 8],
-        ]
-        .concat();
+        let mut body = [string("billing"), int(-1).to_vec(), string(""), vec![0xff; 8]].concat();
         body.extend([int(1).as_slice(), &string(topic), &int(partitions)].concat());
         for partition in 0..partitions {
             body.extend([int(partition).as_slice(), &[0; 8], &string("")].concat());
@@ -169,10 +135,7 @@ impl Client {
         self.0.read_exact(&mut size)?;
         let mut response = vec![0; u32::from_be_bytes(size).try_into()?];
         self.0.read_exact(&mut response)?;
-        Ok(response
-            .get(4..)
-            .ok_or("the response has no header")?
-            .to_vec())
+        Ok(response.get(4..).ok_or("the response has no header")?.to_vec())
     }
 }
 

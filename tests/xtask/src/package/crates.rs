@@ -27,10 +27,7 @@ pub(super) fn check() -> Result<()> {
     let checked = check_service(&service, &names);
     fs::remove_dir_all(service)?;
     checked?;
-    println!(
-        "a service compiles against the {} packaged crates",
-        names.len()
-    );
+    println!("a service compiles against the {} packaged crates", names.len());
     Ok(())
 }
 
@@ -39,9 +36,7 @@ fn published() -> Result<Vec<String>> {
     let metadata: Value = serde_json::from_slice(&sh::output(&mut cargo)?)?;
     let packages = metadata["packages"].as_array().into_iter().flatten();
     let published = packages.filter(|package| package["publish"].is_null());
-    Ok(published
-        .filter_map(|package| package["name"].as_str().map(str::to_owned))
-        .collect())
+    Ok(published.filter_map(|package| package["name"].as_str().map(str::to_owned)).collect())
 }
 
 /// The service is the quickstart example. As in a user's project, `base2histogram` is not patched.
@@ -51,30 +46,21 @@ fn check_service(service: &Path, names: &[String]) -> Result<()> {
     for name in names {
         let archive = target.join(format!("package/{name}-{VERSION}.crate"));
         // With current timestamps, so that cargo does not reuse the results of an earlier run.
-        sh::run(
-            Command::new("tar")
-                .arg("-xmzf")
-                .arg(archive)
-                .current_dir(service),
-        )?;
+        sh::run(Command::new("tar").arg("-xmzf").arg(archive).current_dir(service))?;
         writeln!(dependencies, "{name} = \"{VERSION}\"")?;
         writeln!(patches, "{name} = {{ path = \"{name}-{VERSION}\" }}")?;
     }
     // With the workspace's profiles and locked versions, its compiled dependencies are reused.
     let workspace = fs::read_to_string(sh::root().join("Cargo.toml"))?;
-    let (_, profiles) = workspace
-        .split_once("\n[profile.dev]")
-        .ok_or("Cargo.toml has no [profile.dev]")?;
+    let (_, profiles) =
+        workspace.split_once("\n[profile.dev]").ok_or("Cargo.toml has no [profile.dev]")?;
     let manifest = format!(
         "[package]\nname = \"service\"\nedition = \"2024\"\n\n[workspace]\n\n\
          [dependencies]\ntokio = \"1\"\n{dependencies}\n[patch.crates-io]\n{patches}\n[profile.dev]{profiles}"
     );
     fs::write(service.join("Cargo.toml"), manifest)?;
     fs::create_dir(service.join("src"))?;
-    fs::copy(
-        sh::root().join("examples/quickstart.rs"),
-        service.join("src/main.rs"),
-    )?;
+    fs::copy(sh::root().join("examples/quickstart.rs"), service.join("src/main.rs"))?;
     for file in ["Cargo.lock", "rust-toolchain.toml"] {
         fs::copy(sh::root().join(file), service.join(file))?;
     }

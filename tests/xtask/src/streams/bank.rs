@@ -63,14 +63,8 @@ impl Bank {
 
     fn start(&self, index: usize) -> Result<Process> {
         let (number, mut command) = ((index + 1).to_string(), Command::new(&self.binary));
-        command
-            .arg(self.home.join(&number))
-            .args([&self.addresses, &number])
-            .stdin(Stdio::piped());
-        Ok(Process::start(
-            &mut command,
-            &self.home.join(format!("{number}.log")),
-        )?)
+        command.arg(self.home.join(&number)).args([&self.addresses, &number]).stdin(Stdio::piped());
+        Ok(Process::start(&mut command, &self.home.join(format!("{number}.log")))?)
     }
 
     fn submit(&mut self, id: usize, request: String) -> Result<()> {
@@ -78,10 +72,7 @@ impl Bank {
             Some(victim) => (victim + 1 + self.random(2)) % 3,
             None => self.random(3),
         };
-        writeln!(
-            self.processes[index].stdin.as_mut().ok_or("no input")?,
-            "{id} {request}"
-        )?;
+        writeln!(self.processes[index].stdin.as_mut().ok_or("no input")?, "{id} {request}")?;
         self.pending.insert(id, (index, request));
         Ok(())
     }
@@ -102,11 +93,7 @@ impl Bank {
                     .and_then(|(id, cents)| id.parse().ok().zip(cents.parse().ok()));
                 let (id, cents) = reply.ok_or_else(|| format!("a request failed: {line}"))?;
                 self.pending.remove(&id);
-                if self
-                    .replies
-                    .insert(id, cents)
-                    .is_some_and(|first| first != cents)
-                {
+                if self.replies.insert(id, cents).is_some_and(|first| first != cents) {
                     return Err(format!("request {id} got two different replies").into());
                 }
             }
@@ -125,11 +112,8 @@ impl Bank {
             self.read_replies()?;
             if self.pending.len() < MAX_PENDING {
                 for _ in 0..4 {
-                    let (from, to, cents) = (
-                        self.random(ACCOUNTS),
-                        self.random(ACCOUNTS),
-                        self.ledger.len() as i64,
-                    );
+                    let (from, to, cents) =
+                        (self.random(ACCOUNTS), self.random(ACCOUNTS), self.ledger.len() as i64);
                     self.request(
                         from,
                         &format!(r#"{{"Transfer":{{"to":"{to}","cents":{cents}}}}}"#),
@@ -155,13 +139,8 @@ impl Bank {
             self.transfer_for(Duration::from_millis(millis))?;
         }
         // Eight seconds exceed the session timeout, so the victim's actors move.
-        let (signal, seconds) = [
-            ("KILL", 1),
-            ("STOP", 8),
-            ("KILL", 8),
-            ("STOP", 2),
-            ("KILL", 0),
-        ][round % 5];
+        let (signal, seconds) =
+            [("KILL", 1), ("STOP", 8), ("KILL", 8), ("STOP", 2), ("KILL", 0)][round % 5];
         let victim = self.random(3);
         send_signal(self.processes[victim].id(), signal);
         self.victim = Some(victim);
@@ -195,9 +174,7 @@ impl Bank {
             .collect::<Result<Vec<_>>>()?;
         self.await_replies()?;
         let mut expected = [0; ACCOUNTS];
-        self.ledger
-            .iter()
-            .for_each(|(account, cents)| expected[*account] += cents);
+        self.ledger.iter().for_each(|(account, cents)| expected[*account] += cents);
         let balances = Vec::from_iter(ids.iter().map(|id| self.replies[id]));
         if balances != expected {
             return Err(format!("the balances are {balances:?} instead of {expected:?}").into());
@@ -209,11 +186,8 @@ impl Bank {
     fn check_ledger(&self, consume: &mut Command) -> Result<()> {
         let output = String::from_utf8(sh::output(consume)?)?;
         let mut found = Vec::from_iter(output.lines());
-        let mut expected = Vec::from_iter(
-            self.ledger
-                .iter()
-                .map(|(account, cents)| format!("{account} {cents}")),
-        );
+        let mut expected =
+            Vec::from_iter(self.ledger.iter().map(|(account, cents)| format!("{account} {cents}")));
         found.sort_unstable();
         expected.sort_unstable();
         if found != expected {
@@ -234,16 +208,12 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     let mut bank = Bank {
         binary: arguments.binary.clone().map_or_else(build, Ok)?,
         home: fresh(&sh::target().join("streams/bank"))?,
-        addresses: free_port_pairs::<3>()
-            .map(|port| format!("127.0.0.1:{port}"))
-            .join(","),
+        addresses: free_port_pairs::<3>().map(|port| format!("127.0.0.1:{port}")).join(","),
         ..Bank::default()
     };
     println!("the logs are in {}", bank.home.display());
     arguments.seed.hash(&mut bank.hasher);
-    bank.processes = (0..3)
-        .map(|index| bank.start(index))
-        .collect::<Result<_>>()?;
+    bank.processes = (0..3).map(|index| bank.start(index)).collect::<Result<_>>()?;
     for account in 0..ACCOUNTS {
         bank.request(account, &format!(r#"{{"Deposit":{OPENING_CENTS}}}"#))?;
         bank.ledger.push((account, OPENING_CENTS));
@@ -251,14 +221,7 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     bank.await_replies()?;
     (0..arguments.faults).try_for_each(|round| bank.fault(round))?;
     bank.check_balances()?;
-    consume.args([
-        "consume",
-        "ledger",
-        "--from",
-        "beginning",
-        "--until-end",
-        "--committed",
-    ]);
+    consume.args(["consume", "ledger", "--from", "beginning", "--until-end", "--committed"]);
     consume.args(["--format", r"%k %s\n", "--bootstrap", &bank.addresses]);
     // A commit's marker can reach the ledger later than the replies.
     poll(Duration::from_secs(20), || bank.check_ledger(&mut consume))?;

@@ -37,11 +37,7 @@ struct Instance {
 impl Instance {
     /// Returns the first line that meets a condition.
     fn until(&mut self, condition: impl Fn(&str) -> bool) -> Result<String> {
-        let line = self
-            .output
-            .by_ref()
-            .map_while(std::io::Result::ok)
-            .find(|line| condition(line));
+        let line = self.output.by_ref().map_while(std::io::Result::ok).find(|line| condition(line));
         Ok(line.ok_or("the instance ended; see instance.log")?)
     }
 
@@ -50,19 +46,11 @@ impl Instance {
         let id = self.process.id();
         let kib = |name| sh::status_kib(id, name).ok_or("the instance has ended");
         // The allowance is too small for the code of an unoptimized build.
-        let code = if crate::cargo::is_short() {
-            kib("RssFile:")?
-        } else {
-            0
-        };
+        let code = if crate::cargo::is_short() { kib("RssFile:")? } else { 0 };
         let peak = (kib("VmHWM:")? - code) * 1024;
         let stat = fs::read_to_string(format!("/proc/{id}/stat"))?;
-        let ticks: f64 = stat
-            .split(' ')
-            .skip(13)
-            .take(2)
-            .filter_map(|field| field.parse::<f64>().ok())
-            .sum();
+        let ticks: f64 =
+            stat.split(' ').skip(13).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
         let seconds = self.started.elapsed().as_secs_f64();
         println!(
             "{event}: after {seconds:.2} s, {:.2} CPU-seconds, at most {} MB",
@@ -74,46 +62,29 @@ impl Instance {
 }
 
 fn committed(line: &str) -> u64 {
-    line.strip_prefix("committed ")
-        .and_then(|count| count.parse().ok())
-        .unwrap_or(0)
+    line.strip_prefix("committed ").and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
 pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
     let home = fresh(&sh::target().join("streams/large-state"))?;
     let nodes = Nodes::start(&home, &Make::Odeon(odeon("release")?.canonicalize()?), 1)?;
-    let (keys, budget) = (
-        arguments.megabytes * 1_000_000 / arguments.row_bytes,
-        arguments.megabytes * 100_000,
-    );
+    let (keys, budget) =
+        (arguments.megabytes * 1_000_000 / arguments.row_bytes, arguments.megabytes * 100_000);
     let updates = keys + keys / 4;
     let step = |step: &[&str], numbers: &[u64]| {
         let mut command = Command::new(program);
-        command
-            .args(["large-state", "--bootstrap", &nodes.addresses])
-            .args(step);
-        command
-            .args(numbers.iter().map(u64::to_string))
-            .current_dir(&home);
+        command.args(["large-state", "--bootstrap", &nodes.addresses]).args(step);
+        command.args(numbers.iter().map(u64::to_string)).current_dir(&home);
         command
     };
     let start = || -> Result<Instance> {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(home.join("instance.log"))?;
-        let (mut command, started) = (
-            step(&["run", "state"], &[budget, arguments.row_bytes, updates]),
-            Instant::now(),
-        );
+        let log = File::options().create(true).append(true).open(home.join("instance.log"))?;
+        let (mut command, started) =
+            (step(&["run", "state"], &[budget, arguments.row_bytes, updates]), Instant::now());
         let mut process = Process::from(command.stdout(Stdio::piped()).stderr(log).spawn()?);
         let output =
             BufReader::new(process.stdout.take().ok_or("the instance has no output")?).lines();
-        Ok(Instance {
-            process,
-            output,
-            started,
-        })
+        Ok(Instance { process, output, started })
     };
     let check_rows =
         |instance: &mut Instance| match instance.until(|line| line.starts_with("rows"))? {
@@ -145,10 +116,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
 
     for entry in fs::read_dir(home.join("state/large-state/0"))? {
         let path = entry?.path();
-        if path
-            .extension()
-            .is_some_and(|extension| extension == "redb")
-        {
+        if path.extension().is_some_and(|extension| extension == "redb") {
             fs::remove_file(path)?;
         }
     }

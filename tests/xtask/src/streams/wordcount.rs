@@ -60,9 +60,8 @@ fn collect(directory: &Path, bytes: usize, text: &mut String) -> Result<()> {
             .is_some_and(|found| EXTENSIONS.iter().any(|wanted| found == *wanted))
         {
             let file = fs::read_to_string(path).unwrap_or_default();
-            let lines = file
-                .lines()
-                .filter(|line| !line.is_empty() && line.len() <= MAX_LINE_BYTES);
+            let lines =
+                file.lines().filter(|line| !line.is_empty() && line.len() <= MAX_LINE_BYTES);
             text.extend(lines.flat_map(|line| [line, "\n"]));
         }
     }
@@ -93,25 +92,14 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
     let text = corpus(arguments)?;
     fs::write(home.join("text"), &text)?;
     let script = r"tr -s ' \t\r\f' '\n' < text | grep -a . | sort | uniq -c > expected";
-    sh::run(
-        Command::new("sh")
-            .args(["-c", script])
-            .env("LC_ALL", "C")
-            .current_dir(&home),
-    )?;
+    sh::run(Command::new("sh").args(["-c", script]).env("LC_ALL", "C").current_dir(&home))?;
     let nodes = match arguments.kafka {
-        true => Nodes::start(
-            &home,
-            &Make::Kafka(kafka_jars(&sh::target().join("compat"))?),
-            1,
-        )?,
+        true => Nodes::start(&home, &Make::Kafka(kafka_jars(&sh::target().join("compat"))?), 1)?,
         false => Nodes::start(&home, &Make::Odeon(odeon("release")?.canonicalize()?), 3)?,
     };
     let step = |step: &str| {
         let mut command = Command::new(program);
-        command
-            .args(["wordcount", "--bootstrap", &nodes.addresses, step])
-            .current_dir(&home);
+        command.args(["wordcount", "--bootstrap", &nodes.addresses, step]).current_dir(&home);
         command
     };
     let start = |number: usize| {
@@ -130,9 +118,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
     let mut instances = (0..INSTANCES).map(start).collect::<Result<Vec<_>>>()?;
 
     let (started, lines) = (Instant::now(), Vec::from_iter(text.split_inclusive('\n')));
-    for (round, lines) in lines
-        .chunks(lines.len().div_ceil(arguments.kills + 1).max(1))
-        .enumerate()
+    for (round, lines) in lines.chunks(lines.len().div_ceil(arguments.kills + 1).max(1)).enumerate()
     {
         let random = |purpose: &str, bound: usize| {
             let mut hasher = DefaultHasher::new();
@@ -147,10 +133,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
             .write_all(lines.concat().as_bytes())?;
         sleep(Duration::from_millis(random("moment", 1_000) as u64));
         let victim = random("victim", INSTANCES);
-        if let Some(ended) = instances
-            .iter_mut()
-            .find_map(|instance| instance.try_wait().ok()?)
-        {
+        if let Some(ended) = instances.iter_mut().find_map(|instance| instance.try_wait().ok()?) {
             return Err(format!(
                 "an instance ended by itself with {ended}; see {}",
                 home.display()
@@ -167,14 +150,7 @@ pub(super) fn run(arguments: &Arguments, program: &Path) -> Result<()> {
                 nodes.wait_ready()?;
             }
             kind => {
-                let how = [
-                    "",
-                    "",
-                    ", which stays away",
-                    "",
-                    "",
-                    ", which loses its disk",
-                ][kind];
+                let how = ["", "", ", which stays away", "", "", ", which loses its disk"][kind];
                 println!("kill {}: instance {victim}{how}", round + 1);
                 instances[victim].stop("KILL", odeon_launcher::READY_LIMIT)?;
                 match kind {

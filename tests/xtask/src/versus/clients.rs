@@ -40,20 +40,8 @@ use Demand::{AtLeast, AtMost};
 const FASTER: &[(Metric, Demand)] = &[(Metric::Rate, AtLeast(1.0)), (Metric::Cpu, AtMost(0.7))];
 
 const ROWS: [Row; 5] = [
-    Row {
-        name: "produce, 100 B",
-        load: "produce",
-        size_bytes: 100,
-        records: 0,
-        demands: FASTER,
-    },
-    Row {
-        name: "produce, 1 KiB",
-        load: "produce",
-        size_bytes: 1024,
-        records: 0,
-        demands: FASTER,
-    },
+    Row { name: "produce, 100 B", load: "produce", size_bytes: 100, records: 0, demands: FASTER },
+    Row { name: "produce, 1 KiB", load: "produce", size_bytes: 1024, records: 0, demands: FASTER },
     Row {
         name: "consume, 100 B",
         load: "consume",
@@ -143,10 +131,7 @@ pub(super) fn measure(bench: &Bench, part: &str) -> Result<usize> {
                 AtMost(bound) => (ratio <= bound, "at most", bound),
             };
             let metric = format!("{} over librdkafka's", metric.name());
-            Some((
-                holds,
-                verdict(holds, row.name, &metric, ratio, words, bound),
-            ))
+            Some((holds, verdict(holds, row.name, &metric, ratio, words, bound)))
         }));
     }
     drop(nodes);
@@ -154,10 +139,7 @@ pub(super) fn measure(bench: &Bench, part: &str) -> Result<usize> {
         let kept = gone(bench, &make)?;
         let holds = kept <= BUFFER_MB;
         let what = "kept, MB";
-        verdicts.push((
-            holds,
-            verdict(holds, GONE, what, kept, "at most", BUFFER_MB),
-        ));
+        verdicts.push((holds, verdict(holds, GONE, what, kept, "at most", BUFFER_MB)));
     }
     println!("| | {} |", CLIENTS.join(" | "));
     println!("|---|---|---|---|\n{}", table.join("\n"));

@@ -74,12 +74,8 @@ pub(crate) fn measure(bench: &Bench) -> Result<()> {
         Curve { name, points }
     };
     let curves = [
-        by("connections", &CONNECTIONS, |rival, count| {
-            rival.at_connections(count)
-        }),
-        by("partitions", &PARTITIONS, |rival, count| {
-            rival.at_partitions(count)
-        }),
+        by("connections", &CONNECTIONS, |rival, count| rival.at_connections(count)),
+        by("partitions", &PARTITIONS, |rival, count| rival.at_partitions(count)),
     ];
     println!("{HEAD}");
     for curve in &curves {

@@ -21,15 +21,8 @@ pub(crate) enum Metric {
 }
 
 impl Metric {
-    pub(crate) const ALL: [Self; 7] = [
-        Self::Rate,
-        Self::P50,
-        Self::P99,
-        Self::P999,
-        Self::Start,
-        Self::Cpu,
-        Self::Memory,
-    ];
+    pub(crate) const ALL: [Self; 7] =
+        [Self::Rate, Self::P50, Self::P99, Self::P999, Self::Start, Self::Cpu, Self::Memory];
 
     pub(crate) fn of(self, sample: &Sample) -> Option<f64> {
         match self {
@@ -95,52 +88,26 @@ pub(crate) fn judge(lines: &[Line]) -> usize {
                     rates.push(ratio);
                 }
                 match is_floor {
-                    true => say(
-                        ratio >= bound,
-                        &line.name,
-                        metric.name(),
-                        ratio,
-                        "at least",
-                        bound,
-                    ),
-                    false => say(
-                        ratio <= bound,
-                        &line.name,
-                        metric.name(),
-                        ratio,
-                        "at most",
-                        bound,
-                    ),
+                    true => {
+                        say(ratio >= bound, &line.name, metric.name(), ratio, "at least", bound)
+                    }
+                    false => {
+                        say(ratio <= bound, &line.name, metric.name(), ratio, "at most", bound)
+                    }
                 }
             }
         }
         if let Some(rates) = Spread::of(rates) {
             let rate = rates.median;
             let name = format!("{nodes} nodes: rates not below Kafka's");
-            say(
-                rate >= NOT_BELOW,
-                &name,
-                "median",
-                rate,
-                "at least",
-                NOT_BELOW,
-            );
+            say(rate >= NOT_BELOW, &name, "median", rate, "at least", NOT_BELOW);
         }
     }
     let single = lines.iter().filter(|line| line.nodes == 1);
-    let loaded = single
-        .flat_map(|line| &line.pairs)
-        .map(|[_, odeon]| odeon.peak_mb);
+    let loaded = single.flat_map(|line| &line.pairs).map(|[_, odeon]| odeon.peak_mb);
     if let Some(loaded) = Spread::of(loaded) {
         let most = loaded.most;
-        say(
-            most <= LOADED_MB,
-            "loaded",
-            "memory, MB",
-            most,
-            "at most",
-            LOADED_MB,
-        );
+        say(most <= LOADED_MB, "loaded", "memory, MB", most, "at most", LOADED_MB);
     }
     missed
 }
@@ -155,8 +122,5 @@ pub(crate) fn verdict(
     bound: f64,
 ) -> String {
     let mark = if holds { "ok  " } else { "MISS" };
-    format!(
-        "{mark} {what}: {metric} {} ({words} {bound})",
-        short(figure)
-    )
+    format!("{mark} {what}: {metric} {} ({words} {bound})", short(figure))
 }

@@ -69,10 +69,7 @@ fn one(bench: &Bench, make: &Make, lines: &mut Vec<Line>) -> Result<()> {
 
     let connections = Idle::start(bench, &nodes, "--connections", CONNECTIONS)?;
     let after = rest(&nodes);
-    say(
-        format!("{CONNECTIONS} connections"),
-        each(before, after, CONNECTIONS),
-    );
+    say(format!("{CONNECTIONS} connections"), each(before, after, CONNECTIONS));
     connections.end()?;
     // Anew: their memory goes back when it likes, and would be taken off what comes next.
     ops::stop(&nodes)?;
@@ -97,10 +94,7 @@ fn one(bench: &Bench, make: &Make, lines: &mut Vec<Line>) -> Result<()> {
         let created = short(began.elapsed().as_secs_f64());
         let after = rest(&nodes);
         let name = format!("{partitions} partitions, a record in each");
-        say(
-            name,
-            format!("{}, in {created} s", each(before, after, partitions)),
-        );
+        say(name, format!("{}, in {created} s", each(before, after, partitions)));
         let stopped = ops::stop(&nodes)? / 1e3;
         let started = ops::start(bench, &nodes, &topic, partitions)? / 1e3;
         nodes.stop("KILL")?;
@@ -137,9 +131,7 @@ fn rest(nodes: &Nodes) -> Rest {
 }
 
 fn topics(bench: &Bench, nodes: &Nodes) -> Result<()> {
-    let names: Vec<String> = (0..TOPICS)
-        .map(|topic| format!("one-of-many-{topic}"))
-        .collect();
+    let names: Vec<String> = (0..TOPICS).map(|topic| format!("one-of-many-{topic}")).collect();
     let mut arguments = vec!["create", "--timeout", load::TIMEOUT_S, "--partitions", "1"];
     arguments.extend(names.iter().map(String::as_str));
     load::topic(bench, nodes, &arguments)

@@ -52,9 +52,7 @@ impl Sample {
 pub(crate) fn program() -> Result<PathBuf> {
     let home = sh::target().join("versus");
     let mut cargo = Command::new("cargo");
-    cargo
-        .args(["build", "--release", "--features=bench", "--target-dir"])
-        .arg(&home);
+    cargo.args(["build", "--release", "--features=bench", "--target-dir"]).arg(&home);
     sh::run(cargo.current_dir(sh::root().join("tests/bench/versus")))?;
     Ok(home.join("release/odeon-versus"))
 }
@@ -140,14 +138,7 @@ pub(crate) fn create(
 ) -> Result<()> {
     let mut made = partitions.min(CREATED_AT_ONCE);
     let first = made.to_string();
-    let mut arguments = vec![
-        "create",
-        name,
-        "--timeout",
-        TIMEOUT_S,
-        "--partitions",
-        &first,
-    ];
+    let mut arguments = vec!["create", name, "--timeout", TIMEOUT_S, "--partitions", &first];
     if let Make::Odeon(_) = make {
         arguments.extend(["--config", PAGE_CACHE]);
     }
@@ -155,14 +146,7 @@ pub(crate) fn create(
     while made < partitions {
         made = partitions.min(made + CREATED_AT_ONCE);
         let grown = made.to_string();
-        let arguments = [
-            "alter",
-            name,
-            "--timeout",
-            TIMEOUT_S,
-            "--partitions",
-            &grown,
-        ];
+        let arguments = ["alter", name, "--timeout", TIMEOUT_S, "--partitions", &grown];
         topic(bench, nodes, &arguments)?;
     }
     Ok(())

@@ -58,10 +58,7 @@ impl WarmMemory {
             fallocate(&file, free, block + PAGE_BYTES, BLOCK_BYTES - PAGE_BYTES)?;
         }
         let pins = blocks.chunks(PIPE_PAGES).map(|pages| pin(&file, pages));
-        Ok(Self {
-            _pins: pins.collect::<Result<_>>()?,
-            _held_pages: file,
-        })
+        Ok(Self { _pins: pins.collect::<Result<_>>()?, _held_pages: file })
     }
 }
 
@@ -71,14 +68,7 @@ fn pin(file: &File, pages: &[u64]) -> Result<PipeReader> {
     let (reader, writer) = std::io::pipe()?;
     fcntl_setpipe_size(&writer, PIPE_PAGES * PAGE_BYTES as usize)?;
     for mut position in pages.iter().copied() {
-        splice(
-            file,
-            Some(&mut position),
-            &writer,
-            None,
-            1,
-            SpliceFlags::NONBLOCK,
-        )?;
+        splice(file, Some(&mut position), &writer, None, 1, SpliceFlags::NONBLOCK)?;
     }
     Ok(reader)
 }

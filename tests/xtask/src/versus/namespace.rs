@@ -42,9 +42,7 @@ pub(super) fn rerun_with_reno(variable: (&str, &std::path::Path)) -> Result<bool
         return Ok(false);
     };
     let mut again = enter(options);
-    again
-        .arg(std::env::current_exe()?)
-        .args(std::env::args_os().skip(1));
+    again.arg(std::env::current_exe()?).args(std::env::args_os().skip(1));
     match again.env(variable.0, variable.1).status()?.success() {
         true => Ok(true),
         false => Err("the benchmark failed".into()),

@@ -24,24 +24,12 @@ const MEASURES: [(&str, &str, Option<f64>); 9] = [
     ("first start to first acknowledgement", "ms", Some(100.0)),
     ("restart to first acknowledgement", "ms", Some(100.0)),
     ("memory, idle", "MB", Some(20.0)),
-    (
-        "kill -9 with 2 GB, restart to first acknowledgement",
-        "ms",
-        Some(1000.0),
-    ),
-    (
-        "5,000 partitions, a record acknowledged in each",
-        "ms",
-        Some(3000.0),
-    ),
+    ("kill -9 with 2 GB, restart to first acknowledgement", "ms", Some(1000.0)),
+    ("5,000 partitions, a record acknowledged in each", "ms", Some(3000.0)),
     ("5,000 partitions, disk", "MB", Some(100.0)),
     ("5,000 partitions, memory", "MB", None),
     ("5,000 partitions, clean stop", "ms", None),
-    (
-        "5,000 partitions, restart to a record in each",
-        "ms",
-        Some(3000.0),
-    ),
+    ("5,000 partitions, restart to a record in each", "ms", Some(3000.0)),
 ];
 
 /// How long it takes.
@@ -84,14 +72,7 @@ pub(crate) fn measure(bench: &Bench, shows_kafka: bool) -> Result<usize> {
         if let Some(limit) = limit {
             let holds = odeon.median <= *limit;
             missed += usize::from(!holds);
-            verdicts.push(gate::verdict(
-                holds,
-                name,
-                unit,
-                odeon.median,
-                "at most",
-                *limit,
-            ));
+            verdicts.push(gate::verdict(holds, name, unit, odeon.median, "at most", *limit));
         }
     }
     verdicts.iter().for_each(|verdict| println!("{verdict}"));
@@ -129,17 +110,7 @@ fn one_round(bench: &Bench, make: &Make) -> Result<[f64; 9]> {
     let many_mb = resident_mb(&nodes.pids());
     let stop_ms = stop(&nodes)?;
     let many_ms = start(bench, &nodes, "many", PARTITIONS)?;
-    Ok([
-        fresh_ms,
-        again_ms,
-        idle_mb,
-        recovered_ms,
-        created_ms,
-        disk_mb,
-        many_mb,
-        stop_ms,
-        many_ms,
-    ])
+    Ok([fresh_ms, again_ms, idle_mb, recovered_ms, created_ms, disk_mb, many_mb, stop_ms, many_ms])
 }
 
 /// Milliseconds from the start of the process to an acknowledgement in each of the topic's partitions.

@@ -71,9 +71,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let mut rival = Rival::start(&bench, make, row.nodes)?;
     let load = row.load.without_rate();
     rival.run(row, &load, None, None)?;
-    let start = sh::target()
-        .join("versus")
-        .join(row.name.replace([' ', ','], "-"));
+    let start = sh::target().join("versus").join(row.name.replace([' ', ','], "-"));
     let samples = rival.run(row, &load, None, Some(&start))?;
     for (sample, (kind, _)) in samples.iter().zip(load.lines()) {
         eprintln!("{kind}, {}: {}", row.name, table::sample(sample));
@@ -92,40 +90,19 @@ pub(super) fn recording(start: &Path, load: &str) -> PathBuf {
 /// Names the functions that take most by themselves, and draws the flame graph.
 fn draw(load: &Path, data: &Path, title: &str) -> Result<()> {
     let mut report = Command::new("perf");
-    report.args([
-        "report",
-        "--stdio",
-        "--no-children",
-        "--no-inline",
-        "--call-graph",
-        "none",
-    ]);
-    report
-        .args([
-            "--percent-limit",
-            "0.3",
-            "--fields",
-            "overhead,symbol",
-            "--input",
-        ])
-        .arg(data);
+    report.args(["report", "--stdio", "--no-children", "--no-inline", "--call-graph", "none"]);
+    report.args(["--percent-limit", "0.3", "--fields", "overhead,symbol", "--input"]).arg(data);
     let report = report.stderr(Stdio::null()).output()?;
     let report = String::from_utf8_lossy(&report.stdout).into_owned();
-    let lines = report
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'));
-    lines
-        .take(TOP)
-        .for_each(|line| println!("{}", line.trim_end()));
+    let lines = report.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.take(TOP).for_each(|line| println!("{}", line.trim_end()));
     let stacks = data.with_extension("stacks");
     let mut script = Command::new("perf");
     script.args(["script", "--no-inline", "--input"]).arg(data);
     sh::run(script.stderr(Stdio::null()).stdout(File::create(&stacks)?))?;
     let picture: PathBuf = data.with_extension("svg");
     let mut flame = Command::new(load);
-    flame
-        .args(["flame", "--title", title])
-        .stdin(File::open(&stacks)?);
+    flame.args(["flame", "--title", title]).stdin(File::open(&stacks)?);
     sh::run(flame.stdout(File::create(&picture)?))?;
     fs::remove_file(stacks)?;
     fs::remove_file(data)?;

@@ -14,10 +14,7 @@ impl Progress {
     /// Begins, and says how long it takes.
     pub(crate) fn start(minutes: f64) -> Self {
         eprintln!("this takes about {minutes:.0} min");
-        Self {
-            began: Instant::now(),
-            minutes,
-        }
+        Self { began: Instant::now(), minutes }
     }
 
     /// Says what comes now, or came out.

@@ -27,10 +27,7 @@ pub(crate) fn measure(bench: &Bench, nodes: usize, rows: &[&Row]) -> Result<Vec<
     let [kafka, odeon] = bench.makes();
     let mut rivals = Rivals {
         bench,
-        both: [
-            Rival::start(bench, kafka, nodes)?,
-            Rival::start(bench, odeon, nodes)?,
-        ],
+        both: [Rival::start(bench, kafka, nodes)?, Rival::start(bench, odeon, nodes)?],
         lines: Vec::new(),
     };
     if bench.baseline.is_none() {

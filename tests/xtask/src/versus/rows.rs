@@ -153,46 +153,20 @@ const ONE: Produce = Produce {
     acks: "all",
     compression: "none",
 };
-const KIB: Produce = Produce {
-    size_bytes: 1024,
-    ..ONE
-};
-const SMALL: Produce = Produce {
-    batches: Batches::Small,
-    ..ONE
-};
-const SMALL_KIB: Produce = Produce {
-    size_bytes: 1024,
-    ..SMALL
-};
-const WIDE: Produce = Produce {
-    partitions: 12,
-    ..SMALL
-};
-const WIDE_KIB: Produce = Produce {
-    partitions: 12,
-    ..SMALL_KIB
-};
+const KIB: Produce = Produce { size_bytes: 1024, ..ONE };
+const SMALL: Produce = Produce { batches: Batches::Small, ..ONE };
+const SMALL_KIB: Produce = Produce { size_bytes: 1024, ..SMALL };
+const WIDE: Produce = Produce { partitions: 12, ..SMALL };
+const WIDE_KIB: Produce = Produce { partitions: 12, ..SMALL_KIB };
 
 /// Kafka's habit on both sides.
 const fn row(name: &'static str, load: Load, limits: &'static [&'static [Limit]]) -> Row {
-    Row {
-        name,
-        nodes: 1,
-        kafka: Durability::PageCache,
-        odeon: Durability::PageCache,
-        load,
-        limits,
-    }
+    Row { name, nodes: 1, kafka: Durability::PageCache, odeon: Durability::PageCache, load, limits }
 }
 
 /// Odeon syncs; `kafka` says whether Kafka does.
 const fn durable(row: Row, kafka: Durability) -> Row {
-    Row {
-        kafka,
-        odeon: Durability::Disk,
-        ..row
-    }
+    Row { kafka, odeon: Durability::Disk, ..row }
 }
 
 const fn replicated(row: Row) -> Row {
@@ -218,53 +192,23 @@ const ROWS: &[Row] = &[
     row("100 B", WriteRead(ONE), &[LARGE, SHOWN]),
     row("1 KiB", WriteRead(KIB), &[LARGE, READ]),
     row("100 B, 64K", Write(SMALL), &[PRODUCED]),
-    row(
-        "1 KiB, 64K",
-        Write(SMALL_KIB),
-        &[&[Limit::AtLeast(Rate, 2.0), HALF_CPU]],
-    ),
-    row(
-        "100 B, 64K, 12 partitions",
-        WriteRead(WIDE),
-        &[PRODUCED, SHOWN],
-    ),
-    row(
-        "1 KiB, 64K, 12 partitions",
-        WriteRead(WIDE_KIB),
-        &[PRODUCED, READ],
-    ),
+    row("1 KiB, 64K", Write(SMALL_KIB), &[&[Limit::AtLeast(Rate, 2.0), HALF_CPU]]),
+    row("100 B, 64K, 12 partitions", WriteRead(WIDE), &[PRODUCED, SHOWN]),
+    row("1 KiB, 64K, 12 partitions", WriteRead(WIDE_KIB), &[PRODUCED, READ]),
     row(
         "1 KiB, 4 clients",
         Write(Produce { clients: 4, ..KIB }),
-        &[&[
-            Limit::AtLeast(Rate, 1.05),
-            Limit::AtMost(P50, 1.0),
-            HALF_CPU,
-        ]],
+        &[&[Limit::AtLeast(Rate, 1.05), Limit::AtMost(P50, 1.0), HALF_CPU]],
     ),
     row(
         "1 KiB, 64K, 12 partitions, 16 clients",
-        Write(Produce {
-            clients: 16,
-            ..WIDE_KIB
-        }),
+        Write(Produce { clients: 16, ..WIDE_KIB }),
         &[PRODUCED],
     ),
-    row(
-        "1 KiB, 64K, lz4",
-        Write(Produce {
-            compression: "lz4",
-            ..SMALL_KIB
-        }),
-        &[PRODUCED],
-    ),
+    row("1 KiB, 64K, lz4", Write(Produce { compression: "lz4", ..SMALL_KIB }), &[PRODUCED]),
     row("latency at 1,000/s", Latency, &[&[Limit::AtMost(P50, 0.6)]]),
     durable(
-        row(
-            "1 KiB, on disk, Kafka's not",
-            Write(KIB),
-            &[&[Limit::AtLeast(Rate, 0.9)]],
-        ),
+        row("1 KiB, on disk, Kafka's not", Write(KIB), &[&[Limit::AtLeast(Rate, 0.9)]]),
         PageCache,
     ),
     durable(
@@ -284,39 +228,13 @@ const ROWS: &[Row] = &[
         Disk,
     ),
     // Only shown: the rest of the matrix.
-    row(
-        "1 KiB, 64K, 12 partitions, cold",
-        Load::ProduceConsumeCold(WIDE_KIB),
-        &[],
-    ),
+    row("1 KiB, 64K, 12 partitions, cold", Load::ProduceConsumeCold(WIDE_KIB), &[]),
     row("100 B, acks=1", Write(Produce { acks: "1", ..ONE }), &[]),
     row("1 KiB, acks=1", Write(Produce { acks: "1", ..KIB }), &[]),
-    row(
-        "100 B, 64K, lz4",
-        Write(Produce {
-            compression: "lz4",
-            ..SMALL
-        }),
-        &[],
-    ),
-    row(
-        "100 B, 4 clients",
-        Write(Produce { clients: 4, ..ONE }),
-        &[],
-    ),
-    row(
-        "1 KiB, 16 clients",
-        Write(Produce { clients: 16, ..KIB }),
-        &[],
-    ),
-    row(
-        "1 KiB, 64K, 12 partitions, 4 clients",
-        Write(Produce {
-            clients: 4,
-            ..WIDE_KIB
-        }),
-        &[],
-    ),
+    row("100 B, 64K, lz4", Write(Produce { compression: "lz4", ..SMALL }), &[]),
+    row("100 B, 4 clients", Write(Produce { clients: 4, ..ONE }), &[]),
+    row("1 KiB, 16 clients", Write(Produce { clients: 16, ..KIB }), &[]),
+    row("1 KiB, 64K, 12 partitions, 4 clients", Write(Produce { clients: 4, ..WIDE_KIB }), &[]),
     durable(row("latency at 1,000/s, on disk", Latency, &[]), Disk),
     // Three nodes.
     replicated(row(
@@ -352,11 +270,7 @@ const ROWS: &[Row] = &[
     )),
     replicated(row("3 nodes, latency at 1,000/s", Latency, &[])),
     replicated(durable(
-        row(
-            "3 nodes, latency at 1,000/s, on disk, Kafka's not",
-            Latency,
-            &[],
-        ),
+        row("3 nodes, latency at 1,000/s, on disk, Kafka's not", Latency, &[]),
         PageCache,
     )),
 ];

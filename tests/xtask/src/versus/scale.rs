@@ -69,9 +69,8 @@ struct Steps<'a> {
 
 pub(super) fn run(arguments: &Arguments, odeon: &Path) -> Result<()> {
     let baseline = arguments.baseline.as_deref().map(existing).transpose()?;
-    let jars = (!arguments.no_kafka)
-        .then(|| kafka_jars(&sh::target().join("compat")))
-        .transpose()?;
+    let jars =
+        (!arguments.no_kafka).then(|| kafka_jars(&sh::target().join("compat"))).transpose()?;
     let program = service::program("service/scale")?;
     if namespace::rerun_with_reno(("ODEON_BINARY", odeon))? {
         return Ok(());
@@ -80,37 +79,22 @@ pub(super) fn run(arguments: &Arguments, odeon: &Path) -> Result<()> {
     let data = fresh(&home.join("data"))?;
     let mut columns = Vec::new();
     for (system, make) in service::makes(odeon, baseline.as_deref(), jars) {
-        let mut column = Column {
-            system,
-            figures: Vec::new(),
-        };
+        let mut column = Column { system, figures: Vec::new() };
         let measured = start(&data, &make, arguments.nodes.into()).and_then(|nodes| {
-            let mut steps = Steps {
-                arguments,
-                program: &program,
-                nodes,
-                records: 0,
-            };
+            let mut steps = Steps { arguments, program: &program, nodes, records: 0 };
             steps.measure(&mut column, &home)
         });
         if let Err(error) = measured {
-            eprintln!(
-                "{}: the remaining steps are skipped: {error}",
-                system.name()
-            );
+            eprintln!("{}: the remaining steps are skipped: {error}", system.name());
         }
         columns.push(column);
     }
     println!("\n{}", table(arguments.partitions, &columns));
-    for (name, bound) in GOALS
-        .into_iter()
-        .filter(|_| arguments.partitions == GOAL_PARTITIONS)
-    {
+    for (name, bound) in GOALS.into_iter().filter(|_| arguments.partitions == GOAL_PARTITIONS) {
         match columns[0].get(name) {
-            Some(&Ok(value)) => println!(
-                "{}",
-                verdict(value <= bound, "scale", name, value, "at most", bound)
-            ),
+            Some(&Ok(value)) => {
+                println!("{}", verdict(value <= bound, "scale", name, value, "at most", bound))
+            }
             _ => println!("MISS scale: {name} has no figure"),
         }
     }
@@ -133,10 +117,7 @@ impl Steps<'_> {
         let log = |phase: &str| logs.join(format!("{system}-{phase}.log"));
         let pids = self.nodes.pids();
         let empty_mb = resident_mb(&pids);
-        column.add(
-            "Create and write to all partitions, s",
-            self.write("create"),
-        );
+        column.add("Create and write to all partitions, s", self.write("create"));
         if self.records == 0 {
             self.move_logs(&log("creation"))?;
             return Err("the partitions were not created".into());
@@ -146,10 +127,7 @@ impl Steps<'_> {
         service::await_compilers(&pids);
         let before = cpu_s(&pids);
         sleep(IDLE);
-        column.add(
-            "Idle CPU, cores",
-            Ok((cpu_s(&pids) - before) / IDLE.as_secs_f64()),
-        );
+        column.add("Idle CPU, cores", Ok((cpu_s(&pids) - before) / IDLE.as_secs_f64()));
         let memory_mb = resident_mb(&pids);
         let replicas = f64::from(self.arguments.partitions) * REPLICAS;
         column.add("Idle memory, MB", Ok(memory_mb));
@@ -164,28 +142,16 @@ impl Steps<'_> {
         self.nodes.kill(KILLED_NODE);
         column.add(WRITE_AFTER_KILL, self.write("write"));
         self.nodes.spawn(KILLED_NODE)?;
-        column.add(
-            "Restart that node until all replicas are in sync, s",
-            self.client("in-sync"),
-        );
-        column.add(
-            "Log lines of the kill and that restart",
-            Ok(self.move_logs(&log("kill"))?),
-        );
+        column.add("Restart that node until all replicas are in sync, s", self.client("in-sync"));
+        column.add("Log lines of the kill and that restart", Ok(self.move_logs(&log("kill"))?));
 
         column.add("Stop all nodes, s", self.stop());
         self.move_logs(&log("stop"))?;
         (1..=usize::from(self.arguments.nodes)).for_each(|id| self.nodes.kill(id));
         (1..=usize::from(self.arguments.nodes)).try_for_each(|id| self.nodes.spawn(id))?;
-        column.add(
-            "Restart all nodes and write to all partitions, s",
-            self.write("write"),
-        );
+        column.add("Restart all nodes and write to all partitions, s", self.write("write"));
         column.add("Read all partitions in a new group, s", self.client("read"));
-        column.add(
-            "Log lines of the restart of all nodes",
-            Ok(self.move_logs(&log("restart"))?),
-        );
+        column.add("Log lines of the restart of all nodes", Ok(self.move_logs(&log("restart"))?));
         Ok(())
     }
 
@@ -275,10 +241,8 @@ fn cell(figure: Option<&Figure>) -> String {
 
 fn table(partitions: u32, columns: &[Column]) -> String {
     let systems = Vec::from_iter(columns.iter().map(|column| column.system.name())).join(" | ");
-    let mut table = format!(
-        "| {partitions} partitions | {systems} |\n|---|{}\n",
-        "--:|".repeat(columns.len())
-    );
+    let mut table =
+        format!("| {partitions} partitions | {systems} |\n|---|{}\n", "--:|".repeat(columns.len()));
     let longest = columns.iter().max_by_key(|column| column.figures.len());
     for (name, _) in longest.iter().flat_map(|column| &column.figures) {
         let cells = Vec::from_iter(columns.iter().map(|column| cell(column.get(name))));
@@ -298,10 +262,7 @@ mod tests {
                 system: System::Odeon,
                 figures: vec![("create", Ok(1.5)), ("lines", Ok(12.0))],
             },
-            Column {
-                system: System::Kafka,
-                figures: vec![("create", Err("over 9".to_owned()))],
-            },
+            Column { system: System::Kafka, figures: vec![("create", Err("over 9".to_owned()))] },
         ];
         let body = "| create | 1.50 | over 9 |\n| lines | 12 | not run |\n";
         assert_eq!(

@@ -90,7 +90,7 @@ impl Service<'_> {
         if all.len() < rows.len() {
             let (failed, logs) = (rows.len() - all.len(), self.home.display());
             return Err(
-                format!("{failed} of the rows failed; the nodes' logs are in {logs}").into(),
+                format!("{failed} of the rows failed; the nodes' logs are in {logs}").into()
             );
         }
         let verdicts = all.iter().flat_map(report::verdicts);
@@ -104,11 +104,7 @@ impl Service<'_> {
             System::Kafka => runs + 1.1 * self.warm_up_seconds + 10.0,
             _ => runs,
         };
-        rows.iter()
-            .flat_map(|row| self.systems(row))
-            .map(seconds)
-            .sum::<f64>()
-            / 60.0
+        rows.iter().flat_map(|row| self.systems(row)).map(seconds).sum::<f64>() / 60.0
     }
 
     fn systems(&self, row: &Row) -> Vec<System> {
@@ -143,9 +139,7 @@ impl Service<'_> {
     fn measure_row(&self, row: &Row, clusters: &[(System, Nodes)]) -> Result<Measured> {
         let mut loads = Vec::new();
         for system in self.systems(row) {
-            let cluster = clusters
-                .iter()
-                .find(|(owner, _)| *owner == system.cluster());
+            let cluster = clusters.iter().find(|(owner, _)| *owner == system.cluster());
             let (_, cluster) = cluster.ok_or("a cluster was not started")?;
             let topic = format!("service-{system:?}").to_lowercase();
             let load = self.create(&topic, row, system, cluster)?;
@@ -162,9 +156,7 @@ impl Service<'_> {
                 // The order rotates, so that no system always follows the same other one.
                 let index = (round + turn) % loads.len();
                 let (system, load, samples) = &mut loads[index];
-                let idle = clusters
-                    .iter()
-                    .filter(|(owner, _)| *owner != system.cluster());
+                let idle = clusters.iter().filter(|(owner, _)| *owner != system.cluster());
                 let idle = Vec::from_iter(idle.flat_map(|(_, cluster)| cluster.pids()));
                 await_compilers(&idle);
                 let began = Instant::now();
@@ -226,22 +218,12 @@ impl Service<'_> {
     ) -> Result<Load<'a>> {
         let (partitions, replicas) = (row.partitions.to_string(), row.nodes.to_string());
         let mut create = self.topic_command("create", topic, cluster);
-        create.args([
-            "--partitions",
-            &partitions,
-            "--replication-factor",
-            &replicas,
-        ]);
+        create.args(["--partitions", &partitions, "--replication-factor", &replicas]);
         if system == System::PageCache {
             create.args(["--config", PAGE_CACHE]);
         }
         sh::run(&mut create)?;
-        Ok(Load {
-            program: self.program,
-            cluster,
-            topic: topic.to_owned(),
-            row: *row,
-        })
+        Ok(Load { program: self.program, cluster, topic: topic.to_owned(), row: *row })
     }
 
     /// Deletes a topic and waits until its files are gone, so that their removal burdens no later run.

@@ -17,11 +17,8 @@ use crate::sh::Result;
 const TOPIC: &str = "soak";
 const PARTITIONS: u32 = 12;
 /// 24 GB in all: retention starts after a minute or two, and what is oldest is cold.
-const CONFIGS: [&str; 3] = [
-    "segment.bytes=134217728",
-    "retention.bytes=2147483648",
-    load::PAGE_CACHE,
-];
+const CONFIGS: [&str; 3] =
+    ["segment.bytes=134217728", "retention.bytes=2147483648", load::PAGE_CACHE];
 const SIZE_BYTES: &str = "1024";
 /// Of a producer as most are set.
 const SETTINGS: [&str; 4] = ["-X", "linger.ms=5", "-X", "batch.size=65536"];
@@ -100,9 +97,7 @@ fn load_for(bench: &Bench, nodes: &Nodes, seconds: f64, rate: f64) -> Result<Vec
         at += figures.seconds;
         let now = cpu_s(&pids);
         let before = std::mem::replace(&mut disk, DiskWork::of(&bench.home));
-        let disk_ms = disk
-            .zip(before)
-            .and_then(|(now, before)| now.mean_ms_since(before));
+        let disk_ms = disk.zip(before).and_then(|(now, before)| now.mean_ms_since(before));
         let span = Span {
             disk_ms,
             resident_mb: resident_mb(&pids),
@@ -165,12 +160,7 @@ fn draw(bench: &Bench, spans: &[Span]) -> Result<()> {
     let mut at = 0.0;
     let points = spans.iter().map(|span| {
         at += span.figures.seconds;
-        let Figures {
-            p50_ms,
-            p99_ms,
-            p999_ms,
-            ..
-        } = span.figures;
+        let Figures { p50_ms, p99_ms, p999_ms, .. } = span.figures;
         json!({
             "minute": at / 60.0,
             "latencies_ms": [p50_ms, p99_ms, p999_ms, span.disk_ms],

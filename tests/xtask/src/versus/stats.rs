@@ -26,11 +26,7 @@ impl Spread {
             1 => values[middle],
             _ => f64::midpoint(values[middle - 1], values[middle]),
         };
-        Some(Self {
-            median,
-            least,
-            most,
-        })
+        Some(Self { median, least, most })
     }
 }
 
@@ -61,27 +57,18 @@ fn name_and_cpu_s(stat: &Path) -> Option<(String, f64)> {
     // The name in brackets may hold anything; user and system time are the 12th and 13th after it.
     let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
     let ticks = |index| fields.split(' ').nth(index)?.parse::<f64>().ok();
-    Some((
-        name.to_owned(),
-        (ticks(11)? + ticks(12)?) / TICKS_PER_SECOND,
-    ))
+    Some((name.to_owned(), (ticks(11)? + ticks(12)?) / TICKS_PER_SECOND))
 }
 
 /// User and system time of processes so far.
 pub(crate) fn cpu_s(pids: &[u32]) -> f64 {
     let of_process = |pid| name_and_cpu_s(Path::new(&format!("/proc/{pid}/stat")));
-    pids.iter()
-        .filter_map(of_process)
-        .map(|(_, seconds)| seconds)
-        .sum()
+    pids.iter().filter_map(of_process).map(|(_, seconds)| seconds).sum()
 }
 
 /// The same of only those threads whose names end with one of `suffixes`. Linux truncates a name to 15 bytes.
 pub(crate) fn threads_cpu_s(pids: &[u32], suffixes: &[&str]) -> f64 {
-    let threads = pids
-        .iter()
-        .flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")))
-        .flatten();
+    let threads = pids.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten();
     threads
         .filter_map(|thread| name_and_cpu_s(&thread.ok()?.path().join("stat")))
         .filter(|(name, _)| suffixes.iter().any(|suffix| name.ends_with(suffix)))
@@ -112,10 +99,7 @@ pub(crate) fn forget_peak(pids: &[u32]) {
 pub(crate) fn machine_s() -> f64 {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let fields = stat.lines().next().unwrap_or_default().split_whitespace();
-    let fields: Vec<f64> = fields
-        .skip(1)
-        .filter_map(|field| field.parse().ok())
-        .collect();
+    let fields: Vec<f64> = fields.skip(1).filter_map(|field| field.parse().ok()).collect();
     // user nice system idle iowait irq softirq steal
     let busy = [0, 1, 2, 5, 6, 7].map(|at| fields.get(at).copied().unwrap_or(0.0));
     busy.iter().sum::<f64>() / TICKS_PER_SECOND
@@ -137,10 +121,7 @@ impl DiskWork {
         let stat = fs::read_to_string(format!("/sys/dev/block/{major}:{minor}/stat")).ok()?;
         let field = |at| stat.split_whitespace().nth(at)?.parse::<f64>().ok();
         // Requests, merges, sectors and milliseconds: of reads, then of writes.
-        Some(Self {
-            requests: field(0)? + field(4)?,
-            waited_ms: field(3)? + field(7)?,
-        })
+        Some(Self { requests: field(0)? + field(4)?, waited_ms: field(3)? + field(7)? })
     }
 
     /// What a request took on average since then, in ms.

@@ -41,10 +41,7 @@ pub(crate) const HEAD: &str = "\
 
 pub(crate) fn markdown(lines: &[Line]) -> String {
     let lines = lines.iter().map(markdown_line);
-    std::iter::once(HEAD.to_owned())
-        .chain(lines)
-        .collect::<Vec<_>>()
-        .join("\n")
+    std::iter::once(HEAD.to_owned()).chain(lines).collect::<Vec<_>>().join("\n")
 }
 
 pub(crate) fn markdown_line(line: &Line) -> String {
@@ -77,11 +74,7 @@ pub(crate) fn json(lines: &[Line]) -> Value {
     let ratio = |line: &Line, metric: Metric| {
         let is_theirs = metric != Metric::Rate || line.has_rate;
         let ratio = line.ratio(metric).filter(|_| is_theirs)?;
-        let Spread {
-            median,
-            least,
-            most,
-        } = ratio;
+        let Spread { median, least, most } = ratio;
         Some(json!({ "median": median, "least": least, "most": most }))
     };
     let lines = lines.iter().map(|line| {

@@ -15,12 +15,8 @@ const RECORDS: usize = 300_000;
 const RECORD_BYTES: usize = 1_024;
 /// The runs that warm up Kafka's JIT compiler.
 const WARM_RUNS: usize = 6;
-const FIGURES: [&str; 4] = [
-    "produce, MB/s",
-    "produce, CPU s/GB",
-    "consume, MB/s",
-    "consume, CPU s/GB",
-];
+const FIGURES: [&str; 4] =
+    ["produce, MB/s", "produce, CPU s/GB", "consume, MB/s", "consume, CPU s/GB"];
 
 /// The values of [`FIGURES`] in one run.
 type Sample = [f64; 4];
@@ -38,11 +34,7 @@ pub(super) fn run(odeon: &Path, baseline: Option<&Path>, pairs: usize) -> Result
     let home = fresh(&sh::target().join("versus/tls"))?;
     let records = home.join("records");
     fs::write(&records, ("x".repeat(RECORD_BYTES) + "\n").repeat(RECORDS))?;
-    let bench = Bench {
-        odeon,
-        records,
-        pairs,
-    };
+    let bench = Bench { odeon, records, pairs };
     let own = Make::Odeon(fs::canonicalize(odeon)?);
     let kafka = Make::Kafka(kafka_jars(&sh::target().join("compat"))?);
     let both = [
@@ -52,10 +44,8 @@ pub(super) fn run(odeon: &Path, baseline: Option<&Path>, pairs: usize) -> Result
     bench.compare("TLS | Odeon | Kafka", both)?;
     if let Some(baseline) = baseline {
         let other = Make::Odeon(fs::canonicalize(baseline)?);
-        let both = [
-            (&own, Nodes::start(&home, &own, 1)?),
-            (&other, Nodes::start(&home, &other, 1)?),
-        ];
+        let both =
+            [(&own, Nodes::start(&home, &own, 1)?), (&other, Nodes::start(&home, &other, 1)?)];
         bench.compare("Plaintext | Odeon | Baseline", both)?;
     }
     Ok(fs::remove_dir_all(home)?)

@@ -39,19 +39,15 @@ impl Definition {
             let mut key = key(name, property);
             key.required = items(&schema["required"]).any(|required| required == name);
             if let Some(index) = position(name) {
-                let same = names
-                    .iter()
-                    .filter(|(other, field)| *field == names[index].1 && other != name);
+                let same =
+                    names.iter().filter(|(other, field)| *field == names[index].1 && other != name);
                 key.aliases = same.map(|(alias, _)| alias.replace('_', ".")).collect();
             }
             fields.push(field(name, key, property));
         }
         fields.sort_by_key(|field| position(&field.serde_name));
         let others = &schema["additionalProperties"];
-        Self {
-            fields,
-            takes_other_keys: others.is_object() || others == true,
-        }
+        Self { fields, takes_other_keys: others.is_object() || others == true }
     }
 }
 
@@ -61,9 +57,7 @@ fn items(array: &Json) -> impl Iterator<Item = &Json> {
 
 /// Returns the schema of `T` for that of `Option<T>`.
 fn without_null(schema: &Json) -> &Json {
-    items(&schema["anyOf"])
-        .find(|choice| choice["type"] != "null")
-        .unwrap_or(schema)
+    items(&schema["anyOf"]).find(|choice| choice["type"] != "null").unwrap_or(schema)
 }
 
 /// Recognises durations and maps, which JSON Schema describes as objects.
@@ -88,31 +82,17 @@ fn field(name: &str, mut described: ConfigKey, property: &Json) -> FieldKey {
     } else {
         Shape::Plain
     };
-    FieldKey {
-        serde_name: name.to_owned(),
-        key: described,
-        shape,
-    }
+    FieldKey { serde_name: name.to_owned(), key: described, shape }
 }
 
 fn key(name: &str, property: &Json) -> ConfigKey {
     let schema = without_null(property);
-    let paragraphs = property["description"]
-        .as_str()
-        .unwrap_or_default()
-        .split("\n\n");
-    let documentation: Vec<_> = paragraphs
-        .map(|paragraph| paragraph.replace('\n', " "))
-        .collect();
-    let mut key = ConfigKey::new(
-        name.replace('_', "."),
-        kind(schema),
-        documentation.join("\n\n"),
-    );
+    let paragraphs = property["description"].as_str().unwrap_or_default().split("\n\n");
+    let documentation: Vec<_> = paragraphs.map(|paragraph| paragraph.replace('\n', " ")).collect();
+    let mut key = ConfigKey::new(name.replace('_', "."), kind(schema), documentation.join("\n\n"));
     key.default = text(&property["default"]).filter(|_| key.kind != KeyType::Password);
-    key.non_empty = [&schema["minLength"], &schema["minItems"]]
-        .iter()
-        .any(|least| least.as_u64() > Some(0));
+    key.non_empty =
+        [&schema["minLength"], &schema["minItems"]].iter().any(|least| least.as_u64() > Some(0));
     let mut scalar = schema;
     if key.kind == KeyType::List {
         scalar = without_null(&schema["items"]);
@@ -130,9 +110,7 @@ fn key(name: &str, property: &Json) -> ConfigKey {
 }
 
 fn kind(schema: &Json) -> KeyType {
-    let kind = items(&schema["type"])
-        .find(|kind| *kind != "null")
-        .unwrap_or(&schema["type"]);
+    let kind = items(&schema["type"]).find(|kind| *kind != "null").unwrap_or(&schema["type"]);
     match (kind.as_str(), schema["format"].as_str()) {
         (Some("boolean"), _) => KeyType::Boolean,
         (Some("integer"), Some("int8" | "uint8" | "int16")) => KeyType::Short,
@@ -164,10 +142,7 @@ fn serde_names(deserialize: fn(&mut Probe)) -> Vec<(&'static str, u64)> {
     let mut probe = Probe::default();
     deserialize(&mut probe);
     let identify = |name: &&'static str| {
-        let mut probe = Probe {
-            name,
-            ..Probe::default()
-        };
+        let mut probe = Probe { name, ..Probe::default() };
         deserialize(&mut probe);
         Some((*name, probe.field?))
     };

@@ -46,9 +46,9 @@ impl FieldKey {
                     )),
                 }
             }
-            (Shape::Map { .. }, Some(_)) => Err(rejected(&format!(
-                "expected a key {prefix}NAME for each entry"
-            ))),
+            (Shape::Map { .. }, Some(_)) => {
+                Err(rejected(&format!("expected a key {prefix}NAME for each entry")))
+            }
             (Shape::Map { entry, has_default }, None) => {
                 let (mut entry, mut entries) = (entry.clone(), Map::new());
                 for key in properties.keys().filter(|key| key.starts_with(prefix)) {
@@ -64,8 +64,6 @@ impl FieldKey {
     /// A number needs a unit, unless the key ends with `.ms` as Kafka's do.
     fn duration(&self, text: &str) -> Option<Duration> {
         let millis = text.parse().ok().filter(|_| self.key.name.ends_with(".ms"));
-        millis
-            .map(Duration::from_millis)
-            .or_else(|| humantime::parse_duration(text).ok())
+        millis.map(Duration::from_millis).or_else(|| humantime::parse_duration(text).ok())
     }
 }

@@ -156,9 +156,7 @@ impl ConfigKey {
             KeyType::List if text.is_empty() => Some(Json::Array(Vec::new())),
             KeyType::List => {
                 let kind = self.item_kind.unwrap_or(KeyType::String);
-                text.split(',')
-                    .map(|item| self.coerce(kind, trim(item)))
-                    .collect()
+                text.split(',').map(|item| self.coerce(kind, trim(item))).collect()
             }
             kind => self.coerce(kind, text),
         };
@@ -170,20 +168,13 @@ impl ConfigKey {
     fn coerce(&self, kind: KeyType, text: &str) -> Option<Json> {
         if !self.allowed.is_empty() {
             let exact = self.allowed.iter().find(|allowed| *allowed == text);
-            let found = exact.or_else(|| {
-                self.allowed
-                    .iter()
-                    .find(|allowed| allowed.eq_ignore_ascii_case(text))
-            });
+            let found = exact
+                .or_else(|| self.allowed.iter().find(|allowed| allowed.eq_ignore_ascii_case(text)));
             return found.map(|allowed| Json::from(&**allowed));
         }
         let number = match kind {
             KeyType::Boolean => {
-                return text
-                    .to_ascii_lowercase()
-                    .parse::<bool>()
-                    .ok()
-                    .map(Json::from);
+                return text.to_ascii_lowercase().parse::<bool>().ok().map(Json::from);
             }
             KeyType::Short => text.parse::<i16>().ok()?.into(),
             KeyType::Int => text.parse::<i32>().ok()?.into(),
@@ -195,14 +186,8 @@ impl ConfigKey {
             (Some(a), Some(b)) => a < b,
             _ => a.as_f64() < b.as_f64(),
         };
-        let outside = self
-            .minimum
-            .as_ref()
-            .is_some_and(|minimum| less(&number, minimum))
-            || self
-                .maximum
-                .as_ref()
-                .is_some_and(|maximum| less(maximum, &number));
+        let outside = self.minimum.as_ref().is_some_and(|minimum| less(&number, minimum))
+            || self.maximum.as_ref().is_some_and(|maximum| less(maximum, &number));
         (!outside).then_some(Json::Number(number))
     }
 
@@ -212,9 +197,8 @@ impl ConfigKey {
         properties: &Properties,
         reason: &dyn fmt::Display,
     ) -> ConfigError {
-        let (name, text) = self
-            .find(properties)
-            .map_or((&*self.name, ""), |(name, text)| (name, text));
+        let (name, text) =
+            self.find(properties).map_or((&*self.name, ""), |(name, text)| (name, text));
         if self.kind == KeyType::Password || self.item_kind == Some(KeyType::Password) {
             return ConfigError::invalid(
                 name,

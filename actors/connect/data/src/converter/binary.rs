@@ -13,16 +13,8 @@ pub(super) fn factories() -> [Factory<dyn Converter>; 7] {
         ("Short", Type::Int16, "An int16 as 2 big-endian bytes."),
         ("Integer", Type::Int32, "An int32 as 4 big-endian bytes."),
         ("Long", Type::Int64, "An int64 as 8 big-endian bytes."),
-        (
-            "Float",
-            Type::Float32,
-            "A float32 as 4 big-endian bytes (IEEE 754).",
-        ),
-        (
-            "Double",
-            Type::Float64,
-            "A float64 as 8 big-endian bytes (IEEE 754).",
-        ),
+        ("Float", Type::Float32, "A float32 as 4 big-endian bytes (IEEE 754)."),
+        ("Double", Type::Float64, "A float64 as 8 big-endian bytes (IEEE 754)."),
     ]
     .map(|(name, kind, documentation)| {
         let class = format!("org.apache.kafka.connect.converters.{name}Converter");
@@ -50,11 +42,7 @@ impl Binary {
 
     fn exactly<const N: usize>(&self, bytes: &[u8]) -> Result<[u8; N], DataError> {
         let wrong = |_| {
-            format!(
-                "{}Converter requires a length of {N} bytes, not {}",
-                self.name,
-                bytes.len()
-            )
+            format!("{}Converter requires a length of {N} bytes, not {}", self.name, bytes.len())
         };
         bytes.try_into().map_err(wrong).map_err(DataError::new)
     }

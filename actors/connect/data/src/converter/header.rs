@@ -42,10 +42,7 @@ impl Converter for SimpleHeaderConverter {
             Value::Null => return Ok(None),
             Value::String(text) => text.as_bytes().clone(),
             Value::Bytes(bytes)
-                if data
-                    .schema
-                    .as_ref()
-                    .is_some_and(|schema| schema.name == RAW.name) =>
+                if data.schema.as_ref().is_some_and(|schema| schema.name == RAW.name) =>
             {
                 bytes.clone()
             }
@@ -71,19 +68,16 @@ impl SimpleHeaderConverter {
         match value {
             Value::String(text) => quote(text, out),
             Value::Bytes(_) => quote(&text::scalar(value), out),
-            Value::Array(items) => join(out, ["[", ",", "]"], items, |item, out| {
-                self.write(item, out)
-            }),
+            Value::Array(items) => {
+                join(out, ["[", ",", "]"], items, |item, out| self.write(item, out))
+            }
             Value::Map(entries) => join(out, ["{", ",", "}"], entries, |(key, value), out| {
                 self.write(key, out);
                 out.push(':');
                 self.write(value, out);
             }),
-            Value::Struct(value) => join(
-                out,
-                ["{", ",", "}"],
-                value.fields(),
-                |(field, value), out| {
+            Value::Struct(value) => {
+                join(out, ["{", ",", "}"], value.fields(), |(field, value), out| {
                     quote(&field.name, out);
                     out.push(':');
                     let default = field.schema.default.as_ref();
@@ -93,8 +87,8 @@ impl SimpleHeaderConverter {
                             .unwrap_or(value),
                         out,
                     );
-                },
-            ),
+                })
+            }
             other => out.push_str(&text::scalar(other)),
         }
     }
@@ -126,14 +120,8 @@ fn temporal(text: &str) -> Option<Data> {
         LazyLock::new(|| [Schema::date(), Schema::time(), Schema::timestamp()].map(Arc::new));
     let [date, time, timestamp] = &*SCHEMAS;
     let (schema, value) = match text.len() {
-        10 => (
-            date,
-            Value::Date(i32::try_from(ISO_DATE.parse(text)? / DAY_MS).ok()?),
-        ),
-        13 => (
-            time,
-            Value::Time(i32::try_from(ISO_TIME.parse(text)?).ok()?),
-        ),
+        10 => (date, Value::Date(i32::try_from(ISO_DATE.parse(text)? / DAY_MS).ok()?)),
+        13 => (time, Value::Time(i32::try_from(ISO_TIME.parse(text)?).ok()?)),
         24 => (timestamp, Value::Timestamp(ISO_TIMESTAMP.parse(text)?)),
         _ => return None,
     };
@@ -161,9 +149,6 @@ fn number(text: &str) -> Option<Data> {
     } else if double.is_finite() && text::float(double) == text {
         return Some(double.into());
     }
-    let decimal = text
-        .parse::<Decimal>()
-        .ok()
-        .filter(|decimal| decimal.to_string() == text)?;
+    let decimal = text.parse::<Decimal>().ok().filter(|decimal| decimal.to_string() == text)?;
     Some(Data::new(Schema::decimal(decimal.scale()), decimal))
 }

@@ -102,16 +102,13 @@ impl Converter for JsonConverter {
         let settings = &self.settings;
         self.buffer.clear();
         self.buffer.shrink_to(1 << 20);
-        let mut writer = Writer {
-            out: &mut self.buffer,
-            settings,
-        };
+        let mut writer = Writer { out: &mut self.buffer, settings };
         if settings.schemas_enable {
             writer.raw(br#"{"schema":"#);
             writer.raw(match &data.schema {
-                Some(schema) => self
-                    .serialized
-                    .get(schema, || schema::serialize(schema, settings))?,
+                Some(schema) => {
+                    self.serialized.get(schema, || schema::serialize(schema, settings))?
+                }
                 None => b"null",
             });
             writer.raw(br#","payload":"#);
@@ -148,9 +145,9 @@ impl JsonConverter {
             (false, _) if document.trim_ascii_start().is_empty() => Ok(Data::NULL),
             (false, _) => self.payload(document, document, None),
             (true, Some(schema)) => self.payload(document, document, Some(schema)),
-            (true, None) => self
-                .with_last_schema(document)
-                .map_or_else(|| self.envelope(document), Ok),
+            (true, None) => {
+                self.with_last_schema(document).map_or_else(|| self.envelope(document), Ok)
+            }
         }
     }
 
@@ -170,21 +167,15 @@ impl JsonConverter {
             )?,
             None => (json::parse(payload, Schemaless::new(document))?, 0),
         };
-        self.replaced_nulls
-            .set(self.replaced_nulls.get() + replaced);
-        Ok(Data {
-            schema: schema.cloned(),
-            value,
-        })
+        self.replaced_nulls.set(self.replaced_nulls.get() + replaced);
+        Ok(Data { schema: schema.cloned(), value })
     }
 
     /// Reads an envelope in the compact form that converters write, if it repeats the previous schema. The schema is
     /// most of a typical record, and this way it is only compared.
     fn with_last_schema(&self, document: &Text) -> Option<Data> {
         let (text, schema) = self.last_parsed.as_ref()?;
-        let rest = document
-            .strip_prefix(r#"{"schema":"#)?
-            .strip_prefix(&**text)?;
+        let rest = document.strip_prefix(r#"{"schema":"#)?.strip_prefix(&**text)?;
         let payload = rest.strip_prefix(r#","payload":"#)?.strip_suffix('}')?;
         self.payload(document, payload, schema.as_ref()).ok()
     }

@@ -48,17 +48,10 @@ pub(super) fn factory() -> Factory<dyn Converter> {
             _ => {
                 let expected =
                     "expected one of UTF-8, ISO-8859-1, US-ASCII, UTF-16, UTF-16BE, UTF-16LE";
-                return Err(vec![ConfigError::invalid(
-                    "converter.encoding",
-                    &name,
-                    expected,
-                )]);
+                return Err(vec![ConfigError::invalid("converter.encoding", &name, expected)]);
             }
         };
-        Ok(Box::new(StringConverter {
-            encoding,
-            schema: Arc::new(Schema::string().optional()),
-        }))
+        Ok(Box::new(StringConverter { encoding, schema: Arc::new(Schema::string().optional()) }))
     })
 }
 
@@ -82,15 +75,10 @@ impl Converter for StringConverter {
     }
 
     fn decode(&mut self, _: &str, bytes: Option<Bytes>) -> Result<Data, DataError> {
-        Ok(
-            match bytes
-                .map(|bytes| self.encoding.decode(&bytes).ok_or(bytes))
-                .transpose()
-            {
-                Ok(text) => Data::new(Arc::clone(&self.schema), text),
-                Err(bytes) => Data::new(Schema::shared(&Type::Bytes, true), bytes),
-            },
-        )
+        Ok(match bytes.map(|bytes| self.encoding.decode(&bytes).ok_or(bytes)).transpose() {
+            Ok(text) => Data::new(Arc::clone(&self.schema), text),
+            Err(bytes) => Data::new(Schema::shared(&Type::Bytes, true), bytes),
+        })
     }
 }
 
@@ -107,10 +95,7 @@ impl Encoding {
             Self::Utf16Le => text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
             Self::Utf16 | Self::Utf16Be => {
                 let mark = (self == Self::Utf16 && !text.is_empty()).then_some(0xfeff);
-                mark.into_iter()
-                    .chain(text.encode_utf16())
-                    .flat_map(u16::to_be_bytes)
-                    .collect()
+                mark.into_iter().chain(text.encode_utf16()).flat_map(u16::to_be_bytes).collect()
             }
         })
     }
@@ -119,9 +104,8 @@ impl Encoding {
         let (bytes, unit): (_, fn([u8; 2]) -> u16) = match (self, &bytes[..]) {
             (Self::Utf8, _) => return Text::try_from(bytes.clone()).ok(),
             (Self::SingleByte(last), bytes) => {
-                let characters = bytes
-                    .iter()
-                    .map(|byte| Some(char::from(*byte)).filter(|found| *found <= last));
+                let characters =
+                    bytes.iter().map(|byte| Some(char::from(*byte)).filter(|found| *found <= last));
                 return characters.collect::<Option<String>>().map(Text::from);
             }
             (Self::Utf16, [0xff, 0xfe, bytes @ ..]) | (Self::Utf16Le, bytes) => {

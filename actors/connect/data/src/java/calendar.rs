@@ -50,20 +50,8 @@ mod tests {
         for day in first_of_month(1800, 0)..first_of_month(2201, 0) {
             let (year, month, date) = previous;
             let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-            let length = [
-                31,
-                28 + i64::from(leap),
-                31,
-                30,
-                31,
-                30,
-                31,
-                31,
-                30,
-                31,
-                30,
-                31,
-            ][month as usize];
+            let length =
+                [31, 28 + i64::from(leap), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31][month as usize];
             previous = if date < length {
                 (year, month, date + 1)
             } else {

@@ -20,15 +20,8 @@ const MONTHS: [&str; 12] = [
     "November",
     "December",
 ];
-const WEEKDAYS: [&str; 7] = [
-    "Sunday",
-    "Monday",
-    "Tuesday",
-    "Wednesday",
-    "Thursday",
-    "Friday",
-    "Saturday",
-];
+const WEEKDAYS: [&str; 7] =
+    ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 const LETTERS: &str = "GyYMLwWDdFEuaHkKhmsSzZX";
 const MAX_PATTERN_BYTES: usize = 256;
 
@@ -48,9 +41,7 @@ impl DatePattern {
     /// Compiles a pattern; the error is the reason why it is invalid.
     pub(crate) fn new(pattern: &str) -> Result<Self, String> {
         if pattern.len() > MAX_PATTERN_BYTES {
-            return Err(format!(
-                "a date pattern is limited to {MAX_PATTERN_BYTES} bytes"
-            ));
+            return Err(format!("a date pattern is limited to {MAX_PATTERN_BYTES} bytes"));
         }
         let mut tokens = Vec::new();
         let mut quoted = false;
@@ -79,10 +70,7 @@ impl DatePattern {
     }
 
     pub(crate) fn format(&self, timestamp_ms: i64) -> String {
-        let (day, time) = (
-            timestamp_ms.div_euclid(DAY_MS),
-            timestamp_ms.rem_euclid(DAY_MS),
-        );
+        let (day, time) = (timestamp_ms.div_euclid(DAY_MS), timestamp_ms.rem_euclid(DAY_MS));
         let (year, month, date) = civil(day);
         let hour = time / 3_600_000;
         // A week starts on Sunday, and the first week of a year or month is the one with its first day.

@@ -35,9 +35,7 @@ impl JavaRegex {
         let translated = translate(pattern)
             .map_err(|what| invalid(format!("{what} is not supported in a regular expression")))?;
         let compile = |pattern: &str| {
-            let compiled = RegexBuilder::new(pattern)
-                .size_limit(MAX_COMPILED_BYTES)
-                .build();
+            let compiled = RegexBuilder::new(pattern).size_limit(MAX_COMPILED_BYTES).build();
             compiled.map_err(|error| invalid(format!("invalid regular expression: {error}")))
         };
         Ok(Self {
@@ -122,18 +120,13 @@ fn check_group(rest: &str) -> Result<(), String> {
 fn escape(rest: &mut Chars<'_>, in_class: bool, out: &mut String) -> Result<(), String> {
     match rest.next().ok_or("a backslash at the end")? {
         'Q' => {
-            let (text, after) = rest
-                .as_str()
-                .split_once(r"\E")
-                .unwrap_or((rest.as_str(), ""));
+            let (text, after) = rest.as_str().split_once(r"\E").unwrap_or((rest.as_str(), ""));
             text.chars().for_each(|character| literal(character, out));
             *rest = after.chars();
         }
         letter @ ('p' | 'P') => {
-            let property = rest
-                .as_str()
-                .strip_prefix('{')
-                .and_then(|property| property.split_once('}'));
+            let property =
+                rest.as_str().strip_prefix('{').and_then(|property| property.split_once('}'));
             let (name, after) = property.unwrap_or_default();
             let posix =
                 "Lower Upper ASCII Alpha Digit Alnum Punct Graph Print Blank Cntrl XDigit Space";
@@ -145,11 +138,7 @@ fn escape(rest: &mut Chars<'_>, in_class: bool, out: &mut String) -> Result<(), 
                 if letter == 'P' { "^" } else { "" },
                 name.to_ascii_lowercase()
             );
-            out.push_str(&if in_class {
-                class
-            } else {
-                format!("[{class}]")
-            });
+            out.push_str(&if in_class { class } else { format!("[{class}]") });
             *rest = after.chars();
         }
         'Z' => out.push_str(r"\n?\z"),
@@ -205,15 +194,8 @@ impl Replacement {
 fn group_name(rest: &mut Chars<'_>, regex: &JavaRegex) -> Result<String, String> {
     let (name, after) = rest.as_str().split_once('}').ok_or("${ is not closed")?;
     *rest = after.chars();
-    if !regex
-        .anywhere
-        .capture_names()
-        .any(|known| known == Some(name))
-    {
-        return Err(format!(
-            "the regular expression has no group named {}",
-            quoted(name)
-        ));
+    if !regex.anywhere.capture_names().any(|known| known == Some(name)) {
+        return Err(format!("the regular expression has no group named {}", quoted(name)));
     }
     Ok(name.into())
 }

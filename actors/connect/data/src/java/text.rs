@@ -71,15 +71,10 @@ pub(crate) fn write_object(value: &Value, out: &mut String) {
         }),
         Value::Struct(value) => {
             let present = value.fields().filter(|(_, value)| !value.is_null());
-            join(
-                out,
-                ["Struct{", ",", "}"],
-                present,
-                |(field, value), out| {
-                    let _ = write!(out, "{}=", field.name);
-                    write_object(value, out);
-                },
-            );
+            join(out, ["Struct{", ",", "}"], present, |(field, value), out| {
+                let _ = write!(out, "{}=", field.name);
+                write_object(value, out);
+            });
         }
         other => out.push_str(
             &instant(other).map_or_else(|| scalar(other), |instant| JAVA_DATE.format(instant)),

@@ -45,9 +45,8 @@ pub(super) fn factories() -> Pair {
             let (field, target) = item
                 .split_once(':')
                 .map_or((None, &**item), |(field, target)| (Some(field), target));
-            let target = TARGETS
-                .into_iter()
-                .find(|kind| kind.name().eq_ignore_ascii_case(target.trim()));
+            let target =
+                TARGETS.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(target.trim()));
             let expected = "expected field:type or type, with one of the types int8, int16, int32, int64, float32, \
                 float64, boolean, string";
             let target = target.ok_or_else(|| ConfigError::invalid("spec", item, expected))?;
@@ -133,35 +132,19 @@ fn plan(schema: &Schema, casts: &[(Text, Type)]) -> Result<(Arc<Schema>, Vec<usi
             positions.push(position);
         }
     }
-    let updated = Schema {
-        optional: schema.optional,
-        ..schema.with_type(Type::Struct(fields))
-    };
+    let updated = Schema { optional: schema.optional, ..schema.with_type(Type::Struct(fields)) };
     Ok((Arc::new(updated), positions))
 }
 
 /// Gives `base` the optionality and the cast default of `original`.
 fn cast_schema(original: &Schema, base: Schema) -> Result<Arc<Schema>, DataError> {
-    let default = original
-        .default
-        .as_ref()
-        .map(|default| cast(default, &base.kind))
-        .transpose()?;
-    Ok(Arc::new(Schema {
-        optional: original.optional,
-        default,
-        ..base
-    }))
+    let default = original.default.as_ref().map(|default| cast(default, &base.kind)).transpose()?;
+    Ok(Arc::new(Schema { optional: original.optional, default, ..base }))
 }
 
 fn cast(value: &Value, target: &Type) -> Result<Value, DataError> {
-    let unsupported = || {
-        DataError::new(format!(
-            "cannot cast {} to {}",
-            value.type_name(),
-            target.name()
-        ))
-    };
+    let unsupported =
+        || DataError::new(format!("cannot cast {} to {}", value.type_name(), target.name()));
     let integer = match (value, target) {
         (Value::Null, _) | (Value::String(_), Type::String) => return Ok(value.clone()),
         (Value::Array(_) | Value::Map(_) | Value::Struct(_), _) => return Err(unsupported()),
@@ -226,8 +209,5 @@ fn parse_float<F: FromStr>(text: &str) -> Option<F> {
         return text.parse().ok();
     }
     let number = text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text);
-    number
-        .parse()
-        .ok()
-        .filter(|_| number.bytes().any(|byte| byte.is_ascii_digit()))
+    number.parse().ok().filter(|_| number.bytes().any(|byte| byte.is_ascii_digit()))
 }

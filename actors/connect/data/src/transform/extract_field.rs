@@ -41,10 +41,7 @@ pub(super) fn factories() -> Pair {
                 ConfigError::invalid("field", &settings.field, "a backtick is not closed")
             })?,
         };
-        Ok(ExtractField {
-            path,
-            replace_null: settings.replace_null_with_default,
-        })
+        Ok(ExtractField { path, replace_null: settings.replace_null_with_default })
     })
 }
 
@@ -80,29 +77,20 @@ struct ExtractField {
 
 impl PartTransform for ExtractField {
     fn apply(&mut self, data: Data, _: &mut Record) -> Result<Data, DataError> {
-        self.path
-            .iter()
-            .try_fold(data, |Data { schema, value }, name| {
-                let Some(schema) = schema else {
-                    let entries = if value.is_null() {
-                        Vec::new()
-                    } else {
-                        into_entries(value)?
-                    };
-                    let found = entries
-                        .into_iter()
-                        .find(|(key, _)| key.as_str() == Some(name));
-                    return Ok(found.map_or(Data::NULL, |(_, value)| value.into()));
-                };
-                let fields = fields_of(&schema)?;
-                let unknown =
-                    || DataError::new(format!("the struct has no field {}", quoted(name)));
-                let position = schema.position(name).ok_or_else(unknown)?;
-                let value = match value {
-                    Value::Null => Value::Null,
-                    value => into_values(&schema, value, self.replace_null)?.swap_remove(position),
-                };
-                Ok(Data::new(Arc::clone(&fields[position].schema), value))
-            })
+        self.path.iter().try_fold(data, |Data { schema, value }, name| {
+            let Some(schema) = schema else {
+                let entries = if value.is_null() { Vec::new() } else { into_entries(value)? };
+                let found = entries.into_iter().find(|(key, _)| key.as_str() == Some(name));
+                return Ok(found.map_or(Data::NULL, |(_, value)| value.into()));
+            };
+            let fields = fields_of(&schema)?;
+            let unknown = || DataError::new(format!("the struct has no field {}", quoted(name)));
+            let position = schema.position(name).ok_or_else(unknown)?;
+            let value = match value {
+                Value::Null => Value::Null,
+                value => into_values(&schema, value, self.replace_null)?.swap_remove(position),
+            };
+            Ok(Data::new(Arc::clone(&fields[position].schema), value))
+        })
     }
 }

@@ -60,19 +60,13 @@ pub(super) fn fields_of(schema: &Schema) -> Result<&[Field], DataError> {
 
 /// Returns the data of a struct; `values` has one value for each field.
 pub(super) fn struct_data(schema: &Arc<Schema>, values: Vec<Value>) -> Data {
-    Struct {
-        schema: Arc::clone(schema),
-        values,
-    }
-    .into()
+    Struct { schema: Arc::clone(schema), values }.into()
 }
 
 /// Returns the value of a map's entry, which is first added as null if it is absent.
 pub(super) fn entry<'a>(entries: &'a mut Entries, name: &Text) -> &'a mut Value {
-    let position = entries
-        .iter()
-        .position(|(key, _)| key.as_str() == Some(name))
-        .unwrap_or_else(|| {
+    let position =
+        entries.iter().position(|(key, _)| key.as_str() == Some(name)).unwrap_or_else(|| {
             entries.push((name.clone().into(), Value::Null));
             entries.len() - 1
         });
@@ -82,19 +76,12 @@ pub(super) fn entry<'a>(entries: &'a mut Entries, name: &Text) -> &'a mut Value 
 /// Converts configured names to text that records can share, without repeats.
 pub(super) fn distinct(names: Vec<String>) -> Vec<Text> {
     let mut seen = std::collections::HashSet::new();
-    names
-        .into_iter()
-        .map(Text::from)
-        .filter(|name| seen.insert(name.clone()))
-        .collect()
+    names.into_iter().map(Text::from).filter(|name| seen.insert(name.clone())).collect()
 }
 
 /// Returns a copy of a field's value, or of its default for a null if `replace_null` is set.
 pub(super) fn copy_field(value: &Struct, position: usize, replace_null: bool) -> Value {
-    match (
-        &value.values[position],
-        &value.schema.fields()[position].schema.default,
-    ) {
+    match (&value.values[position], &value.schema.fields()[position].schema.default) {
         (Value::Null, Some(default)) if replace_null => default.clone(),
         (value, _) => value.clone(),
     }

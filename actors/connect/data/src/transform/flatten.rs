@@ -34,10 +34,7 @@ fn dot() -> String {
 
 pub(super) fn factories() -> Pair {
     pair("Flatten", DOCUMENTATION, |settings| {
-        Ok(Flatten {
-            settings,
-            schemas: SchemaCache::default(),
-        })
+        Ok(Flatten { settings, schemas: SchemaCache::default() })
     })
 }
 
@@ -48,10 +45,7 @@ struct Flatten {
 
 impl PartTransform for Flatten {
     fn apply(&mut self, data: Data, _: &mut Record) -> Result<Data, DataError> {
-        let mut names = Names {
-            delimiter: &self.settings.delimiter,
-            bytes: 0,
-        };
+        let mut names = Names { delimiter: &self.settings.delimiter, bytes: 0 };
         match &data.schema {
             _ if data.value.is_null() => Ok(data),
             None => {
@@ -156,11 +150,7 @@ impl Names<'_> {
                 }
                 kind => flat.push(Field::new(
                     name,
-                    Schema {
-                        optional,
-                        default,
-                        ..field.schema.with_type(kind.clone())
-                    },
+                    Schema { optional, default, ..field.schema.with_type(kind.clone()) },
                 )),
             }
         }
@@ -176,18 +166,10 @@ fn flatten_struct(
     flat: &mut Vec<Value>,
 ) -> Result<(), DataError> {
     let present = !value.is_null();
-    let mut values = if present {
-        into_values(schema, value, false)?
-    } else {
-        Vec::new()
-    }
-    .into_iter();
+    let mut values =
+        if present { into_values(schema, value, false)? } else { Vec::new() }.into_iter();
     for field in schema.fields() {
-        match (
-            &field.schema.kind,
-            values.next().unwrap_or_default(),
-            &field.schema.default,
-        ) {
+        match (&field.schema.kind, values.next().unwrap_or_default(), &field.schema.default) {
             (Type::Struct(_), value, _) => {
                 flatten_struct(&field.schema, value, replace_null, flat)?
             }

@@ -52,18 +52,14 @@ struct DropHeaders {
 }
 
 pub(super) fn drop_headers() -> Factory<dyn Transform> {
-    whole(
-        "DropHeaders",
-        "Removes all headers with the given names.",
-        |transform: DropHeaders| Ok(transform),
-    )
+    whole("DropHeaders", "Removes all headers with the given names.", |transform: DropHeaders| {
+        Ok(transform)
+    })
 }
 
 impl Transform for DropHeaders {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, DataError> {
-        record
-            .headers
-            .retain(|header| !self.headers.iter().any(|name| header.key == name));
+        record.headers.retain(|header| !self.headers.iter().any(|name| header.key == name));
         Ok(Some(record))
     }
 }
@@ -95,26 +91,12 @@ pub(super) fn header_from() -> Pair {
         "Copies or moves fields of the key or value into headers. A null key or value is an error.";
     pair("HeaderFrom", documentation, |settings: FromSettings| {
         if settings.fields.len() != settings.headers.len() {
-            let reason = format!(
-                "expected one header for each of the {} fields",
-                settings.fields.len()
-            );
-            return Err(ConfigError::invalid(
-                "headers",
-                &settings.headers.join(","),
-                reason,
-            ));
+            let reason =
+                format!("expected one header for each of the {} fields", settings.fields.len());
+            return Err(ConfigError::invalid("headers", &settings.headers.join(","), reason));
         }
-        let headers = settings
-            .headers
-            .iter()
-            .map(|name| Text::from(&**name))
-            .collect();
-        Ok(HeaderFrom {
-            settings,
-            headers,
-            schemas: SchemaCache::default(),
-        })
+        let headers = settings.headers.iter().map(|name| Text::from(&**name)).collect();
+        Ok(HeaderFrom { settings, headers, schemas: SchemaCache::default() })
     })
 }
 
@@ -126,12 +108,8 @@ struct HeaderFrom {
 
 impl PartTransform for HeaderFrom {
     fn apply(&mut self, data: Data, record: &mut Record) -> Result<Data, DataError> {
-        let FromSettings {
-            fields,
-            operation,
-            replace_null_with_default: replace_null,
-            ..
-        } = &self.settings;
+        let FromSettings { fields, operation, replace_null_with_default: replace_null, .. } =
+            &self.settings;
         for (name, key) in fields.iter().zip(&self.headers) {
             let data = match &data.schema {
                 Some(schema) => {
@@ -144,10 +122,7 @@ impl PartTransform for HeaderFrom {
                 }
                 None => require_map(&data.value).map(|()| data.value.get(name).cloned().into())?,
             };
-            record.headers.push(Header {
-                key: key.clone(),
-                data,
-            });
+            record.headers.push(Header { key: key.clone(), data });
         }
         let stays = |name: &str| !fields.iter().any(|moved| moved == name);
         match (operation, &data.schema) {
@@ -170,9 +145,7 @@ impl PartTransform for HeaderFrom {
                 let values = into_values(schema, data.value, *replace_null)?
                     .into_iter()
                     .zip(schema.fields());
-                let kept = values
-                    .filter(|(_, field)| stays(&field.name))
-                    .map(|(value, _)| value);
+                let kept = values.filter(|(_, field)| stays(&field.name)).map(|(value, _)| value);
                 Ok(struct_data(updated, kept.collect()))
             }
         }

@@ -22,10 +22,7 @@ struct Settings {
 
 pub(super) fn factories() -> Pair {
     pair("HoistField", DOCUMENTATION, |settings: Settings| {
-        Ok(HoistField {
-            field: settings.field.into(),
-            schemas: SchemaCache::default(),
-        })
+        Ok(HoistField { field: settings.field.into(), schemas: SchemaCache::default() })
     })
 }
 
@@ -42,15 +39,7 @@ impl PartTransform for HoistField {
         if data.value.is_null() && !schema.optional {
             return Err(schema.mismatch(&data.value));
         }
-        let wrap = || {
-            Ok(Arc::new(Schema::structure([(
-                self.field.clone(),
-                Arc::clone(schema),
-            )])))
-        };
-        Ok(struct_data(
-            self.schemas.get(schema, wrap)?,
-            vec![data.value],
-        ))
+        let wrap = || Ok(Arc::new(Schema::structure([(self.field.clone(), Arc::clone(schema))])));
+        Ok(struct_data(self.schemas.get(schema, wrap)?, vec![data.value]))
     }
 }

@@ -54,23 +54,13 @@ pub(super) fn factories() -> Pair {
             (settings.topic_field, Source::Topic, Schema::string()),
             (settings.partition_field, Source::Partition, Schema::int32()),
             (settings.offset_field, Source::Offset, Schema::int64()),
-            (
-                settings.timestamp_field,
-                Source::Timestamp,
-                Schema::timestamp(),
-            ),
+            (settings.timestamp_field, Source::Timestamp, Schema::timestamp()),
             (settings.static_field, fixed, Schema::string()),
         ];
         let configured = candidates.into_iter().filter_map(|(name, source, schema)| {
             let name = name?;
-            let schema = Schema {
-                optional: !name.ends_with('!'),
-                ..schema
-            };
-            Some((
-                Field::new(name.strip_suffix(['!', '?']).unwrap_or(&name), schema),
-                source,
-            ))
+            let schema = Schema { optional: !name.ends_with('!'), ..schema };
+            Some((Field::new(name.strip_suffix(['!', '?']).unwrap_or(&name), schema), source))
         });
         let fields: Vec<_> = configured.collect();
         if fields.is_empty() {
@@ -124,13 +114,9 @@ impl PartTransform for InsertField {
             Some(schema) => {
                 let mut values = into_values(schema, data.value, self.replace_null)?;
                 let updated = self.schemas.get(schema, || {
-                    let fields = schema
-                        .fields()
-                        .iter()
-                        .chain(self.fields.iter().map(|(field, _)| field));
-                    Ok(Arc::new(schema.with_type(Type::checked_struct(
-                        fields.cloned().collect(),
-                    )?)))
+                    let fields =
+                        schema.fields().iter().chain(self.fields.iter().map(|(field, _)| field));
+                    Ok(Arc::new(schema.with_type(Type::checked_struct(fields.cloned().collect())?)))
                 })?;
                 values.reserve_exact(self.fields.len());
                 for (_, source) in &self.fields {

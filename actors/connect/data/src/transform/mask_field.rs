@@ -56,9 +56,8 @@ impl PartTransform for MaskField {
         let mut values = into_values(schema, data.value, self.replace_null)?;
         for name in &self.fields {
             if let Some(position) = schema.position(name) {
-                values[position] = self
-                    .masked(&values[position])
-                    .map_err(|error| error.in_field(name))?;
+                values[position] =
+                    self.masked(&values[position]).map_err(|error| error.in_field(name))?;
             }
         }
         Ok(struct_data(schema, values))
@@ -68,9 +67,7 @@ impl PartTransform for MaskField {
 impl MaskField {
     fn masked(&self, value: &Value) -> Result<Value, DataError> {
         let number = || {
-            self.number
-                .as_ref()
-                .ok_or_else(|| DataError::new("the replacement is not a number"))
+            self.number.as_ref().ok_or_else(|| DataError::new("the replacement is not a number"))
         };
         Ok(match (value, &self.replacement) {
             (Value::Null, _) => Value::Null,

@@ -44,15 +44,8 @@ pub(super) fn factories() -> Pair {
                     "expected pairs old:new, separated by commas",
                 )),
             };
-            let renames = settings
-                .renames
-                .iter()
-                .map(rename)
-                .collect::<Result<_, _>>()?;
-            Ok(ReplaceField {
-                rules: Rules { settings, renames },
-                plans: SchemaCache::default(),
-            })
+            let renames = settings.renames.iter().map(rename).collect::<Result<_, _>>()?;
+            Ok(ReplaceField { rules: Rules { settings, renames }, plans: SchemaCache::default() })
         },
     )
 }
@@ -64,9 +57,7 @@ struct Rules {
 
 impl Rules {
     fn keeps(&self, name: &str) -> bool {
-        let Settings {
-            exclude, include, ..
-        } = &self.settings;
+        let Settings { exclude, include, .. } = &self.settings;
         !exclude.contains(name) && (include.is_empty() || include.contains(name))
     }
 }
@@ -85,41 +76,31 @@ impl PartTransform for ReplaceField {
             None => {
                 let mut entries = into_entries(data.value)?;
                 entries.retain(|(key, _)| {
-                    key.as_str()
-                        .map_or(rules.settings.include.is_empty(), |name| rules.keeps(name))
+                    key.as_str().map_or(rules.settings.include.is_empty(), |name| rules.keeps(name))
                 });
                 for (key, _) in &mut entries {
                     if let Some(new) = key.as_str().and_then(|name| rules.renames.get(name)) {
                         *key = new.clone().into();
                     }
                 }
-                Ok(Value::Map(if rules.renames.is_empty() {
-                    entries
-                } else {
-                    unique(entries)
-                })
-                .into())
+                Ok(Value::Map(if rules.renames.is_empty() { entries } else { unique(entries) })
+                    .into())
             }
             Some(schema) => {
                 let mut values =
                     into_values(schema, data.value, rules.settings.replace_null_with_default)?;
                 let (updated, kept) = self.plans.get(schema, || {
-                    let fields = schema
-                        .fields()
-                        .iter()
-                        .filter(|field| rules.keeps(&field.name))
-                        .map(|field| {
-                            let name = rules.renames.get(&*field.name).unwrap_or(&field.name);
-                            Field::new(name.clone(), Arc::clone(&field.schema))
-                        });
+                    let fields =
+                        schema.fields().iter().filter(|field| rules.keeps(&field.name)).map(
+                            |field| {
+                                let name = rules.renames.get(&*field.name).unwrap_or(&field.name);
+                                Field::new(name.clone(), Arc::clone(&field.schema))
+                            },
+                        );
                     let updated = schema.with_type(Type::checked_struct(fields.collect())?);
                     Ok((
                         Arc::new(updated),
-                        schema
-                            .fields()
-                            .iter()
-                            .map(|field| rules.keeps(&field.name))
-                            .collect(),
+                        schema.fields().iter().map(|field| rules.keeps(&field.name)).collect(),
                     ))
                 })?;
                 let mut kept = kept.iter();

@@ -28,11 +28,7 @@ pub(super) fn regex_router() -> Factory<dyn Transform> {
                 Replacement::new(&settings.replacement, &regex).map_err(|reason| {
                     ConfigError::invalid("replacement", &settings.replacement, reason)
                 })?;
-            Ok(RegexRouter {
-                regex,
-                replacement,
-                topics: TopicCache::default(),
-            })
+            Ok(RegexRouter { regex, replacement, topics: TopicCache::default() })
         },
     )
 }
@@ -65,29 +61,19 @@ struct TimestampSettings {
 
 impl Default for TimestampSettings {
     fn default() -> Self {
-        Self {
-            topic_format: "${topic}-${timestamp}".into(),
-            timestamp_format: "yyyyMMdd".into(),
-        }
+        Self { topic_format: "${topic}-${timestamp}".into(), timestamp_format: "yyyyMMdd".into() }
     }
 }
 
 pub(super) fn timestamp_router() -> Factory<dyn Transform> {
     let documentation = "Adds the record's timestamp to its topic name, for example to write one index or table a day. \
         A record without a timestamp is an error.";
-    whole(
-        "TimestampRouter",
-        documentation,
-        |settings: TimestampSettings| {
-            let pattern = DatePattern::new(&settings.timestamp_format).map_err(|reason| {
-                ConfigError::invalid("timestamp.format", &settings.timestamp_format, reason)
-            })?;
-            Ok(TimestampRouter {
-                topic_format: settings.topic_format,
-                pattern,
-            })
-        },
-    )
+    whole("TimestampRouter", documentation, |settings: TimestampSettings| {
+        let pattern = DatePattern::new(&settings.timestamp_format).map_err(|reason| {
+            ConfigError::invalid("timestamp.format", &settings.timestamp_format, reason)
+        })?;
+        Ok(TimestampRouter { topic_format: settings.topic_format, pattern })
+    })
 }
 
 struct TimestampRouter {
@@ -97,13 +83,10 @@ struct TimestampRouter {
 
 impl Transform for TimestampRouter {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, DataError> {
-        let timestamp = record
-            .timestamp_ms
-            .ok_or_else(|| DataError::new("the record has no timestamp"))?;
+        let timestamp =
+            record.timestamp_ms.ok_or_else(|| DataError::new("the record has no timestamp"))?;
         let topic = self.topic_format.replace("${topic}", &record.topic);
-        record.topic = topic
-            .replace("${timestamp}", &self.pattern.format(timestamp))
-            .into();
+        record.topic = topic.replace("${timestamp}", &self.pattern.format(timestamp)).into();
         Ok(Some(record))
     }
 }

@@ -28,15 +28,9 @@ struct Settings {
 pub(super) fn factories() -> Pair {
     pair("SetSchemaMetadata", DOCUMENTATION, |settings: Settings| {
         if settings.schema_name.is_none() && settings.schema_version.is_none() {
-            return Err(ConfigError::new(
-                "schema.name",
-                "Set schema.name, schema.version or both",
-            ));
+            return Err(ConfigError::new("schema.name", "Set schema.name, schema.version or both"));
         }
-        Ok(SetSchemaMetadata {
-            settings,
-            schemas: SchemaCache::default(),
-        })
+        Ok(SetSchemaMetadata { settings, schemas: SchemaCache::default() })
     })
 }
 
@@ -56,11 +50,7 @@ impl PartTransform for SetSchemaMetadata {
                 ));
             }
         };
-        let Settings {
-            schema_name,
-            schema_version,
-            replace_null_with_default,
-        } = &self.settings;
+        let Settings { schema_name, schema_version, replace_null_with_default } = &self.settings;
         let updated = self.schemas.get(schema, || {
             let mut updated = Schema::clone(schema);
             updated.name = schema_name.as_deref().map(Into::into).or(updated.name);
@@ -68,10 +58,9 @@ impl PartTransform for SetSchemaMetadata {
             Ok(Arc::new(updated))
         })?;
         Ok(match data.value {
-            value @ Value::Struct(_) => struct_data(
-                updated,
-                into_values(schema, value, *replace_null_with_default)?,
-            ),
+            value @ Value::Struct(_) => {
+                struct_data(updated, into_values(schema, value, *replace_null_with_default)?)
+            }
             value => Data::new(Arc::clone(updated), value),
         })
     }

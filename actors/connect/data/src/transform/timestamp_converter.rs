@@ -71,12 +71,7 @@ pub(super) fn factories() -> Pair {
         }
         let field = Text::from(&*settings.field);
         Ok(TimestampConverter {
-            conversion: Conversion {
-                settings,
-                field,
-                pattern,
-                format_only,
-            },
+            conversion: Conversion { settings, field, pattern, format_only },
             schemas: SchemaCache::default(),
         })
     })
@@ -98,23 +93,16 @@ impl PartTransform for TimestampConverter {
             None => {
                 let mut entries = into_entries(data.value)?;
                 let value = entry(&mut entries, field);
-                *value = conversion
-                    .value(value)
-                    .map_err(|error| error.in_field(field))?;
+                *value = conversion.value(value).map_err(|error| error.in_field(field))?;
                 Ok(Value::Map(entries).into())
             }
             Some(schema) if field.is_empty() => {
                 check_type(schema)?;
                 let updated = self.schemas.get(schema, || Ok(conversion.schema(schema)))?;
-                Ok(Data::new(
-                    Arc::clone(updated),
-                    conversion.value(&data.value)?,
-                ))
+                Ok(Data::new(Arc::clone(updated), conversion.value(&data.value)?))
             }
             Some(schema) => {
-                let updated = self
-                    .schemas
-                    .get(schema, || conversion.struct_schema(schema))?;
+                let updated = self.schemas.get(schema, || conversion.struct_schema(schema))?;
                 conversion.structure(schema, updated, data.value)
             }
         }
@@ -137,10 +125,7 @@ impl Conversion {
             Target::Time => Schema::time(),
             Target::Timestamp => Schema::timestamp(),
         };
-        Arc::new(Schema {
-            optional: original.optional,
-            ..schema
-        })
+        Arc::new(Schema { optional: original.optional, ..schema })
     }
 
     fn struct_schema(&self, original: &Arc<Schema>) -> Result<Arc<Schema>, DataError> {
@@ -221,15 +206,9 @@ impl Conversion {
         if let Some(reason) = self.format_only {
             return Err(DataError::new(reason));
         }
-        let mismatch = || {
-            format!(
-                "the string does not match the format {}",
-                quoted(&self.settings.format)
-            )
-        };
-        self.pattern()?
-            .parse(text)
-            .ok_or_else(|| DataError::new(mismatch()))
+        let mismatch =
+            || format!("the string does not match the format {}", quoted(&self.settings.format));
+        self.pattern()?.parse(text).ok_or_else(|| DataError::new(mismatch()))
     }
 }
 

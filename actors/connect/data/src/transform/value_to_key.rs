@@ -49,19 +49,16 @@ impl Transform for ValueToKey {
         record.key = if let Some(schema) = schema {
             let value = as_struct(schema, value)?;
             let (key_schema, positions) = self.plans.get(schema, || {
-                let positions = self
-                    .fields
-                    .iter()
-                    .map(|name| value.index(name))
-                    .collect::<Result<Vec<_>, _>>()?;
-                let fields = positions
-                    .iter()
-                    .map(|position| schema.fields()[*position].clone());
+                let positions = self.fields.iter().map(|name| value.index(name)).collect::<Result<
+                    Vec<_>,
+                    _,
+                >>(
+                )?;
+                let fields = positions.iter().map(|position| schema.fields()[*position].clone());
                 Ok((Arc::new(Schema::structure(fields)), positions))
             })?;
-            let values = positions
-                .iter()
-                .map(|position| copy_field(value, *position, self.replace_null));
+            let values =
+                positions.iter().map(|position| copy_field(value, *position, self.replace_null));
             struct_data(key_schema, values.collect())
         } else {
             require_map(value)?;

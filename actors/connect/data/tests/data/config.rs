@@ -71,10 +71,7 @@ fn values_are_trimmed_and_coerced_and_unknown_keys_are_ignored() {
         (settings.ports, settings.verbose, settings.ratio),
         (vec![1, 65535], Some(true), Some(0.1))
     );
-    assert_eq!(
-        (settings.address, settings.other_modes),
-        ("::1".parse().ok(), Some(Vec::new()))
-    );
+    assert_eq!((settings.address, settings.other_modes), ("::1".parse().ok(), Some(Vec::new())));
 }
 
 #[test]
@@ -131,10 +128,7 @@ fn definitions_follow_the_fields_in_order() {
     assert_eq!(keys[0].documentation, "The topic to write to.");
     assert_eq!(keys[0].aliases, ["a.topic", "kafka.topic"]);
     assert!(keys[1].aliases.is_empty());
-    assert_eq!(
-        (keys[2].allowed.len(), &keys[2].allowed),
-        (2, &keys[8].allowed)
-    );
+    assert_eq!((keys[2].allowed.len(), &keys[2].allowed), (2, &keys[8].allowed));
     assert_eq!(serde_json::to_string(&Password).unwrap(), "\"PASSWORD\"");
 }
 
@@ -166,11 +160,8 @@ fn flattened_structs_and_maps_receive_their_keys() {
         #[serde(flatten)]
         rest: BTreeMap<String, String>,
     }
-    let outer: Outer = config::parse(&properties(&[
-        ("poll.interval.ms", "5"),
-        ("tap.user_id", "7"),
-    ]))
-    .unwrap();
+    let outer: Outer =
+        config::parse(&properties(&[("poll.interval.ms", "5"), ("tap.user_id", "7")])).unwrap();
     assert_eq!(
         (outer.shared.poll_interval_ms, outer.rest),
         (5, properties(&[("tap.user_id", "7")]))
@@ -184,14 +175,10 @@ fn every_built_in_class_and_key_is_documented() {
         .map(|f| (f.class().to_owned(), f.documentation().len(), f.keys()))
         .collect();
     all.extend(
-        transforms()
-            .iter()
-            .map(|f| (f.class().to_owned(), f.documentation().len(), f.keys())),
+        transforms().iter().map(|f| (f.class().to_owned(), f.documentation().len(), f.keys())),
     );
     all.extend(
-        predicates()
-            .iter()
-            .map(|f| (f.class().to_owned(), f.documentation().len(), f.keys())),
+        predicates().iter().map(|f| (f.class().to_owned(), f.documentation().len(), f.keys())),
     );
     assert_eq!(all.len(), 10 + 26 + 3);
     for (class, documentation, keys) in all {
@@ -207,10 +194,7 @@ fn every_built_in_class_and_key_is_documented() {
 fn known_classes_that_are_not_implemented_have_a_reason() {
     for (class, word) in [
         ("io.apicurio.registry.utils.converter.AvroConverter", "Avro"),
-        (
-            "io.apicurio.registry.utils.converter.ProtobufConverter",
-            "Protobuf",
-        ),
+        ("io.apicurio.registry.utils.converter.ProtobufConverter", "Protobuf"),
         ("io.confluent.connect.transforms.Drop$Key", "Confluent"),
         ("io.debezium.transforms.outbox.EventRouter", "feature `sql`"),
         ("io.confluent.connect.s3.S3SinkConnector", "feature `s3`"),
@@ -240,12 +224,8 @@ fn one_entry<'de, D: serde::Deserializer<'de>>(
 
 #[test]
 fn durations_have_units_and_maps_have_a_key_for_each_entry() {
-    let given = [
-        ("timeout", "1m 30s"),
-        ("linger.ms", "250"),
-        ("weights.a_b.c", " 7"),
-        ("own", "x"),
-    ];
+    let given =
+        [("timeout", "1m 30s"), ("linger.ms", "250"), ("weights.a_b.c", " 7"), ("own", "x")];
     let parsed: Composite = config::parse(&properties(&given)).unwrap();
     assert_eq!(parsed.timeout, Some(Duration::from_secs(90)));
     assert_eq!(parsed.linger_ms, Duration::from_millis(250));
@@ -262,9 +242,6 @@ fn durations_have_units_and_maps_have_a_key_for_each_entry() {
         ("weights", "a=1", "weights.NAME"),
     ] {
         let errors = config::parse::<Composite>(&properties(&[(key, value)])).unwrap_err();
-        assert!(
-            errors[0].key == key && errors[0].message.contains(expected),
-            "{errors:?}"
-        );
+        assert!(errors[0].key == key && errors[0].message.contains(expected), "{errors:?}");
     }
 }

@@ -14,10 +14,7 @@ use serde_json::Value as Json;
 use crate::create;
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "the generated cases are in a real file"
-)]
+#[expect(clippy::disallowed_methods, reason = "the generated cases are in a real file")]
 fn converters_transforms_and_predicates_agree_with_kafka() {
     let cases = match std::env::var_os("ODEON_CONNECT_CASES") {
         Some(file) => String::from_utf8(std::fs::read(file).unwrap()).unwrap(),
@@ -29,9 +26,7 @@ fn converters_transforms_and_predicates_agree_with_kafka() {
     for line in cases.lines() {
         let case: Json = serde_json::from_str(line).unwrap();
         let class = text(&case["class"]).rsplit('.').next().unwrap();
-        let count = counts
-            .entry(class.split('$').next().unwrap().to_owned())
-            .or_default();
+        let count = counts.entry(class.split('$').next().unwrap().to_owned()).or_default();
         let (ours, kafka) = plugins.run(&case);
         if ours.as_ref().map_err(|(stage, _)| *stage) == kafka.as_ref().map_err(|stage| &**stage) {
             count[usize::from(ours.is_err())] += 1;
@@ -97,11 +92,7 @@ impl Plugins {
                         create(&transforms(), class, &config).map_err(invalid)?,
                     );
                 }
-                self.transforms
-                    .get_mut(&key)
-                    .unwrap()
-                    .apply(record(input))
-                    .map(show_record)
+                self.transforms.get_mut(&key).unwrap().apply(record(input)).map(show_record)
             }
             _ => {
                 if !self.converters.contains_key(&key) {
@@ -112,12 +103,10 @@ impl Plugins {
                 }
                 let converter = self.converters.get_mut(&key).unwrap();
                 match operation {
-                    "encode" => converter
-                        .encode("t", &data(input))
-                        .map(|bytes| format!("{bytes:?}")),
-                    _ => converter
-                        .decode("t", bytes(input))
-                        .map(|data| show_data(&data)),
+                    "encode" => {
+                        converter.encode("t", &data(input)).map(|bytes| format!("{bytes:?}"))
+                    }
+                    _ => converter.decode("t", bytes(input)).map(|data| show_data(&data)),
                 }
             }
         };
@@ -134,12 +123,7 @@ fn show_record(record: Option<Record>) -> String {
         .iter()
         .map(|header| format!("{}={}", header.key, show_data(&header.data)))
         .collect();
-    let place = (
-        &record.topic,
-        record.partition,
-        record.offset,
-        record.timestamp_ms,
-    );
+    let place = (&record.topic, record.partition, record.offset, record.timestamp_ms);
     format!(
         "{place:?} key {} value {} {}",
         show_data(&record.key),
@@ -151,9 +135,7 @@ fn show_record(record: Option<Record>) -> String {
 fn show_data(data: &Data) -> String {
     format!(
         "{}: {}",
-        data.schema
-            .as_deref()
-            .map_or("schemaless".into(), show_schema),
+        data.schema.as_deref().map_or("schemaless".into(), show_schema),
         show(&data.value)
     )
 }
@@ -169,14 +151,8 @@ fn show_schema(schema: &Schema) -> String {
             .collect(),
     };
     let default = schema.default.as_ref().map(show);
-    let metadata = (
-        schema.optional,
-        &schema.name,
-        schema.version,
-        &schema.doc,
-        &schema.parameters,
-        default,
-    );
+    let metadata =
+        (schema.optional, &schema.name, schema.version, &schema.doc, &schema.parameters, default);
     format!("{}<{}>{metadata:?}", schema.kind.name(), parts.join(", "))
 }
 
@@ -209,28 +185,22 @@ fn items(json: &Json) -> impl Iterator<Item = &Json> {
 }
 
 fn bytes(json: &Json) -> Option<Bytes> {
-    json.as_str()
-        .map(|text| text.chars().map(|character| character as u8).collect())
+    json.as_str().map(|text| text.chars().map(|character| character as u8).collect())
 }
 
 fn record(json: &Json) -> Record {
-    let mut record = Record::to(text(&json["topic"]))
-        .key(data(&json["key"]))
-        .value(data(&json["value"]));
+    let mut record =
+        Record::to(text(&json["topic"])).key(data(&json["key"])).value(data(&json["value"]));
     record.partition = json["partition"].as_i64().map(|partition| partition as i32);
     record.offset = json["offset"].as_i64();
     record.timestamp_ms = json["timestamp"].as_i64();
-    items(&json["headers"]).fold(record, |record, header| {
-        record.header(text(&header[0]), data(&header[1]))
-    })
+    items(&json["headers"])
+        .fold(record, |record, header| record.header(text(&header[0]), data(&header[1])))
 }
 
 fn data(json: &Json) -> Data {
     let schema = json[0].is_object().then(|| schema(&json[0]));
-    Data {
-        value: value(&json[1], schema.as_ref()),
-        schema,
-    }
+    Data { value: value(&json[1], schema.as_ref()), schema }
 }
 
 fn schema(json: &Json) -> Arc<Schema> {
@@ -289,16 +259,12 @@ fn value(json: &Json, schema: Option<&Arc<Schema>>) -> Value {
         ("date", _) => Value::Timestamp(number),
         ("array", _) => Value::Array(items(&json[1]).map(|item| value(item, values)).collect()),
         ("map", _) => Value::Map(
-            items(&json[1])
-                .map(|pair| (value(&pair[0], keys), value(&pair[1], values)))
-                .collect(),
+            items(&json[1]).map(|pair| (value(&pair[0], keys), value(&pair[1], values))).collect(),
         ),
         _ => {
             let schema = schema.unwrap();
             let fields = items(&json[1]).zip(schema.fields());
-            let values = fields
-                .map(|(item, field)| value(item, Some(&field.schema)))
-                .collect();
+            let values = fields.map(|(item, field)| value(item, Some(&field.schema))).collect();
             Struct::new(Arc::clone(schema), values).unwrap().into()
         }
     }

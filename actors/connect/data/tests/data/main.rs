@@ -12,10 +12,7 @@ use odeon_connect_data::{
 };
 
 fn properties(pairs: &[(&str, &str)]) -> Properties {
-    pairs
-        .iter()
-        .map(|(key, value)| (key.to_string(), value.to_string()))
-        .collect()
+    pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
 }
 
 fn create<T: ?Sized>(
@@ -23,10 +20,7 @@ fn create<T: ?Sized>(
     name: &str,
     config: &Properties,
 ) -> Result<Box<T>, Vec<ConfigError>> {
-    all.iter()
-        .find(|factory| factory.is_named(name))
-        .expect(name)
-        .create(config)
+    all.iter().find(|factory| factory.is_named(name)).expect(name).create(config)
 }
 
 fn converter(name: &str, config: &[(&str, &str)]) -> Box<dyn Converter> {
@@ -42,9 +36,7 @@ fn try_transform(
 
 fn apply(name: &str, config: &[(&str, &str)], value: Data) -> Result<Record, DataError> {
     let mut transform = try_transform(name, config).unwrap();
-    transform
-        .apply(Record::to("t").value(value))
-        .map(Option::unwrap)
+    transform.apply(Record::to("t").value(value)).map(Option::unwrap)
 }
 
 fn decode(converter: &mut dyn Converter, bytes: impl AsRef<[u8]>) -> Result<Data, DataError> {

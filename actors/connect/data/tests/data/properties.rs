@@ -40,19 +40,11 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
 
 #[test]
 fn whatever_a_converter_reads_it_writes_and_reads_again() {
-    let configs = [
-        &[][..],
-        &[
-            ("schemas.enable", "false"),
-            ("converter.encoding", "UTF-16LE"),
-        ],
-    ]
-    .map(properties);
-    let all = converters().into_iter().flat_map(|factory| {
-        configs
-            .each_ref()
-            .map(|config| factory.create(config).unwrap())
-    });
+    let configs = [&[][..], &[("schemas.enable", "false"), ("converter.encoding", "UTF-16LE")]]
+        .map(properties);
+    let all = converters()
+        .into_iter()
+        .flat_map(|factory| configs.each_ref().map(|config| factory.create(config).unwrap()));
     let all = RefCell::new(all.collect::<Vec<_>>());
     check(2000, bytes(), |bytes| {
         for converter in all.borrow_mut().iter_mut() {
@@ -73,10 +65,7 @@ fn any_header_keeps_its_bytes() {
     check(5000, bytes(), |bytes| {
         let mut headers = headers.borrow_mut();
         let data = decode(&mut **headers, &bytes).unwrap();
-        assert_eq!(
-            headers.encode("t", &data).unwrap(),
-            Some(Bytes::from(bytes))
-        );
+        assert_eq!(headers.encode("t", &data).unwrap(), Some(Bytes::from(bytes)));
     });
 }
 
@@ -88,45 +77,29 @@ fn a_changed_envelope_is_rejected_or_gives_a_value_of_its_schema() {
         "default":"AQ=="}]},"payload":{"a":[1,-2],"m":[[1,2.5],[3,null]],"d":12.5}}"#;
     let converter = RefCell::new(converter("Json", &[]));
     assert!(decode(&mut **converter.borrow_mut(), ENVELOPE).is_ok());
-    check(
-        2000,
-        (0..ENVELOPE.len() - 3, 0..3usize, bytes()),
-        |(at, removed, inserted)| {
-            let mut bytes = ENVELOPE.as_bytes().to_vec();
-            bytes.splice(at..at + removed, inserted.into_iter().take(2));
-            if let Ok(Data {
-                schema: Some(schema),
-                value,
-            }) = decode(&mut **converter.borrow_mut(), bytes)
-            {
-                assert_eq!(schema.validate(&value), Ok(()));
-            }
-        },
-    );
+    check(2000, (0..ENVELOPE.len() - 3, 0..3usize, bytes()), |(at, removed, inserted)| {
+        let mut bytes = ENVELOPE.as_bytes().to_vec();
+        bytes.splice(at..at + removed, inserted.into_iter().take(2));
+        if let Ok(Data { schema: Some(schema), value }) =
+            decode(&mut **converter.borrow_mut(), bytes)
+        {
+            assert_eq!(schema.validate(&value), Ok(()));
+        }
+    });
 }
 
 #[test]
 fn a_decimal_prints_and_parses_to_the_same_digits_and_scale() {
-    check(
-        1000,
-        (prop::collection::vec(any::<u8>(), 1..40), -30..60),
-        |(bytes, scale)| {
-            let decimal = Decimal::from_unscaled_bytes(bytes, scale).unwrap();
-            assert_eq!(decimal.to_string().parse(), Ok(decimal.clone()));
-            assert_eq!(
-                decimal.with_scale(scale + 7).unwrap().with_scale(scale),
-                Some(decimal)
-            );
-        },
-    );
+    check(1000, (prop::collection::vec(any::<u8>(), 1..40), -30..60), |(bytes, scale)| {
+        let decimal = Decimal::from_unscaled_bytes(bytes, scale).unwrap();
+        assert_eq!(decimal.to_string().parse(), Ok(decimal.clone()));
+        assert_eq!(decimal.with_scale(scale + 7).unwrap().with_scale(scale), Some(decimal));
+    });
 }
 
 #[test]
 fn any_regular_expression_and_replacement_is_rejected_by_key_or_routes() {
-    let regex = pieces(
-        r"( ) (? (?<n> [ ] ^ $ . * + ? {2} | \ \Q \E \p{Alpha} \d a b - : & ~ i",
-        7,
-    );
+    let regex = pieces(r"( ) (? (?<n> [ ] ^ $ . * + ? {2} | \ \Q \E \p{Alpha} \d a b - : & ~ i", 7);
     check(
         1000,
         (regex, pieces(r"$ 0 1 { } n \ x", 4)),
@@ -142,32 +115,24 @@ fn any_regular_expression_and_replacement_is_rejected_by_key_or_routes() {
 
 #[test]
 fn any_date_pattern_is_rejected_by_key_or_formats_every_timestamp() {
-    let pattern = pieces(
-        "G y yy Y M MMM w W D d F E u a H k K h m s S z Z X XXX ' - :",
-        6,
-    );
+    let pattern = pieces("G y yy Y M MMM w W D d F E u a H k K h m s S z Z X XXX ' - :", 6);
     let text = pieces("0 12 2147483647 - + : Z GMT Jan pm Monday BC é", 8);
     let timestamp = prop_oneof![any::<i64>(), Just(i64::MIN), Just(i64::MAX)];
-    check(
-        1000,
-        (pattern, text, timestamp),
-        |(pattern, text, timestamp)| match try_transform(
+    check(1000, (pattern, text, timestamp), |(pattern, text, timestamp)| {
+        match try_transform(
             "TimestampConverter$Value",
             &[("target.type", "string"), ("format", &pattern)],
         ) {
             Ok(mut transform) => {
-                let formatted = transform
-                    .apply(Record::to("t").value(timestamp))
-                    .unwrap()
-                    .unwrap();
+                let formatted = transform.apply(Record::to("t").value(timestamp)).unwrap().unwrap();
                 for record in [formatted, Record::to("t").value(text)] {
                     let parsed = transform.apply(record).ok().flatten();
                     assert!(parsed.is_none_or(|record| record.value.value.as_str().is_some()));
                 }
             }
             Err(errors) => assert_eq!(errors[0].key, "format"),
-        },
-    );
+        }
+    });
 }
 
 #[test]
@@ -180,12 +145,9 @@ fn a_timestamp_survives_formatting_and_parsing() {
             timestamp.into(),
         )
         .unwrap();
-        let parsed = apply(
-            "TimestampConverter$Value",
-            &[("target.type", "unix"), format],
-            text.value,
-        )
-        .unwrap();
+        let parsed =
+            apply("TimestampConverter$Value", &[("target.type", "unix"), format], text.value)
+                .unwrap();
         assert_eq!(parsed.value.value, Value::Int64(timestamp));
     });
 }

@@ -16,42 +16,26 @@ fn without_replacement_a_null_survives_every_transform_and_converter() {
         ("Cast$Value", &[("spec", "n:string")]),
         ("ExtractField$Value", &[("field", "n")]),
         ("Flatten$Value", &[]),
-        (
-            "HeaderFrom$Value",
-            &[("fields", "id"), ("headers", "h"), ("operation", "move")],
-        ),
+        ("HeaderFrom$Value", &[("fields", "id"), ("headers", "h"), ("operation", "move")]),
         ("HoistField$Value", &[("field", "row")]),
         ("InsertField$Value", &[("topic.field", "topic")]),
         ("MaskField$Value", &[("fields", "id")]),
         ("ReplaceField$Value", &[("renames", "n:m")]),
         ("SetSchemaMetadata$Value", &[("schema.name", "Row")]),
-        (
-            "TimestampConverter$Value",
-            &[("field", "n"), ("target.type", "unix")],
-        ),
+        ("TimestampConverter$Value", &[("field", "n"), ("target.type", "unix")]),
         ("ValueToKey", &[("fields", "n")]),
     ];
     for (name, config) in cases {
         let data = decode(&mut *converter("Json", &[KEEP_NULL]), input).unwrap();
         let record = apply(name, &[config, &[KEEP_NULL]].concat(), data).unwrap();
-        let data = if name == "ValueToKey" {
-            &record.key
-        } else {
-            &record.value
-        };
+        let data = if name == "ValueToKey" { &record.key } else { &record.value };
         for output in ["Json", "SimpleHeaderConverter", "String"] {
             let bytes = converter(output, &[KEEP_NULL, ("schemas.enable", "false")])
                 .encode("t", data)
                 .unwrap();
-            assert!(
-                !format!("{bytes:?}").contains("4242"),
-                "{name} and {output}: {bytes:?}"
-            );
+            assert!(!format!("{bytes:?}").contains("4242"), "{name} and {output}: {bytes:?}");
         }
-        let replaced = encode(
-            &mut *converter("Json", &[("schemas.enable", "false")]),
-            data,
-        );
+        let replaced = encode(&mut *converter("Json", &[("schemas.enable", "false")]), data);
         assert!(
             replaced.contains("4242") || name.starts_with("Timestamp"),
             "{name} keeps the default in the schema"
@@ -76,22 +60,14 @@ fn an_untranslatable_regular_expression_is_rejected_by_name() {
         ("a)|(b", "invalid regular expression"),
     ] {
         let error = JavaRegex::new("topics.regex", pattern).unwrap_err();
-        assert!(
-            error.key == "topics.regex" && error.message.contains(name),
-            "{error}"
-        );
+        assert!(error.key == "topics.regex" && error.message.contains(name), "{error}");
     }
 }
 
 #[test]
 fn a_bad_setting_is_rejected_with_its_key_before_any_record() {
     let cases: [(&str, Pairs, &str, &str); 5] = [
-        (
-            "RegexRouter",
-            &[("regex", "(.*)"), ("replacement", "$2")],
-            "replacement",
-            "no group 2",
-        ),
+        ("RegexRouter", &[("regex", "(.*)"), ("replacement", "$2")], "replacement", "no group 2"),
         (
             "TimestampRouter",
             &[("timestamp.format", "yyyy-MM-ddTHH")],
@@ -114,21 +90,15 @@ fn a_bad_setting_is_rejected_with_its_key_before_any_record() {
     ];
     for (name, config, key, text) in cases {
         let errors = try_transform(name, config).err().unwrap();
-        assert!(
-            errors[0].key == key && errors[0].message.contains(text),
-            "{errors:?}"
-        );
+        assert!(errors[0].key == key && errors[0].message.contains(text), "{errors:?}");
     }
 }
 
 #[test]
 fn replace_field_accepts_the_keys_that_kafka_4_removed() {
-    let record = apply(
-        "ReplaceField$Value",
-        &[("blacklist", "card")],
-        json(r#"{"id":1,"card":"4111"}"#),
-    )
-    .unwrap();
+    let record =
+        apply("ReplaceField$Value", &[("blacklist", "card")], json(r#"{"id":1,"card":"4111"}"#))
+            .unwrap();
     assert_eq!(record.value, json(r#"{"id":1}"#));
 }
 
@@ -141,11 +111,9 @@ fn casting_a_whole_timestamp_drops_the_logical_type() {
 
 #[test]
 fn dates_are_proleptic_gregorian_and_two_digit_years_do_not_depend_on_the_clock() {
-    for (format, text, days) in [
-        ("yyyy-MM-dd", "0001-01-01", -719_162),
-        ("yy", "50", -7305),
-        ("yy", "49", 28_855),
-    ] {
+    for (format, text, days) in
+        [("yyyy-MM-dd", "0001-01-01", -719_162), ("yy", "50", -7305), ("yy", "49", 28_855)]
+    {
         let record = apply(
             "TimestampConverter$Value",
             &[("target.type", "Date"), ("format", format)],
@@ -164,22 +132,12 @@ fn spaces_before_a_date_field_do_not_count_towards_its_width() {
 
 #[test]
 fn a_timestamp_without_a_schema_can_be_written_as_json() {
-    let config = [
-        ("field", "at"),
-        ("target.type", "Timestamp"),
-        ("format", "yyyy-MM-dd HH:mm z"),
-    ];
-    let record = apply(
-        "TimestampConverter$Value",
-        &config,
-        json(r#"{"at":"1970-01-01 01:01 CET"}"#),
-    )
-    .unwrap();
+    let config = [("field", "at"), ("target.type", "Timestamp"), ("format", "yyyy-MM-dd HH:mm z")];
+    let record =
+        apply("TimestampConverter$Value", &config, json(r#"{"at":"1970-01-01 01:01 CET"}"#))
+            .unwrap();
     assert_eq!(
-        encode(
-            &mut *converter("Json", &[("schemas.enable", "false")]),
-            &record.value
-        ),
+        encode(&mut *converter("Json", &[("schemas.enable", "false")]), &record.value),
         r#"{"at":60000}"#
     );
 }
@@ -187,17 +145,8 @@ fn a_timestamp_without_a_schema_can_be_written_as_json() {
 #[test]
 fn flatten_limits_the_size_of_the_names() {
     let children: Vec<_> = (0..200).map(|index| format!("\"{index}\":0")).collect();
-    let data = json(&format!(
-        r#"{{"{}":{{{}}}}}"#,
-        "x".repeat(100_000),
-        children.join(",")
-    ));
-    assert!(
-        apply("Flatten$Value", &[], data)
-            .unwrap_err()
-            .message()
-            .contains("limit")
-    );
+    let data = json(&format!(r#"{{"{}":{{{}}}}}"#, "x".repeat(100_000), children.join(",")));
+    assert!(apply("Flatten$Value", &[], data).unwrap_err().message().contains("limit"));
 }
 
 #[test]

@@ -20,12 +20,7 @@ pub(super) struct Table {
 pub(super) fn divide(sample: &Sample, first: usize, known: Option<u8>, options: &Options) -> Table {
     let table = |delimiter| {
         let rows = sample.rows(first, delimiter, options.trim);
-        Table {
-            delimiter,
-            fit: fit(&rows, options),
-            rows,
-            alternative: None,
-        }
+        Table { delimiter, fit: fit(&rows, options), rows, alternative: None }
     };
     if let Some(known) = known {
         return table(known);
@@ -46,10 +41,7 @@ fn fit(rows: &[Row], options: &Options) -> usize {
         Some(header) if options.header_line.is_some() => header.cells.len(),
         _ => options.columns.len(),
     };
-    let matching = rows
-        .iter()
-        .filter(|row| row.cells.len() == expected)
-        .count();
+    let matching = rows.iter().filter(|row| row.cells.len() == expected).count();
     match (expected, usual_length(rows)) {
         (1, _) | (0, (1, _)) => 0,
         (_, (1, _)) => matching,

@@ -21,12 +21,7 @@ pub(in crate::connectors) struct Fields {
 impl Fields {
     /// `delimiter` is ASCII. With `trim`, spaces and tabs around a field are removed, but not those inside quotes.
     pub(in crate::connectors) fn new(delimiter: u8, trim: bool) -> Self {
-        Self {
-            delimiter,
-            trim,
-            cells: Vec::new(),
-            open: None,
-        }
+        Self { delimiter, trim, cells: Vec::new(), open: None }
     }
 
     /// Reads a line without its terminator, and returns whether it ends the row. A quoted line break becomes LF.

@@ -38,10 +38,7 @@ pub(in crate::connectors) fn find_header(
     let sample = Sample::read(lines, start, SAMPLE_LINES + given.unwrap_or(0));
     let is_final = is_full || sample.is_full;
     let is_settled = is_final || lines.is_complete;
-    let declared = sample
-        .texts
-        .first()
-        .and_then(|line| delimiter::declared(line));
+    let declared = sample.texts.first().and_then(|line| delimiter::declared(line));
     let first = given.unwrap_or(usize::from(declared.is_some()));
     let table = delimiter::divide(&sample, first, options.delimiter.or(declared), options);
     let (rows, delimiter) = (&table.rows, char::from(table.delimiter));
@@ -55,11 +52,7 @@ pub(in crate::connectors) fn find_header(
     if rows.len() <= index + usize::from(has_header) {
         let last = rows.get(index).map_or(first, |row| row.lines.end);
         let is_content = |it: char| it != '"' && it != delimiter && it != ' ';
-        let has_bad_rows = sample
-            .texts
-            .iter()
-            .skip(last)
-            .any(|text| text.contains(is_content));
+        let has_bad_rows = sample.texts.iter().skip(last).any(|text| text.contains(is_content));
         if !is_settled {
             return Ok(None);
         }
@@ -87,22 +80,13 @@ pub(in crate::connectors) fn find_header(
         }
         if columns.is_empty() {
             let widest = rows[index..].iter().map(|row| width(&row.cells)).max();
-            columns = column_names(
-                header
-                    .cells
-                    .iter()
-                    .take(widest.unwrap_or(0))
-                    .map(|cell| &**cell),
-            );
+            columns =
+                column_names(header.cells.iter().take(widest.unwrap_or(0)).map(|cell| &**cell));
         }
         end = header.lines.end;
     }
     Ok(Some(Header {
-        layout: Layout {
-            delimiter,
-            columns,
-            decimal_commas: Vec::new(),
-        },
+        layout: Layout { delimiter, columns, decimal_commas: Vec::new() },
         next: sample.starts[end],
         lines: end as u64,
     }))
@@ -164,9 +148,7 @@ fn check_detected(
     if data.len() > 2 && titles::names_numbers(data) {
         let mut pairs = rows[index].cells.iter().zip(&data[0].cells).skip(1);
         if pairs.any(|(above, below)| above.is_empty() && !below.is_empty()) {
-            return Err(format!(
-                "both line {line} and the next row could be the header; {ADVICE}"
-            ));
+            return Err(format!("both line {line} and the next row could be the header; {ADVICE}"));
         }
         tracing::warn!(
             file,

@@ -39,11 +39,7 @@ impl Form {
         if !cell.contains([',', '.']) {
             return Self::Plain;
         }
-        match (
-            is_number(cell, ',', '.'),
-            is_number(cell, '.', ','),
-            cell.contains(','),
-        ) {
+        match (is_number(cell, ',', '.'), is_number(cell, '.', ','), cell.contains(',')) {
             (false, ..) => Self::Other,
             (true, false, true) => Self::Comma,
             (true, false, false) => Self::Points,
@@ -74,22 +70,14 @@ fn is_number(cell: &str, decimal: char, thousands: char) -> bool {
 
 /// Rewrites a number such as `-1.234,5`, `12.000` or `1,5E-3` as `-1234.5`, `12000` or `1.5E-3`.
 pub(super) fn with_decimal_point(cell: &str) -> Option<String> {
-    is_number(cell, ',', '.').then(|| {
-        cell.replace(GROUPING, "")
-            .replace('.', "")
-            .replace(',', ".")
-    })
+    is_number(cell, ',', '.').then(|| cell.replace(GROUPING, "").replace('.', "").replace(',', "."))
 }
 
 /// Sets whether each undecided column has decimal commas, if `rows` show it. `is_configured` stands for
 /// `csv.decimal.separator=comma`, which leaves nothing ambiguous.
 pub(super) fn decide(columns: &mut [Option<bool>], rows: &[Row], is_configured: bool) {
     let mut ambiguous = Vec::new();
-    for (index, column) in columns
-        .iter_mut()
-        .enumerate()
-        .filter(|(_, column)| column.is_none())
-    {
+    for (index, column) in columns.iter_mut().enumerate().filter(|(_, column)| column.is_none()) {
         let cells = rows.iter().filter_map(|row| row.cells.get(index));
         // Each word counts once, so that a frequent placeholder such as `n/a` does not make a column text.
         let mut words = HashSet::new();

@@ -44,12 +44,7 @@ impl Sample {
             texts.push(text);
             starts.push(line.next);
         }
-        Self {
-            texts,
-            starts,
-            undecodable,
-            is_full: filled == count,
-        }
+        Self { texts, starts, undecodable, is_full: filled == count }
     }
 
     /// Splits the lines from `first` into rows. A line that starts a badly quoted row is left out.

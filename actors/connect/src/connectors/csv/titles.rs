@@ -17,19 +17,9 @@ pub(super) fn header_index(rows: &[Row]) -> Option<usize> {
     let mut widths: Vec<_> = table.map(|row| width(&row.cells)).collect();
     widths.sort_unstable();
     // The table is as wide as its widest row, unless a few rows have a remark beside them.
-    let candidates = [
-        *widths.last()?,
-        widths[(widths.len() - 1) - widths.len() / 4],
-    ];
-    let titles = |full| {
-        rows.iter()
-            .take_while(|row| is_title(row, usual, full))
-            .count()
-    };
-    candidates
-        .map(titles)
-        .into_iter()
-        .find(|index| starts_table(rows, *index))
+    let candidates = [*widths.last()?, widths[(widths.len() - 1) - widths.len() / 4]];
+    let titles = |full| rows.iter().take_while(|row| is_title(row, usual, full)).count();
+    candidates.map(titles).into_iter().find(|index| starts_table(rows, *index))
 }
 
 /// A title or a note fills much less of the table's `full` width than the header does.
@@ -58,10 +48,7 @@ fn starts_table(rows: &[Row], index: usize) -> bool {
     let wider = data.iter().filter(|row| filled(row) > widest).count();
     let is_plausible = titles.len() <= MAX_TITLES
         && wider * 2 > data.len()
-        && !header
-            .cells
-            .iter()
-            .any(|cell| is_number(cell) && !is_year(cell))
+        && !header.cells.iter().any(|cell| is_number(cell) && !is_year(cell))
         && !(above.len() > 2 && names_numbers(above));
     // A spreadsheet pads its title with delimiters. Without them, the line could be the header of a single column.
     let is_sheet_title =
@@ -77,8 +64,7 @@ fn is_number(cell: &Text) -> bool {
 }
 
 fn is_year(cell: &Text) -> bool {
-    cell.parse()
-        .is_ok_and(|it: u32| (1900..=2100).contains(&it))
+    cell.parse().is_ok_and(|it: u32| (1900..=2100).contains(&it))
 }
 
 /// Years, and numbers beside mostly names, are usual in a header. Fractions and leading numbers are not.
@@ -87,9 +73,7 @@ pub(super) fn looks_like_data(cells: &[Text]) -> bool {
         let parts = cell.split_once(['.', ',']);
         is_number(cell) && parts.is_some_and(|(_, rest)| rest.parse::<u64>().is_ok())
     };
-    cells
-        .first()
-        .is_some_and(|first| is_number(first) && !is_year(first))
+    cells.first().is_some_and(|first| is_number(first) && !is_year(first))
         || cells.iter().any(is_fraction)
 }
 

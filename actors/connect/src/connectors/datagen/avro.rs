@@ -10,17 +10,8 @@ use serde_json::{Value as Json, json};
 use super::generator::{Generator, Rule, typed};
 
 pub(super) const ARGUMENTS: &str = "arg.properties";
-const KNOWN: [&str; 9] = [
-    "options",
-    "range",
-    "iteration",
-    "regex",
-    "length",
-    "odds",
-    "prefix",
-    "suffix",
-    "keys",
-];
+const KNOWN: [&str; 9] =
+    ["options", "range", "iteration", "regex", "length", "odds", "prefix", "suffix", "keys"];
 
 pub(super) fn parse(avro: &Json) -> Result<Generator, String> {
     parse_type(avro, false)
@@ -40,16 +31,9 @@ fn parse_type(avro: &Json, is_optional: bool) -> Result<Generator, String> {
         return Ok(generator);
     }
     let arguments = &avro[ARGUMENTS];
-    let mut names = arguments
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(name, _)| name.as_str());
+    let mut names = arguments.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
     if let Some(name) = names.find(|name| !KNOWN.contains(name)) {
-        return Err(format!(
-            "{ARGUMENTS} has {name:?}; expected {}",
-            KNOWN.join(", ")
-        ));
+        return Err(format!("{ARGUMENTS} has {name:?}; expected {}", KNOWN.join(", ")));
     }
     let (mut schema, mut rule) = schema_and_rule(avro, arguments)?;
     schema.optional = is_optional;
@@ -58,10 +42,7 @@ fn parse_type(avro: &Json, is_optional: bool) -> Result<Generator, String> {
         let options = options.as_array().filter(|options| !options.is_empty());
         let options = options.ok_or("options must be an array with at least one value")?;
         rule = Rule::Options(
-            options
-                .iter()
-                .map(|option| typed(option, &schema))
-                .collect::<Result<_, _>>()?,
+            options.iter().map(|option| typed(option, &schema)).collect::<Result<_, _>>()?,
         );
     } else if let Some(bounds) = arguments.get("iteration") {
         rule = iteration(bounds, &schema)?;
@@ -80,17 +61,11 @@ fn schema_and_rule(avro: &Json, arguments: &Json) -> Result<(Schema, Rule), Stri
     let integral = |schema: Schema| {
         integers(range, limits(&schema)).map(|range| (schema, Rule::Integers(range)))
     };
-    let floats = || {
-        Ok::<_, String>(Rule::Floats(
-            float(range, "min", 0.0)?..float(range, "max", 1.0)?,
-        ))
-    };
+    let floats =
+        || Ok::<_, String>(Rule::Floats(float(range, "min", 0.0)?..float(range, "max", 1.0)?));
     let name = avro.as_str().or(avro["type"].as_str()).unwrap_or_default();
     Ok(match (name, avro["logicalType"].as_str()) {
-        ("boolean", _) => (
-            Schema::boolean(),
-            Rule::Odds(float(arguments, "odds", 0.5)?),
-        ),
+        ("boolean", _) => (Schema::boolean(), Rule::Odds(float(arguments, "odds", 0.5)?)),
         ("int", Some("date")) => integral(Schema::date())?,
         ("int", Some("time-millis")) => integral(Schema::time())?,
         ("int", _) => integral(Schema::int32())?,
@@ -106,10 +81,7 @@ fn schema_and_rule(avro: &Json, arguments: &Json) -> Result<(Schema, Rule), Stri
         ("string" | "enum", _) => (Schema::string(), pattern(arguments)?),
         ("array", _) => {
             let item = parse(&avro["items"])?;
-            (
-                Schema::array(item.schema.clone()),
-                Rule::Array(lengths(arguments)?, item.into()),
-            )
+            (Schema::array(item.schema.clone()), Rule::Array(lengths(arguments)?, item.into()))
         }
         ("map", _) => {
             let (key, value) = (
@@ -132,13 +104,8 @@ fn schema_and_rule(avro: &Json, arguments: &Json) -> Result<(Schema, Rule), Stri
 
 fn record(avro: &Json) -> Result<(Schema, Rule), String> {
     let (mut names, mut fields, mut generators) = (BTreeSet::new(), Vec::new(), Vec::new());
-    for field in avro["fields"]
-        .as_array()
-        .ok_or("a record needs an array of fields")?
-    {
-        let name = field["name"]
-            .as_str()
-            .filter(|name| !name.is_empty() && names.insert(*name));
+    for field in avro["fields"].as_array().ok_or("a record needs an array of fields")? {
+        let name = field["name"].as_str().filter(|name| !name.is_empty() && names.insert(*name));
         let name = name.ok_or("each field of a record needs a name of its own")?;
         let generator =
             parse(&field["type"]).map_err(|reason| format!("field {name:?}: {reason}"))?;
@@ -148,10 +115,7 @@ fn record(avro: &Json) -> Result<(Schema, Rule), String> {
     let name = avro["name"].as_str().ok_or("a record needs a name")?;
     let namespace = avro["namespace"].as_str().filter(|_| !name.contains('.'));
     let name = namespace.map_or(name.to_owned(), |namespace| format!("{namespace}.{name}"));
-    Ok((
-        Schema::structure(fields).named(name),
-        Rule::Struct(generators),
-    ))
+    Ok((Schema::structure(fields).named(name), Rule::Struct(generators)))
 }
 
 /// The default range of a number. Dates are from 1970 to about 2050.
@@ -199,11 +163,8 @@ fn lengths(arguments: &Json) -> Result<Range<i64>, String> {
 fn pattern(arguments: &Json) -> Result<Rule, String> {
     let Range { start, end } = lengths(arguments)?;
     let letters = format!("[a-z]{{{start},{}}}", end - 1);
-    let mut parser = regex_syntax::ParserBuilder::new()
-        .unicode(false)
-        .utf8(false)
-        .nest_limit(50)
-        .build();
+    let mut parser =
+        regex_syntax::ParserBuilder::new().unicode(false).utf8(false).nest_limit(50).build();
     let parsed = parser.parse(arguments["regex"].as_str().unwrap_or(&letters));
     parsed.map(Rule::Pattern).map_err(|error| error.to_string())
 }
@@ -213,24 +174,12 @@ fn iteration(bounds: &Json, schema: &Schema) -> Result<Rule, String> {
     let restart = integer(
         bounds,
         "restart",
-        if integer(bounds, "step", 1)? < 0 {
-            limits.start
-        } else {
-            limits.end
-        },
+        if integer(bounds, "step", 1)? < 0 { limits.start } else { limits.end },
     )?;
     let direction = restart.cmp(&start) as i64;
-    let (initial, step) = (
-        integer(bounds, "initial", start)?,
-        integer(bounds, "step", direction)?,
-    );
+    let (initial, step) = (integer(bounds, "initial", start)?, integer(bounds, "step", direction)?);
     match step != 0 && step.signum() == direction {
-        true => Ok(Rule::Iteration {
-            start,
-            initial,
-            step,
-            restart,
-        }),
+        true => Ok(Rule::Iteration { start, initial, step, restart }),
         false => Err("the step of an iteration must lead from start toward restart".to_owned()),
     }
 }

@@ -44,12 +44,7 @@ impl Generator {
     /// The value of the record with this number.
     pub(super) fn record(&self, seed: u64, number: u64) -> Result<Value, String> {
         let rng = Rng::from_seed(Rng::from_seed(seed.wrapping_add(number)).next_u64());
-        Generation {
-            rng,
-            number,
-            bytes: 0,
-        }
-        .part(self)
+        Generation { rng, number, bytes: 0 }.part(self)
     }
 }
 
@@ -74,12 +69,7 @@ impl Generation {
             }
             Rule::Integers(range) => json!(self.within(range)),
             Rule::Floats(range) => json!(range.start + (range.end - range.start) * self.fraction()),
-            &Rule::Iteration {
-                start,
-                initial,
-                step,
-                restart,
-            } => {
+            &Rule::Iteration { start, initial, step, restart } => {
                 let [start, initial, step, restart] =
                     [start, initial, step, restart].map(i128::from);
                 json!(
@@ -109,10 +99,7 @@ impl Generation {
                     entries.insert(self.part(&parts[0])?.to_string(), self.part(&parts[1])?);
                 }
                 return Ok(Value::Map(
-                    entries
-                        .into_iter()
-                        .map(|(key, value)| (key.into(), value))
-                        .collect(),
+                    entries.into_iter().map(|(key, value)| (key.into(), value)).collect(),
                 ));
             }
             Rule::Struct(fields) => {
@@ -132,9 +119,8 @@ impl Generation {
                 out.push_str(&String::from_utf8_lossy(&literal.0));
             }
             HirKind::Class(Class::Bytes(class)) => {
-                let printable = class
-                    .iter()
-                    .flat_map(|range| range.start().max(b' ')..=range.end().min(b'~'));
+                let printable =
+                    class.iter().flat_map(|range| range.start().max(b' ')..=range.end().min(b'~'));
                 out.push(char::from(*self.choose(&printable.collect::<Vec<_>>())?));
             }
             HirKind::Class(Class::Unicode(class)) => {
@@ -143,9 +129,7 @@ impl Generation {
                 out.extend(letters.nth(self.rng.below(letters.size_hint().0 as u64) as usize));
             }
             HirKind::Repetition(repeated) => {
-                let most = repeated
-                    .max
-                    .unwrap_or(repeated.min.saturating_add(OPEN_REPETITIONS));
+                let most = repeated.max.unwrap_or(repeated.min.saturating_add(OPEN_REPETITIONS));
                 for _ in 0..self.within(&(repeated.min.into()..i64::from(most) + 1)) {
                     self.text(&repeated.sub, out)?;
                 }
@@ -161,9 +145,7 @@ impl Generation {
         self.bytes += bytes;
         match self.bytes {
             ..=MAX_RECORD_BYTES => Ok(()),
-            _ => Err(format!(
-                "the schema gives a record of more than {MAX_RECORD_BYTES} bytes"
-            )),
+            _ => Err(format!("the schema gives a record of more than {MAX_RECORD_BYTES} bytes")),
         }
     }
 
@@ -174,9 +156,7 @@ impl Generation {
     }
 
     fn within(&self, range: &Range<i64>) -> i64 {
-        range
-            .start
-            .wrapping_add_unsigned(self.rng.below(range.end.abs_diff(range.start)))
+        range.start.wrapping_add_unsigned(self.rng.below(range.end.abs_diff(range.start)))
     }
 
     fn fraction(&self) -> f64 {
@@ -214,32 +194,22 @@ pub(super) fn typed(json: &Json, schema: &Arc<Schema>) -> Result<Value, String> 
         (_, Type::String, _) => json.as_str().map(Value::from),
         (_, Type::Bytes, _) => json.as_str().map(|text| text.as_bytes().into()),
         (_, Type::Array(schema), Json::Array(items)) => Some(Value::Array(
-            items
-                .iter()
-                .map(|item| typed(item, schema))
-                .collect::<Result<_, _>>()?,
+            items.iter().map(|item| typed(item, schema)).collect::<Result<_, _>>()?,
         )),
         (_, Type::Map(_, schema), Json::Object(entries)) => {
-            let entries = entries
-                .iter()
-                .map(|(key, value)| Ok((key.as_str().into(), typed(value, schema)?)));
+            let entries =
+                entries.iter().map(|(key, value)| Ok((key.as_str().into(), typed(value, schema)?)));
             Some(Value::Map(entries.collect::<Result<_, String>>()?))
         }
         (_, Type::Struct(fields), Json::Object(entries)) if entries.len() >= fields.len() => {
             Some(structure(
                 schema,
-                fields
-                    .iter()
-                    .map(|field| typed(&json[&*field.name], &field.schema)),
+                fields.iter().map(|field| typed(&json[&*field.name], &field.schema)),
             )?)
         }
         _ => None,
     };
     value.ok_or_else(|| {
-        format!(
-            "{:.100} does not fit its {} schema",
-            json.to_string(),
-            schema.kind.name()
-        )
+        format!("{:.100} does not fit its {} schema", json.to_string(), schema.kind.name())
     })
 }

@@ -11,9 +11,7 @@ use super::avro::ARGUMENTS;
 /// The three words of each quickstart's first line, and its fields.
 pub(super) fn all() -> impl Iterator<Item = ([&'static str; 3], &'static str)> {
     let paragraphs = include_str!("quickstarts.txt").split("\n\n");
-    paragraphs
-        .filter_map(|text| text.split_once('\n'))
-        .map(|(head, fields)| (words(head), fields))
+    paragraphs.filter_map(|text| text.split_once('\n')).map(|(head, fields)| (words(head), fields))
 }
 
 fn words(line: &str) -> [&str; 3] {

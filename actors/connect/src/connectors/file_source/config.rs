@@ -126,10 +126,7 @@ impl FileSourceConfig {
             ("csv.delimiter", self.csv_delimiter.is_some()),
             ("csv.header.line", self.csv_header_line.is_some()),
             ("csv.columns", !self.csv_columns.is_empty()),
-            (
-                "csv.decimal.separator",
-                self.csv_decimal_separator != DecimalSeparator::Auto,
-            ),
+            ("csv.decimal.separator", self.csv_decimal_separator != DecimalSeparator::Auto),
             ("csv.trim", !self.csv_trim),
             ("csv.allow.short.rows", self.csv_allow_short_rows),
         ];

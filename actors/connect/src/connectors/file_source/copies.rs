@@ -90,10 +90,7 @@ impl FileSource {
                 true => read.is_distinctive(),
                 false => **candidate < index && !self.files[**candidate].is_copy,
             };
-            let eligible = candidates
-                .iter()
-                .filter(is_eligible)
-                .map(|it| &self.files[*it]);
+            let eligible = candidates.iter().filter(is_eligible).map(|it| &self.files[*it]);
             let mut eligible: Vec<_> = eligible.map(|it| (it.path.clone(), it.stamp)).collect();
             if is_overwritten && !self.files[index].content.is_rewritten {
                 eligible.extend(self.unlisted_copies(index, listing)?);

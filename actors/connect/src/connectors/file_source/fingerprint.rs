@@ -35,9 +35,7 @@ impl Fingerprint {
         let span = length.min(SPAN);
         let head = checksum(file, 0, span)?;
         let tail = checksum(file, length - span, span)?;
-        Ok(head
-            .zip(tail)
-            .map(|(head, tail)| Self { length, head, tail }))
+        Ok(head.zip(tail).map(|(head, tail)| Self { length, head, tail }))
     }
 
     /// Whether `file` begins with the bytes that this fingerprint was taken of.

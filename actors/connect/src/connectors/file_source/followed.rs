@@ -25,10 +25,7 @@ pub(super) struct Now {
 
 impl Now {
     pub(super) fn of(clock: &SharedClock) -> Self {
-        Self {
-            monotonic: clock.monotonic(),
-            unix_ms: clock.now_ms(),
-        }
+        Self { monotonic: clock.monotonic(), unix_ms: clock.now_ms() }
     }
 }
 

@@ -62,10 +62,7 @@ impl Stamp {
     /// Whether this file may be the one that had the stamp `earlier`. Only the content can confirm it.
     pub(super) fn is_same_file(&self, earlier: &Self) -> bool {
         // macOS moves the creation time back when the modification time is set to an earlier one.
-        let is_not_newer = self
-            .created
-            .zip(earlier.created)
-            .is_none_or(|(a, b)| a <= b);
+        let is_not_newer = self.created.zip(earlier.created).is_none_or(|(a, b)| a <= b);
         self.inode == earlier.inode && [0, self.device].contains(&earlier.device) && is_not_newer
     }
 }
@@ -124,10 +121,7 @@ impl Glob {
         access.check("path", &base)?;
         let pattern =
             |part: &OsStr| Pattern::new(&part.to_string_lossy()).map_err(|it| invalid(it.msg));
-        let mut dirs = rest
-            .iter()
-            .map(|part| pattern(part))
-            .collect::<Result<Vec<_>, _>>()?;
+        let mut dirs = rest.iter().map(|part| pattern(part)).collect::<Result<Vec<_>, _>>()?;
         if dirs.iter().filter(|dir| dir.as_str() == "**").count() > 1 {
             return Err(invalid("a glob may have only one `**`"));
         }
@@ -239,9 +233,7 @@ impl Patterns {
                     let name = name.to_string_lossy();
                     let unrotated = self.unrotated(&name);
                     let names = [&*name, unrotated.as_deref().unwrap_or(&name)];
-                    if !names
-                        .iter()
-                        .any(|name| glob.name.matches_with(name, OPTIONS))
+                    if !names.iter().any(|name| glob.name.matches_with(name, OPTIONS))
                         || names.iter().any(|name| self.excludes(name))
                     {
                         continue;
@@ -251,23 +243,14 @@ impl Patterns {
                     };
                     let path = entry.path();
                     let origin = unrotated.map_or_else(|| path.clone(), |name| dir.join(name));
-                    found.push((
-                        is_link,
-                        Entry {
-                            path,
-                            origin,
-                            stamp,
-                        },
-                    ));
+                    found.push((is_link, Entry { path, origin, stamp }));
                 }
             }
         }
         found.sort_by(|a, b| (a.0, a.1.path.as_os_str()).cmp(&(b.0, b.1.path.as_os_str())));
         let mut ids = HashSet::new();
         let entries = found.into_iter().map(|(_, entry)| entry);
-        let entries = entries
-            .filter(|entry| ids.insert(entry.stamp.id()))
-            .collect();
+        let entries = entries.filter(|entry| ids.insert(entry.stamp.id())).collect();
         Ok(Listing { entries, examined })
     }
 }
@@ -314,10 +297,7 @@ fn read_dir(
             ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(Vec::new()),
             ErrorKind::PermissionDenied if !is_named => Ok(Vec::new()),
             _ if !is_named && !dir.is_dir() => Ok(Vec::new()),
-            kind => Err(io::Error::new(
-                kind,
-                format!("cannot list {dir:?}: {error}"),
-            )),
+            kind => Err(io::Error::new(kind, format!("cannot list {dir:?}: {error}"))),
         },
     }
 }

@@ -47,11 +47,7 @@ fn extended(crc: u32, bytes: &[u8]) -> u32 {
 
 impl Content {
     pub(super) fn new(crc: Option<u32>, is_modified: bool) -> Self {
-        Self {
-            crc,
-            is_modified,
-            ..Self::default()
-        }
+        Self { crc, is_modified, ..Self::default() }
     }
 
     /// Adds the bytes that the cursor has passed.
@@ -75,21 +71,13 @@ impl Content {
     ) -> io::Result<u64> {
         let mut comparison = self.comparison.take().unwrap_or_else(|| {
             self.is_modified = false;
-            Comparison {
-                length: position,
-                expected: self.crc,
-                done: 0,
-                crc: 0,
-            }
+            Comparison { length: position, expected: self.crc, done: 0, crc: 0 }
         });
         if comparison.expected.is_none() {
             comparison.length = position;
         }
         let size = budget.min(comparison.length - comparison.done);
-        comparison.crc = extended(
-            comparison.crc,
-            &read_at(file, comparison.done, size as usize)?,
-        );
+        comparison.crc = extended(comparison.crc, &read_at(file, comparison.done, size as usize)?);
         comparison.done += size;
         if comparison.done < comparison.length {
             self.comparison = Some(comparison);
@@ -109,11 +97,7 @@ impl FileSource {
     /// Continues the comparisons that are due.
     pub(super) fn find_rewrites(&mut self) -> io::Result<()> {
         let (now, mut budget) = (self.clock.monotonic(), BYTES_PER_POLL);
-        let changing = self
-            .files
-            .iter()
-            .filter(|file| file.content.is_unverified())
-            .count() as u64;
+        let changing = self.files.iter().filter(|file| file.content.is_unverified()).count() as u64;
         for file in &mut self.files {
             let is_due = file.content.is_unverified() && now >= file.content.not_before;
             if !is_due || budget == 0 || file.seen.is_none() || file.is_rotated() {
@@ -123,9 +107,7 @@ impl FileSource {
                 continue;
             };
             let known = file.content.crc;
-            let size = file
-                .content
-                .compare(&handle, file.read.length, budget, now, changing)?;
+            let size = file.content.compare(&handle, file.read.length, budget, now, changing)?;
             budget = budget.saturating_sub(size.max(BYTES_PER_FILE));
             if file.content.is_rewritten {
                 (file.seen, self.listing) = (None, None);

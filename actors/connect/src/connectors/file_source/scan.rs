@@ -69,11 +69,7 @@ impl FileSource {
             if let Some((path, stamp)) = found {
                 let origin = file.origin.clone();
                 listed.entry(stamp.inode).or_default().push((0, stamp));
-                listing.entries.push(Entry {
-                    path,
-                    origin,
-                    stamp,
-                });
+                listing.entries.push(Entry { path, origin, stamp });
             }
         }
         Ok(listing)
@@ -139,11 +135,7 @@ impl FileSource {
         }
         removed.extend(self.forget_missing());
         let mut indexes = 0..;
-        self.files.retain(|_| {
-            indexes
-                .next()
-                .is_some_and(|index| !removed.contains(&index))
-        });
+        self.files.retain(|_| indexes.next().is_some_and(|index| !removed.contains(&index)));
         let ids: HashSet<_> = self.files.iter().map(|file| file.stamp.id()).collect();
         self.handles.retain(|id| ids.contains(&id));
 
@@ -195,8 +187,7 @@ impl FileSource {
             self.files.push(file);
         }
         let new = entries.iter().zip(is_taken).filter(|(_, taken)| !taken);
-        self.files
-            .extend(new.map(|(entry, _)| Followed::new(entry, now)));
+        self.files.extend(new.map(|(entry, _)| Followed::new(entry, now)));
         self.files.sort_by(|a, b| a.order().cmp(&b.order()));
         Ok(changed)
     }
@@ -279,9 +270,7 @@ impl FileSource {
     }
 
     fn families(&self) -> Vec<Range<usize>> {
-        let families = self
-            .files
-            .chunk_by(|a, b| a.origin.as_os_str() == b.origin.as_os_str());
+        let families = self.files.chunk_by(|a, b| a.origin.as_os_str() == b.origin.as_os_str());
         let ranges = families.scan(0, |start, family| {
             *start += family.len();
             Some(*start - family.len()..*start)

@@ -41,10 +41,7 @@ pub(super) fn select(catalog: &mut Json, config: &SingerSourceConfig) -> Result<
         return Ok(());
     };
     let mut known: Vec<_> = streams.iter().flat_map(names).collect();
-    let mut wanted = config
-        .streams
-        .iter()
-        .chain(extra.keys().filter(|it| *it != "*"));
+    let mut wanted = config.streams.iter().chain(extra.keys().filter(|it| *it != "*"));
     if let Some(name) = wanted.find(|name| !known.contains(name)) {
         known.dedup();
         known.truncate(100);

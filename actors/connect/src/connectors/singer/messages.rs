@@ -100,11 +100,7 @@ impl Messages {
                 Ok(()) => {}
                 Err(Problem::Fatal(reason)) => return Err(ConnectError::fatal(reason)),
                 Err(Problem::Reject(reason)) => {
-                    let kept = if is_too_long {
-                        EXCERPT_BYTES
-                    } else {
-                        usize::MAX
-                    };
+                    let kept = if is_too_long { EXCERPT_BYTES } else { usize::MAX };
                     let input = Bytes::copy_from_slice(&line[..line.len().min(kept)]);
                     let reason = format!("invalid message from the tap: {reason}");
                     if !self.output.reject(input, reason) {
@@ -130,9 +126,7 @@ impl Messages {
             return Ok(());
         }
         let message = Value::from_json(line).map_err(|error| {
-            Problem::Reject(format!(
-                "{error}; a tap must write its log to standard error"
-            ))
+            Problem::Reject(format!("{error}; a tap must write its log to standard error"))
         })?;
         let missing = |name| Problem::Reject(format!("it has no valid `{name}`"));
         let field = |name| message.get(name).ok_or_else(|| missing(name));
@@ -156,10 +150,7 @@ impl Messages {
             "SCHEMA" => {
                 let (name, schema) = (text("stream")?, field("schema")?);
                 let schema = Some(schema).filter(|_| self.use_schema);
-                self.declare(
-                    name,
-                    Stream::new(name, schema, message.get("key_properties")),
-                )?;
+                self.declare(name, Stream::new(name, schema, message.get("key_properties")))?;
             }
             "STATE" if line.len() > MAX_STATE_BYTES => {
                 return Err(Problem::Fatal(format!(
@@ -198,11 +189,6 @@ impl Messages {
 
 /// Characters that a topic's name cannot have become underscores.
 fn topic(fixed: Option<&str>, prefix: &str, stream: &str) -> Arc<str> {
-    let name = || {
-        format!(
-            "{prefix}{}",
-            stream.replace(|it| !is_topic_character(it), "_")
-        )
-    };
+    let name = || format!("{prefix}{}", stream.replace(|it| !is_topic_character(it), "_"));
     fixed.map_or_else(|| name().into(), Into::into)
 }

@@ -46,21 +46,11 @@ impl Stream {
         let key_schema = value.as_mut().and_then(|shape| {
             let fields = shape.schema.fields().iter().cloned();
             shape.schema = Schema::structure(fields).named(name).into();
-            let fields = key_names
-                .iter()
-                .map(|name| shape.schema.field(name).cloned());
+            let fields = key_names.iter().map(|name| shape.schema.field(name).cloned());
             let fields = fields.collect::<Option<Vec<_>>>()?;
-            Some(
-                Schema::structure(fields)
-                    .named(format!("{name}.Key"))
-                    .into(),
-            )
+            Some(Schema::structure(fields).named(format!("{name}.Key")).into())
         });
-        Self {
-            value,
-            key_names,
-            key_schema,
-        }
+        Self { value, key_names, key_schema }
     }
 
     /// Returns the key and the value of a record.
@@ -106,10 +96,7 @@ fn one_or_many(value: &Value) -> &[Value] {
 /// The types that a JSON Schema names, without null.
 fn types(schema: &Value) -> Vec<&str> {
     let types = schema.get("type").into_iter().flat_map(one_or_many);
-    types
-        .filter_map(Value::as_str)
-        .filter(|it| *it != "null")
-        .collect()
+    types.filter_map(Value::as_str).filter(|it| *it != "null").collect()
 }
 
 impl Shape {

@@ -9,12 +9,7 @@ use super::{Fixture, NONE, Settings};
 fn remark_beside_any_row_does_not_move_the_header() {
     for (title, marked) in [("", 1), ("", 2), ("", 39), ("", 40), ("Stock,,,\n", 30)] {
         for value in ["7", "red"] {
-            let row = |n| {
-                format!(
-                    "item{n},{value},,{}\n",
-                    if n == marked { "check" } else { "" }
-                )
-            };
+            let row = |n| format!("item{n},{value},,{}\n", if n == marked { "check" } else { "" });
             let rows: String = (1..=40).map(row).collect();
             let (values, rejections) = read(format!("{title}name,v,,\n{rows}"), &[CSV]);
             assert_eq!((values.len(), rejections), (40, vec![]), "{marked}");
@@ -32,11 +27,7 @@ fn ambiguous_layout_is_rejected_with_the_setting_that_resolves_it() {
         ("k\nplain\nx;y\n", header, 2),
         ("a,b,,\nc,d,e,f\ng,h,i,j\n", header, 2),
         ("a,b,,\nc,1,,\nd,2,,\n,,,\ne,f,g,h\n1,2,3,4\n", header, 4),
-        (
-            "Item,,Stock\nid,name,n\n1,a,2\n3,b,4\n",
-            ("csv.header.line", "2"),
-            2,
-        ),
+        ("Item,,Stock\nid,name,n\n1,a,2\n3,b,4\n", ("csv.header.line", "2"), 2),
         ("name,a|b\nann,red|green\n", delimiter, 1),
     ] {
         let (values, rejections) = read(file, &[CSV]);
@@ -50,22 +41,10 @@ fn ambiguous_layout_is_rejected_with_the_setting_that_resolves_it() {
 #[test]
 fn delimiters_inside_values_are_not_taken_for_the_files() {
     for (file, columns, expected) in [
-        (
-            "ann,x,red|green\n",
-            "a,b,c",
-            r#"{"a":"ann","b":"x","c":"red|green"}"#,
-        ),
-        (
-            "May 1, 2023;2,5\n",
-            "a,b",
-            r#"{"a":"May 1, 2023","b":"2.5"}"#,
-        ),
+        ("ann,x,red|green\n", "a,b,c", r#"{"a":"ann","b":"x","c":"red|green"}"#),
+        ("May 1, 2023;2,5\n", "a,b", r#"{"a":"May 1, 2023","b":"2.5"}"#),
         ("a;b, EUR\nx;2,5\n", "", r#"{"a":"x","b, EUR":"2.5"}"#),
-        (
-            "a\tper 1,000\nx\t1,143.27\n",
-            "",
-            r#"{"a":"x","per 1,000":"1,143.27"}"#,
-        ),
+        ("a\tper 1,000\nx\t1,143.27\n", "", r#"{"a":"x","per 1,000":"1,143.27"}"#),
     ] {
         assert_eq!(read(file, &[CSV, ("csv.columns", columns)]).0, [expected]);
     }
@@ -73,27 +52,11 @@ fn delimiters_inside_values_are_not_taken_for_the_files() {
 
 /// Reads the values, which spaces separate, as a column beside `other`. Returns them and the number of rejections.
 fn column(other: &str, values: &str, settings: Settings<'_>) -> (String, usize) {
-    let rows: String = values
-        .split(' ')
-        .map(|value| [other, ";", value, "\n"].concat())
-        .collect();
+    let rows: String = values.split(' ').map(|value| [other, ";", value, "\n"].concat()).collect();
     let (values, rejections) = read(format!("k;v\n{rows}"), &[&[CSV], settings].concat());
-    assert!(
-        rejections
-            .iter()
-            .all(|it| it.contains("csv.decimal.separator")),
-        "{rejections:?}"
-    );
-    let value = |row: &String| {
-        row.parse::<Json>().unwrap()["v"]
-            .as_str()
-            .unwrap()
-            .to_owned()
-    };
-    (
-        values.iter().map(value).collect::<Vec<_>>().join(" "),
-        rejections.len(),
-    )
+    assert!(rejections.iter().all(|it| it.contains("csv.decimal.separator")), "{rejections:?}");
+    let value = |row: &String| row.parse::<Json>().unwrap()["v"].as_str().unwrap().to_owned();
+    (values.iter().map(value).collect::<Vec<_>>().join(" "), rejections.len())
 }
 
 #[test]
@@ -106,13 +69,7 @@ fn all_numbers_of_a_column_follow_one_rule() {
     ] {
         assert_eq!(column(other, written, &[]), (sent.into(), 0));
     }
-    for same in [
-        "1,234 1,234.50",
-        "3,14 3,14,15",
-        "12.000 1.5",
-        "10.100.200.250",
-        "1,5 a b",
-    ] {
+    for same in ["1,234 1,234.50", "3,14 3,14,15", "12.000 1.5", "10.100.200.250", "1,5 a b"] {
         assert_eq!(column("1,5", same, &[]), (same.into(), 0));
     }
     assert_eq!(column("x", "12.000", &[]), ("12.000".into(), 0));
@@ -137,10 +94,7 @@ fn rule_of_a_column_is_stored_and_a_later_contradiction_is_rejected() {
     fixture.append("a.log", "k;v\n1;2\n");
     fixture.run(&[CSV]);
     // This is also the form that Odeon 0.1.0 stored.
-    assert_eq!(
-        stored(&fixture),
-        json!({"delimiter": ";", "columns": ["k", "v"]})
-    );
+    assert_eq!(stored(&fixture), json!({"delimiter": ";", "columns": ["k", "v"]}));
     fixture.append("a.log", "2;1,234\n");
     assert_eq!(fixture.run(&[CSV, ("complete.after.ms", "-1")]), NONE);
     fixture.append("a.log", "3;1,5\n");

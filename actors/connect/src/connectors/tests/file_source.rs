@@ -27,16 +27,8 @@ fn globs_select_files_and_the_key_is_the_path_before_rotation() {
     }
     let exclude = ("exclude", "skip*,*.gz");
     fixture.run(&[("path", "a/**/*.log*, z.txt"), ("key", "path"), exclude]);
-    let records = fixture
-        .records
-        .iter()
-        .map(|(key, value)| format!("{key}={value}"));
-    let expected = [
-        "a/b/y.log=a/b/y.log",
-        "a/x.log=a/x.log.1",
-        "a/x.log=a/x.log",
-        "z.txt=z.txt",
-    ];
+    let records = fixture.records.iter().map(|(key, value)| format!("{key}={value}"));
+    let expected = ["a/b/y.log=a/b/y.log", "a/x.log=a/x.log.1", "a/x.log=a/x.log", "z.txt=z.txt"];
     assert_eq!(records.collect::<Vec<_>>(), expected);
 }
 
@@ -84,10 +76,7 @@ fn invalid_settings_name_their_key() {
     ] {
         let config = parse(&[("path", "*"), ("topic", "t"), (key, value)]);
         let error = FileSource::validate(&config, &fixture.access).unwrap_err();
-        assert!(
-            error.key == key && error.message.contains(reason),
-            "{error:?}"
-        );
+        assert!(error.key == key && error.message.contains(reason), "{error:?}");
     }
 }
 
@@ -220,9 +209,7 @@ fn operator_can_set_a_bare_position() {
     fixture.append("a.log", "one\ntwo\n");
     let (partition, offset) = (json!({"filename": "a.log"}), json!({"position": 4}));
     let position = Position { partition, offset };
-    fixture
-        .positions
-        .insert(position.partition.to_string(), position);
+    fixture.positions.insert(position.partition.to_string(), position);
     assert_eq!(fixture.run(&[]), ["two"]);
     assert_eq!((fixture.run(&[]).len(), fixture.positions.len()), (0, 1));
 }
@@ -295,12 +282,9 @@ fn export(fixture: &Fixture, middle: &str, end: &str, seconds: u64) {
 
 #[test]
 fn file_written_again_in_place_is_read_again_only_if_its_old_part_differs() {
-    for (middle, end, expected) in [
-        ("old", "", 0),
-        ("old", "more\n", 1),
-        ("new", "", 1000),
-        ("new", "more\n", 1001),
-    ] {
+    for (middle, end, expected) in
+        [("old", "", 0), ("old", "more\n", 1), ("new", "", 1000), ("new", "more\n", 1001)]
+    {
         for restarts in [false, true] {
             let mut fixture = Fixture::new();
             export(&fixture, "old", "", 1);
@@ -322,10 +306,7 @@ fn position_without_a_checksum_of_its_content_resumes_and_gets_one() {
     fixture.run(&[]);
     let offset = &mut fixture.positions.values_mut().next().unwrap().offset;
     let crc = offset.as_object_mut().unwrap().remove("crc").unwrap();
-    assert_eq!(
-        crc,
-        crc32fast::hash(&fs::read(fixture.path("a.log")).unwrap())
-    );
+    assert_eq!(crc, crc32fast::hash(&fs::read(fixture.path("a.log")).unwrap()));
     assert_eq!(fixture.run(&[]), NONE);
     export(&fixture, "new", "", 2);
     assert_eq!(fixture.run(&[])[499], "new");

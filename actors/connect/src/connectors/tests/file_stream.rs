@@ -36,10 +36,7 @@ fn source_waits_for_its_file_and_resumes_at_a_byte_position() {
     assert_eq!(fixture.drain(&mut first), ["größe", "", "日本"]);
     let position = fixture.positions.values().next().unwrap();
     assert_eq!(position.partition, json!({"filename": "in.txt"}));
-    assert_eq!(
-        position.clone().without_content().offset,
-        json!({"position": 17})
-    );
+    assert_eq!(position.clone().without_content().offset, json!({"position": 17}));
     fixture.append("in.txt", "f\n");
     assert_eq!(fixture.drain(&mut source(&fixture)), ["half"]);
 }
@@ -64,19 +61,13 @@ fn source_starts_again_in_a_truncated_or_replaced_file() {
     fixture.append("in.txt", "three");
     fixture.rename("in.txt", "old.txt");
     fixture.append("in.txt", "a line that is longer\n");
-    assert_eq!(
-        fixture.drain(&mut source),
-        ["three", "a line that is longer"]
-    );
+    assert_eq!(fixture.drain(&mut source), ["three", "a line that is longer"]);
 }
 
 #[test]
 fn source_honours_batch_size() {
     let mut fixture = Fixture::new();
-    fixture.append(
-        "in.txt",
-        "line\n".repeat(5000) + &"x".repeat(300_000) + "\n",
-    );
+    fixture.append("in.txt", "line\n".repeat(5000) + &"x".repeat(300_000) + "\n");
     let settings = [("file", "in.txt"), ("topic", "t"), ("batch.size", "2000")];
     let mut source: FileStreamSource = fixture.open(&settings);
     assert_eq!(poll(&mut source).records().count(), 2000);
@@ -86,12 +77,7 @@ fn source_honours_batch_size() {
 #[test]
 fn sink_writes_text_and_bytes_as_they_are_and_other_values_as_json() {
     let fixture = Fixture::new();
-    let values = [
-        "é".into(),
-        b"raw".to_vec().into(),
-        json!({"a": [1]}).into(),
-        Data::NULL,
-    ];
+    let values = ["é".into(), b"raw".to_vec().into(), json!({"a": [1]}).into(), Data::NULL];
     put(&mut sink(&fixture), values);
     let written = fs::read_to_string(fixture.path("out.txt")).unwrap();
     assert_eq!(written, "é\nraw\n{\"a\":[1]}\nnull\n");
@@ -106,10 +92,7 @@ fn sink_ends_a_torn_line_and_reopens_a_renamed_file() {
     fixture.rename("out.txt", "old.txt");
     put(&mut sink, ["three".into()]);
     let read = |name| fs::read_to_string(fixture.path(name)).unwrap();
-    assert_eq!(
-        [read("old.txt"), read("out.txt")],
-        ["one\ntw\ntwo\n", "three\n"]
-    );
+    assert_eq!([read("old.txt"), read("out.txt")], ["one\ntw\ntwo\n", "three\n"]);
 }
 
 #[test]
@@ -125,19 +108,13 @@ fn file_must_be_an_allowed_regular_file() {
 fn source_replaces_invalid_bytes_as_kafka_does() {
     let mut fixture = Fixture::new();
     fixture.append("in.txt", b"caf\xe9\n\xc3\xa9\xf0\x9f\nend\n");
-    assert_eq!(
-        fixture.drain(&mut source(&fixture)),
-        ["caf\u{fffd}", "é\u{fffd}", "end"]
-    );
+    assert_eq!(fixture.drain(&mut source(&fixture)), ["caf\u{fffd}", "é\u{fffd}", "end"]);
 }
 
 #[test]
 fn source_starts_again_in_a_longer_file_with_other_content() {
     let pinned = r#"{"length":4,"head":4162300063,"tail":4162300063}"#;
-    for offset in [
-        json!({"position": 4}),
-        json!({"position": 4, "odeon.content": pinned}),
-    ] {
+    for offset in [json!({"position": 4}), json!({"position": 4, "odeon.content": pinned})] {
         let mut fixture = Fixture::new();
         fixture.append("in.txt", "one\n");
         fixture.drain(&mut source(&fixture));

@@ -75,11 +75,7 @@ fn every_format_and_encoding_resumes_after_every_byte() {
     for (format, files, expected) in [
         ("csv", encodings(CLEAN), &RECORDS[..]),
         ("csv", vec![windows_1252], &RECORDS[..]),
-        (
-            "jsonl",
-            encodings(&format!("{}\n\n{}\n", json[0], json[1])),
-            &json,
-        ),
+        ("jsonl", encodings(&format!("{}\n\n{}\n", json[0], json[1])), &json),
         ("lines", encodings("ab上\n\nĊ😀\n"), &["ab上", "", "Ċ😀"]),
     ] {
         for file in files {
@@ -97,10 +93,7 @@ fn every_format_and_encoding_resumes_after_every_byte() {
 #[test]
 fn blank_and_duplicate_column_names_become_unique() {
     let (values, _) = read(",id,id,id_2,\na,b,c,d,\n", &[CSV]);
-    assert_eq!(
-        values,
-        [r#"{"column_1":"a","id":"b","id_3":"c","id_2":"d"}"#]
-    );
+    assert_eq!(values, [r#"{"column_1":"a","id":"b","id_3":"c","id_2":"d"}"#]);
 }
 
 #[test]
@@ -117,10 +110,7 @@ fn bad_row_is_rejected_with_its_line_and_the_other_rows_arrive() {
             let (values, rejections) = read(file, &[CSV]);
             assert_eq!(values, [r#"{"k":"a","v":"b"}"#, r#"{"k":"c","v":"d"}"#]);
             let is_named = |it: &str| it.contains("line 3") && it.contains(reason);
-            assert!(
-                matches!(&rejections[..], [it] if is_named(it)),
-                "{rejections:?}"
-            );
+            assert!(matches!(&rejections[..], [it] if is_named(it)), "{rejections:?}");
         }
     }
 }
@@ -161,46 +151,14 @@ fn single_row_of_data_is_rejected_and_a_single_header_is_not() {
 #[test]
 fn csv_settings_override_detection() {
     for (file, setting, expected) in [
-        (
-            &b"x,y\n1,2\na,b\n"[..],
-            ("csv.header.line", "2"),
-            r#"{"1":"a","2":"b"}"#,
-        ),
-        (
-            b"a:b,c\nd:e,f\n",
-            ("csv.delimiter", ":"),
-            r#"{"a":"d","b,c":"e,f"}"#,
-        ),
-        (
-            b"a;b\n1,5;x\n",
-            ("csv.decimal.separator", "point"),
-            r#"{"a":"1,5","b":"x"}"#,
-        ),
-        (
-            b"a\tb\n1,5\tx\n",
-            ("csv.decimal.separator", "comma"),
-            r#"{"a":"1.5","b":"x"}"#,
-        ),
-        (
-            b"a,b\n x ,y\n",
-            ("csv.trim", "false"),
-            r#"{"a":" x ","b":"y"}"#,
-        ),
-        (
-            b"a,b\nx\n",
-            ("csv.allow.short.rows", "true"),
-            r#"{"a":"x","b":null}"#,
-        ),
-        (
-            b"a|b\n\x83|\n",
-            ("encoding", "windows-1251"),
-            r#"{"a":"ѓ","b":null}"#,
-        ),
-        (
-            b"a|b\n\x83||x\n",
-            ("encoding", "shift_jis"),
-            r#"{"a":"ポ","b":"x"}"#,
-        ),
+        (&b"x,y\n1,2\na,b\n"[..], ("csv.header.line", "2"), r#"{"1":"a","2":"b"}"#),
+        (b"a:b,c\nd:e,f\n", ("csv.delimiter", ":"), r#"{"a":"d","b,c":"e,f"}"#),
+        (b"a;b\n1,5;x\n", ("csv.decimal.separator", "point"), r#"{"a":"1,5","b":"x"}"#),
+        (b"a\tb\n1,5\tx\n", ("csv.decimal.separator", "comma"), r#"{"a":"1.5","b":"x"}"#),
+        (b"a,b\n x ,y\n", ("csv.trim", "false"), r#"{"a":" x ","b":"y"}"#),
+        (b"a,b\nx\n", ("csv.allow.short.rows", "true"), r#"{"a":"x","b":null}"#),
+        (b"a|b\n\x83|\n", ("encoding", "windows-1251"), r#"{"a":"ѓ","b":null}"#),
+        (b"a|b\n\x83||x\n", ("encoding", "shift_jis"), r#"{"a":"ポ","b":"x"}"#),
     ] {
         assert_eq!(read(file, &[CSV, setting]), (vec![expected.into()], vec![]));
     }
@@ -210,10 +168,8 @@ fn csv_settings_override_detection() {
 fn invalid_text_and_json_are_rejected_by_line() {
     let (values, rejections) = read(b"a\n\xe9\nb\n", &[]);
     assert!(values == ["a", "b"] && rejections[0].contains("line 2: the text is not valid UTF-8"));
-    let (values, rejections) = read(
-        format!("1\n{{\n{}\n", "[".repeat(500)),
-        &[("format", "jsonl")],
-    );
+    let (values, rejections) =
+        read(format!("1\n{{\n{}\n", "[".repeat(500)), &[("format", "jsonl")]);
     assert_eq!(values, ["1"]);
     assert!(rejections[0].contains("line 2") && rejections[1].contains("nested deeper"));
 }
@@ -236,16 +192,12 @@ fn arbitrary_text() -> impl Strategy<Value = Vec<u8>> {
 fn parse_growing(parser: &Parser, file: &Bytes, step: usize) -> Option<(Vec<String>, Cursor)> {
     let (mut cursor, mut output, mut items) =
         (Cursor::default(), Output::new("t", Some(3)), Vec::new());
-    let open = (0..file.len())
-        .step_by(step)
-        .map(|length| (length, End::Open));
+    let open = (0..file.len()).step_by(step).map(|length| (length, End::Open));
     for (length, end) in open.chain([(file.len(), End::Complete)]) {
         loop {
             let before = cursor.position;
             let chunk = file.slice(before as usize..length);
-            parser
-                .parse("f", &mut cursor, &chunk, end, &mut output)
-                .ok()?;
+            parser.parse("f", &mut cursor, &chunk, end, &mut output).ok()?;
             cursor = serde_json::from_value(serde_json::json!(cursor)).unwrap();
             let batch = output.take();
             items.extend(batch.items.iter().map(|item| match &item.rejection {

@@ -82,11 +82,9 @@ impl Log {
                 for index in 0..count {
                     let line = match is_empty && index == 0 {
                         true => "# the same header".into(),
-                        false => format!(
-                            "{} строка 行 {}",
-                            self.written.len(),
-                            "·".repeat(count / 16)
-                        ),
+                        false => {
+                            format!("{} строка 行 {}", self.written.len(), "·".repeat(count / 16))
+                        }
                     };
                     writeln!(bytes, "{line}").unwrap();
                     self.written.push(line);
@@ -100,11 +98,7 @@ impl Log {
                 self.must_truncate = true;
             }
             Action::Delete => {
-                let committed = fixture
-                    .records
-                    .iter()
-                    .filter(|it| it.0 == self.name)
-                    .count();
+                let committed = fixture.records.iter().filter(|it| it.0 == self.name).count();
                 // The position has moved to the copy for certain once a later line is committed.
                 if let Some((name, _)) = self.rotated.pop_front_if(|(_, end)| *end < committed) {
                     fs::remove_file(fixture.path(&name)).unwrap();
@@ -124,10 +118,7 @@ impl Log {
         }
         // Rotated files look old, so that nothing waits for a copy to finish. They keep their order.
         for (name, end) in &self.rotated {
-            let file = File::options()
-                .append(true)
-                .open(fixture.path(name))
-                .unwrap();
+            let file = File::options().append(true).open(fixture.path(name)).unwrap();
             let time = UNIX_EPOCH + Duration::from_secs(1_000_000 + *end as u64);
             if file.metadata().unwrap().modified().unwrap() != time {
                 file.set_modified(time).unwrap();
@@ -211,11 +202,7 @@ fn lines_arrive_once_and_in_order_while_another_thread_writes_and_rotates() {
         let path = |number: usize| dir.join(format!("app.log.{number}"));
         for rotation in 0..rotations {
             let log = dir.join("app.log");
-            let mut file = File::options()
-                .append(true)
-                .create(true)
-                .open(&log)
-                .unwrap();
+            let mut file = File::options().append(true).create(true).open(&log).unwrap();
             for line in 0..lines {
                 write!(file, "line {}", rotation * lines + line).unwrap();
                 std::thread::yield_now();
@@ -243,9 +230,6 @@ fn lines_arrive_once_and_in_order_while_another_thread_writes_and_rotates() {
     fixture.run(&settings);
     let received = fixture.records.iter().map(|(_, line)| line);
     let mut numbered = received.zip(0..);
-    assert_eq!(
-        numbered.find(|(line, at)| **line != format!("line {at}")),
-        None
-    );
+    assert_eq!(numbered.find(|(line, at)| **line != format!("line {at}")), None);
     assert_eq!(fixture.records.len(), rotations * lines);
 }

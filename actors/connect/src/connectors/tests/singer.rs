@@ -90,10 +90,7 @@ async fn tap_resumes_from_its_state_in_the_next_run_and_after_a_restart() {
         take(&mut fixture, &mut source, 2).await;
     }
     let values: Vec<_> = fixture.records.iter().map(|it| &it.1).collect();
-    assert_eq!(
-        values,
-        [r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#, r#"{"n":4}"#]
-    );
+    assert_eq!(values, [r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#, r#"{"n":4}"#]);
     let position = fixture.positions.values().next().unwrap();
     assert_eq!(position.offset, json!({"state": {"n": 4}}));
 }
@@ -126,10 +123,7 @@ async fn failure_reports_the_end_of_stderr_without_secrets_and_drops_a_torn_line
     let error = failure(&mut fixture, &[NO_CATALOG, config]).await;
     let message = error.to_string();
     assert!(!error.is_fatal() && message.len() < 2200 && message.contains("exit status: 3"));
-    assert!(
-        message.ends_with(r#"{"user":"ann","password":"[hidden]"}"#),
-        "{message}"
-    );
+    assert!(message.ends_with(r#"{"user":"ann","password":"[hidden]"}"#), "{message}");
     assert_eq!(fixture.records.len(), 1);
     assert_eq!(fixture.rejections, NONE);
 }
@@ -142,12 +136,7 @@ async fn bad_messages_are_rejected_and_the_others_arrive() {
     );
     let mut source = open(&fixture, &[NO_CATALOG, ("max.line.bytes", "1000")]);
     take(&mut fixture, &mut source, 2).await;
-    let reasons = [
-        "standard error",
-        "expected int64",
-        "not declared",
-        "max.line.bytes",
-    ];
+    let reasons = ["standard error", "expected int64", "not declared", "max.line.bytes"];
     assert_eq!(fixture.rejections.len(), reasons.len());
     for (rejection, reason) in fixture.rejections.iter().zip(reasons) {
         assert!(rejection.contains(reason), "{rejection}");

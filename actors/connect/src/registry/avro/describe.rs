@@ -14,11 +14,7 @@ use super::{
 use super::{MAP_ENTRY, PRECISION, RECORD_DOC, UNNAMED};
 
 pub(super) fn schema(mapping: AvroMapping, schema: &Schema) -> Result<Json, Error> {
-    Describer {
-        mapping,
-        defined: HashMap::new(),
-    }
-    .nullable(schema)
+    Describer { mapping, defined: HashMap::new() }.nullable(schema)
 }
 
 struct Describer<'a> {
@@ -69,28 +65,15 @@ impl<'a> Describer<'a> {
                 let docs: HashMap<_, _> = below(schema, FIELD_DOC).collect();
                 let fields = fields.iter().map(|field| {
                     let doc = docs.get(&*field.name).copied();
-                    self.field(&field.name, &field.schema, doc)
-                        .map_err(in_field(&field.name))
+                    self.field(&field.name, &field.schema, doc).map_err(in_field(&field.name))
                 });
-                set(
-                    out,
-                    "fields",
-                    Some(Json::Array(fields.collect::<Result<_, _>>()?)),
-                );
+                set(out, "fields", Some(Json::Array(fields.collect::<Result<_, _>>()?)));
             }
             Type::String if enumeration.is_some() => {
                 let symbols = below(schema, ENUM).map(|(symbol, _)| symbol.into());
                 set(out, "symbols", Some(Json::Array(symbols.collect())));
-                set(
-                    out,
-                    "doc",
-                    below(schema, ENUM_DOC).next().map(|(_, doc)| doc),
-                );
-                set(
-                    out,
-                    "default",
-                    below(schema, ENUM_DEFAULT).next().map(|(_, symbol)| symbol),
-                );
+                set(out, "doc", below(schema, ENUM_DOC).next().map(|(_, doc)| doc));
+                set(out, "default", below(schema, ENUM_DEFAULT).next().map(|(_, symbol)| symbol));
             }
             Type::Bytes => set(out, "size", integer(schema, FIXED_SIZE)?),
             Type::Array(items) => set(out, "items", Some(self.nullable(items)?)),
@@ -98,22 +81,13 @@ impl<'a> Describer<'a> {
                 set(out, "values", Some(self.nullable(values)?))
             }
             Type::Map(keys, values) => {
-                let mut entry = self.named(
-                    "record",
-                    schema.name.as_deref().unwrap_or(MAP_ENTRY),
-                    schema,
-                )?;
+                let mut entry =
+                    self.named("record", schema.name.as_deref().unwrap_or(MAP_ENTRY), schema)?;
                 if let Json::Object(entry) = &mut entry {
-                    let fields = vec![
-                        self.field("key", keys, None)?,
-                        self.field("value", values, None)?,
-                    ];
+                    let fields =
+                        vec![self.field("key", keys, None)?, self.field("value", values, None)?];
                     set(entry, "fields", Some(Json::Array(fields)));
-                    set(
-                        entry,
-                        "connect.internal.type",
-                        schema.name.as_ref().map(|_| "MapEntry"),
-                    );
+                    set(entry, "connect.internal.type", schema.name.as_ref().map(|_| "MapEntry"));
                 }
                 set(out, "items", Some(entry));
             }
@@ -126,11 +100,8 @@ impl<'a> Describer<'a> {
     /// Returns the start of a type's definition, or its name if it is defined already. Types without a name of their
     /// own are numbered.
     fn named(&mut self, keyword: &str, name: &str, schema: &'a Schema) -> Result<Json, Error> {
-        let mut name = name
-            .split('.')
-            .map(|part| self.mapping.name(part))
-            .collect::<Vec<_>>()
-            .join(".");
+        let mut name =
+            name.split('.').map(|part| self.mapping.name(part)).collect::<Vec<_>>().join(".");
         let types = self.defined.entry(name.clone()).or_default();
         let is_same = |other: &&Schema| {
             other.kind == schema.kind
@@ -143,18 +114,12 @@ impl<'a> Describer<'a> {
                 name += &(at + 1).to_string()
             }
             _ => {
-                return Err(Error::new(format!(
-                    "two different schemas have the name {name:?}"
-                )));
+                return Err(Error::new(format!("two different schemas have the name {name:?}")));
             }
         }
         if known.is_some() {
             // A leading dot selects the null namespace.
-            return Ok(Json::String(if name.contains('.') {
-                name
-            } else {
-                format!(".{name}")
-            }));
+            return Ok(Json::String(if name.contains('.') { name } else { format!(".{name}") }));
         }
         types.push(schema);
         let (space, name) = split_name(&name);
@@ -170,14 +135,8 @@ impl<'a> Describer<'a> {
         set(&mut out, "name", Some(&*self.mapping.name(name)));
         set(&mut out, "type", Some(self.nullable(schema)?));
         set(&mut out, "doc", doc);
-        let default = field_default(schema)
-            .map(|value| self.value(schema, value))
-            .transpose()?;
-        set(
-            &mut out,
-            "default",
-            default.or(schema.optional.then_some(Json::Null)),
-        );
+        let default = field_default(schema).map(|value| self.value(schema, value)).transpose()?;
+        set(&mut out, "default", default.or(schema.optional.then_some(Json::Null)));
         Ok(Json::Object(out))
     }
 
@@ -191,11 +150,7 @@ impl<'a> Describer<'a> {
                         .ok_or_else(|| Error::new("a decimal has no scale"))?,
                 ),
             );
-            set(
-                out,
-                "precision",
-                integer(schema, PRECISION)?.or(Some(number(DEFAULT_PRECISION))),
-            );
+            set(out, "precision", integer(schema, PRECISION)?.or(Some(number(DEFAULT_PRECISION))));
         }
         let parameters =
             || own_parameters(schema).map(|(name, value)| (name.to_owned(), Json::from(value)));
@@ -205,14 +160,10 @@ impl<'a> Describer<'a> {
             set(
                 out,
                 "connect.parameters",
-                parameters()
-                    .next()
-                    .map(|_| Json::Object(parameters().collect())),
+                parameters().next().map(|_| Json::Object(parameters().collect())),
             );
-            let default = schema
-                .default
-                .as_ref()
-                .filter(|_| parameter(schema, FIELD_DEFAULT).is_none());
+            let default =
+                schema.default.as_ref().filter(|_| parameter(schema, FIELD_DEFAULT).is_none());
             set(
                 out,
                 "connect.default",
@@ -247,10 +198,7 @@ impl<'a> Describer<'a> {
             (Value::Date(value) | Value::Time(value), _) => number(value),
             (Value::Timestamp(value), _) => number(value),
             (Value::Array(items), Type::Array(schema)) => Json::Array(
-                items
-                    .iter()
-                    .map(|item| self.value(schema, item))
-                    .collect::<Result<_, _>>()?,
+                items.iter().map(|item| self.value(schema, item)).collect::<Result<_, _>>()?,
             ),
             (Value::Map(entries), Type::Map(_, values)) if keyword(&schema.kind) == "map" => {
                 let entries = entries
@@ -269,22 +217,13 @@ impl<'a> Describer<'a> {
             }
             (Value::Struct(value), _) if is_union(schema) => {
                 let branch = value.fields().find(|(_, value)| !value.is_null());
-                branch.map_or(Ok(Json::Null), |(field, value)| {
-                    self.value(&field.schema, value)
-                })?
+                branch.map_or(Ok(Json::Null), |(field, value)| self.value(&field.schema, value))?
             }
             (Value::Struct(value), _) => {
                 let members = value.fields().map(|(field, value)| {
-                    let value = field
-                        .schema
-                        .default
-                        .as_ref()
-                        .filter(|_| value.is_null())
-                        .unwrap_or(value);
-                    Ok((
-                        self.mapping.name(&field.name),
-                        self.value(&field.schema, value)?,
-                    ))
+                    let value =
+                        field.schema.default.as_ref().filter(|_| value.is_null()).unwrap_or(value);
+                    Ok((self.mapping.name(&field.name), self.value(&field.schema, value)?))
                 });
                 Json::Object(members.collect::<Result<_, Error>>()?)
             }
@@ -314,26 +253,17 @@ fn set(object: &mut Object, key: &str, value: Option<impl Into<Json>>) {
 }
 
 fn parameter<'a>(schema: &'a Schema, name: &str) -> Option<&'a str> {
-    schema
-        .parameters
-        .iter()
-        .find(|(known, _)| known == name)
-        .map(|(_, value)| &**value)
+    schema.parameters.iter().find(|(known, _)| known == name).map(|(_, value)| &**value)
 }
 
 fn integer(schema: &Schema, name: &str) -> Result<Option<Json>, Error> {
     let parsed = parameter(schema, name).map(|text| text.parse::<i32>().map(number));
-    parsed
-        .transpose()
-        .map_err(|_| Error::new(format!("the parameter {name} is not an integer")))
+    parsed.transpose().map_err(|_| Error::new(format!("the parameter {name} is not an integer")))
 }
 
 /// The parameters of the type, without the one of its field.
 fn own_parameters(schema: &Schema) -> impl Iterator<Item = (&str, &str)> {
-    let all = schema
-        .parameters
-        .iter()
-        .map(|(name, value)| (&**name, &**value));
+    let all = schema.parameters.iter().map(|(name, value)| (&**name, &**value));
     all.filter(|(name, _)| *name != FIELD_DEFAULT)
 }
 

@@ -14,10 +14,7 @@ pub(super) fn parameters(node: &Node, has_metadata: bool) -> Object {
     let metadata = |text: &Option<String>| text.clone().filter(|_| has_metadata);
     if let Some(scale) = node.scale() {
         set("scale", Some(scale.to_string()));
-        let precision = node
-            .properties
-            .get("precision")
-            .and_then(Json::as_number::<i32>);
+        let precision = node.properties.get("precision").and_then(Json::as_number::<i32>);
         set(
             PRECISION,
             precision
@@ -26,10 +23,7 @@ pub(super) fn parameters(node: &Node, has_metadata: bool) -> Object {
         );
     }
     match &node.kind {
-        Kind::Long => set(
-            LOGICAL_TYPE,
-            long_time(node).map(|(name, _)| name.to_owned()),
-        ),
+        Kind::Long => set(LOGICAL_TYPE, long_time(node).map(|(name, _)| name.to_owned())),
         Kind::Fixed(size) => set(FIXED_SIZE, Some(size.to_string())),
         Kind::Record(fields) => {
             set(RECORD_DOC, metadata(&node.doc));
@@ -53,15 +47,9 @@ pub(super) fn parameters(node: &Node, has_metadata: bool) -> Object {
         .get("connect.parameters")
         .and_then(Json::as_object)
         .filter(|_| has_metadata);
-    let of_avro = node
-        .properties
-        .iter()
-        .filter(|(name, _)| name.starts_with("avro"));
-    for (name, value) in stored
-        .into_iter()
-        .flatten()
-        .chain(of_avro)
-        .filter(|(_, value)| **value != Json::Null)
+    let of_avro = node.properties.iter().filter(|(name, _)| name.starts_with("avro"));
+    for (name, value) in
+        stored.into_iter().flatten().chain(of_avro).filter(|(_, value)| **value != Json::Null)
     {
         all.entry(name.clone()).or_insert_with(|| value.clone());
     }

@@ -44,10 +44,7 @@ pub(super) fn reader(
         memory.add(resolved.memory_bytes)?;
     }
     Ok(Box::new(move |payload| {
-        Ok(Data::new(
-            Arc::clone(&plan.schema),
-            plan.read(&mut binary::Reader::new(&payload))?,
-        ))
+        Ok(Data::new(Arc::clone(&plan.schema), plan.read(&mut binary::Reader::new(&payload))?))
     }))
 }
 
@@ -119,14 +116,9 @@ impl Planner<'_> {
         self.enclosing.pop();
         schema.optional |= optional;
         self.annotate(node, &mut schema)?;
-        schema.version = schema
-            .version
-            .or(self.version.filter(|_| id == self.source.root()));
+        schema.version = schema.version.or(self.version.filter(|_| id == self.source.root()));
         let decoding = composite.map_or_else(|| scalar(&schema, node), Ok)?;
-        let mut plan = Plan {
-            schema: schema.into(),
-            decoding,
-        };
+        let mut plan = Plan { schema: schema.into(), decoding };
         self.add_default(&mut plan, id, field_default)?;
         Ok(plan)
     }
@@ -156,23 +148,16 @@ impl Planner<'_> {
                     }
                     None => {
                         let items = self.plan(*items, false, None)?;
-                        (
-                            Schema::array(Arc::clone(&items.schema)),
-                            Decoding::Array(Box::new(items)),
-                        )
+                        (Schema::array(Arc::clone(&items.schema)), Decoding::Array(Box::new(items)))
                     }
                 }
             }
             Kind::Record(fields) => {
                 let plans = fields.iter().map(|(name, field)| {
-                    self.plan(field.node, false, field.default.as_ref())
-                        .map_err(in_field(name))
+                    self.plan(field.node, false, field.default.as_ref()).map_err(in_field(name))
                 });
                 let plans: Vec<_> = plans.collect::<Result<_, _>>()?;
-                (
-                    structure(fields.keys().map(String::as_str), &plans),
-                    Decoding::Record(plans),
-                )
+                (structure(fields.keys().map(String::as_str), &plans), Decoding::Record(plans))
             }
             Kind::Union(branches) => self.union(branches.clone())?,
             _ => return Ok((scalar_schema(node)?, None)),
@@ -182,16 +167,12 @@ impl Planner<'_> {
 
     fn union(&mut self, mut branches: Vec<NodeId>) -> Result<(Schema, Decoding), Error> {
         let source = self.source;
-        let null = branches
-            .iter()
-            .position(|id| matches!(source[*id].kind, Kind::Null));
+        let null = branches.iter().position(|id| matches!(source[*id].kind, Kind::Null));
         if let Some(at) = null {
             branches.remove(at);
         }
-        let plans: Vec<_> = branches
-            .iter()
-            .map(|id| self.plan(*id, true, None))
-            .collect::<Result<_, _>>()?;
+        let plans: Vec<_> =
+            branches.iter().map(|id| self.plan(*id, true, None)).collect::<Result<_, _>>()?;
         let is_full = self.mapping.enhanced_avro_schema_support;
         let labels = branches.iter().map(|id| source[*id].label());
         let names = labels.map(|label| if is_full { label } else { split_name(label).1 });
@@ -215,38 +196,20 @@ impl Planner<'_> {
         if schema.name.is_none() && !name.is_empty() && !name.starts_with(UNNAMED) {
             schema.name = Some(name.into());
         }
-        schema.version = node
-            .properties
-            .get("connect.version")
-            .and_then(Json::as_number)
-            .or(schema.version);
-        schema.doc = node
-            .property("connect.doc")
-            .filter(|_| has_metadata)
-            .map(Text::from);
-        let text = |value: &Json| {
-            value
-                .as_str()
-                .map_or_else(|| value.to_string().into(), Text::from)
-        };
+        schema.version =
+            node.properties.get("connect.version").and_then(Json::as_number).or(schema.version);
+        schema.doc = node.property("connect.doc").filter(|_| has_metadata).map(Text::from);
+        let text =
+            |value: &Json| value.as_str().map_or_else(|| value.to_string().into(), Text::from);
         let parameters = parameters(node, has_metadata);
-        schema.parameters = parameters
-            .into_iter()
-            .map(|(name, value)| (name.into(), text(&value)))
-            .collect();
+        schema.parameters =
+            parameters.into_iter().map(|(name, value)| (name.into(), text(&value))).collect();
 
-        let parameters = schema
-            .parameters
-            .iter()
-            .flat_map(|(name, value)| [name, value]);
+        let parameters = schema.parameters.iter().flat_map(|(name, value)| [name, value]);
         let names = schema.fields().iter().map(|field| &field.name);
-        let texts = parameters
-            .chain(names)
-            .chain(&schema.name)
-            .chain(&schema.doc);
+        let texts = parameters.chain(names).chain(&schema.name).chain(&schema.doc);
         let bytes: usize = texts.map(|text| size_of::<Text>() + text.len()).sum();
-        self.memory
-            .add(size_of::<Plan>() + size_of::<Schema>() + node.properties.len() + bytes)
+        self.memory.add(size_of::<Plan>() + size_of::<Schema>() + node.properties.len() + bytes)
     }
 
     /// Older registries accepted defaults of the wrong type. Such a default is left out, since no record needs it.
@@ -270,9 +233,7 @@ impl Planner<'_> {
         let schema = Arc::make_mut(&mut plan.schema);
         schema.default = Some(value);
         if self.mapping.connect_meta_data && of_type.is_none() {
-            schema
-                .parameters
-                .push((Text::from_static(FIELD_DEFAULT), Text::from_static("true")));
+            schema.parameters.push((Text::from_static(FIELD_DEFAULT), Text::from_static("true")));
         }
         Ok(())
     }
@@ -284,49 +245,35 @@ fn is_map_entry(node: &Node) -> bool {
 
 fn structure<'a>(names: impl Iterator<Item = &'a str>, plans: &[Plan]) -> Schema {
     Schema::structure(
-        names
-            .zip(plans)
-            .map(|(name, plan)| Field::new(name, Arc::clone(&plan.schema))),
+        names.zip(plans).map(|(name, plan)| Field::new(name, Arc::clone(&plan.schema))),
     )
 }
 
 fn scalar_schema(node: &Node) -> Result<Schema, Error> {
-    Ok(
-        match (
-            &node.kind,
-            node.property("logicalType")
-                .or(node.property("connect.type")),
-        ) {
-            (Kind::Boolean, _) => Schema::boolean(),
-            (Kind::Int, Some("int8")) => Schema::int8(),
-            (Kind::Int, Some("int16")) => Schema::int16(),
-            (Kind::Int, Some("date")) => Schema::date(),
-            (Kind::Int, Some("time-millis")) => Schema::time(),
-            (Kind::Int, _) => Schema::int32(),
-            (Kind::Long, Some("timestamp-millis")) => Schema::timestamp(),
-            (Kind::Long, _) => Schema::int64(),
-            (Kind::Float, _) => Schema::float32(),
-            (Kind::Double, _) => Schema::float64(),
-            (Kind::String, _) => Schema::string(),
-            (Kind::Bytes | Kind::Fixed(_), _) => {
-                node.scale().map_or_else(Schema::bytes, Schema::decimal)
-            }
-            _ => {
-                return Err(Error::new(
-                    "Connect cannot represent the type null outside a union",
-                ));
-            }
-        },
-    )
+    Ok(match (&node.kind, node.property("logicalType").or(node.property("connect.type"))) {
+        (Kind::Boolean, _) => Schema::boolean(),
+        (Kind::Int, Some("int8")) => Schema::int8(),
+        (Kind::Int, Some("int16")) => Schema::int16(),
+        (Kind::Int, Some("date")) => Schema::date(),
+        (Kind::Int, Some("time-millis")) => Schema::time(),
+        (Kind::Int, _) => Schema::int32(),
+        (Kind::Long, Some("timestamp-millis")) => Schema::timestamp(),
+        (Kind::Long, _) => Schema::int64(),
+        (Kind::Float, _) => Schema::float32(),
+        (Kind::Double, _) => Schema::float64(),
+        (Kind::String, _) => Schema::string(),
+        (Kind::Bytes | Kind::Fixed(_), _) => {
+            node.scale().map_or_else(Schema::bytes, Schema::decimal)
+        }
+        _ => {
+            return Err(Error::new("Connect cannot represent the type null outside a union"));
+        }
+    })
 }
 
 /// Follows the Connect schema, because older converters marked logical types only with `connect.name`.
 fn scalar(schema: &Schema, node: &Node) -> Result<Decoding, Error> {
-    let size = if let Kind::Fixed(size) = node.kind {
-        Some(size)
-    } else {
-        None
-    };
+    let size = if let Kind::Fixed(size) = node.kind { Some(size) } else { None };
     Ok(Decoding::Scalar(match (&schema.kind, schema.logical()) {
         (Type::Boolean, None) => |input| input.boolean().map(Value::Bool),
         (Type::Int8, None) => |input| input.integer().map(Value::Int8),
@@ -354,9 +301,7 @@ fn scalar(schema: &Schema, node: &Node) -> Result<Decoding, Error> {
 impl Plan {
     fn read(&self, input: &mut binary::Reader<'_>) -> Result<Value, Error> {
         let structure = |values| {
-            Struct::new(Arc::clone(&self.schema), values)
-                .map(Value::Struct)
-                .map_err(Error::new)
+            Struct::new(Arc::clone(&self.schema), values).map(Value::Struct).map_err(Error::new)
         };
         match &self.decoding {
             Decoding::Scalar(read) => read(input),
@@ -380,20 +325,14 @@ impl Plan {
                 input.count(plans.len())?;
                 let mut values = Vec::with_capacity(plans.len());
                 for (plan, field) in plans.iter().zip(self.schema.fields()) {
-                    values.push(
-                        plan.read(input)
-                            .map_err(|error| in_field(&field.name)(error))?,
-                    );
+                    values.push(plan.read(input).map_err(|error| in_field(&field.name)(error))?);
                 }
                 structure(values)
             }
             Decoding::Single(plan, at, count) if input.index(*count)? == *at => plan.read(input),
             Decoding::Single(..) => Ok(Value::Null),
             Decoding::Union(plans, null) => {
-                let at = match (
-                    input.index(plans.len() + usize::from(null.is_some()))?,
-                    *null,
-                ) {
+                let at = match (input.index(plans.len() + usize::from(null.is_some()))?, *null) {
                     (index, Some(null)) if index == null => return Ok(Value::Null),
                     (index, Some(null)) if index > null => index - 1,
                     (index, _) => index,

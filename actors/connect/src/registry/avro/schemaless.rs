@@ -17,18 +17,14 @@ pub(super) const SCHEMA: &str = concat!(
     r#"{"name":"map","type":["null",{"type":"array","items":{"type":"record","name":"MapEntry","fields":["#,
     r#"{"name":"key","type":"Anything"},{"name":"value","type":"Anything"}]}}],"default":null}]}"#,
 );
-const FIELDS: [&str; 9] = [
-    "boolean", "bytes", "double", "float", "int", "long", "string", "array", "map",
-];
+const FIELDS: [&str; 9] =
+    ["boolean", "bytes", "double", "float", "int", "long", "string", "array", "map"];
 
 pub(super) fn write(value: &Value, out: &mut Vec<u8>) -> Result<(), Error> {
     if !FIELDS.iter().try_fold(value.is_null(), |done, field| {
         write_field(field, value, out).map(|set| done | set)
     })? {
-        return Err(Error::new(format!(
-            "a {} needs a schema",
-            value.type_name()
-        )));
+        return Err(Error::new(format!("a {} needs a schema", value.type_name())));
     }
     Ok(())
 }
@@ -65,9 +61,7 @@ fn write_field(field: &str, value: &Value, out: &mut Vec<u8>) -> Result<bool, Er
 
 pub(super) fn read(input: &mut Reader<'_>, depth: usize) -> Result<Value, Error> {
     if depth > MAX_DEPTH {
-        return Err(Error::new(format!(
-            "the record nests more than {MAX_DEPTH} levels"
-        )));
+        return Err(Error::new(format!("the record nests more than {MAX_DEPTH} levels")));
     }
     let part = |input: &mut Reader<'_>| read(input, depth + 1);
     let mut value = Value::Null;

@@ -18,9 +18,7 @@ fn record(fields: Json) -> Json {
 
 fn decode(schema: impl ToString, datum: &[u8]) -> Result<Data, RegistryError> {
     let registry = OneSchema::with(Format::Avro, schema);
-    converter("Avro", &json!({}), &registry)
-        .unwrap()
-        .decode("t", Some(framed(datum)), &[])
+    converter("Avro", &json!({}), &registry).unwrap().decode("t", Some(framed(datum)), &[])
 }
 
 #[test]
@@ -52,26 +50,18 @@ fn schemas_bytes_and_decoded_values_equal_confluents() {
         let input = ordered.get("connect");
         let registry = OneSchema::with(Format::Avro, if input.is_some() { "" } else { text });
         let mut converter = converter("Avro", &case["config"], &registry).unwrap();
-        let encoded = input.map_or(Ok(bytes.clone()), |input| {
-            converter.encode("t", &from_envelope(input))
-        });
+        let encoded =
+            input.map_or(Ok(bytes.clone()), |input| converter.encode("t", &from_envelope(input)));
         let decoded = encoded.and_then(|encoded| {
-            assert_eq!(
-                registry.schema.lock().unwrap().as_ref().unwrap().text,
-                text,
-                "{name}"
-            );
+            assert_eq!(registry.schema.lock().unwrap().as_ref().unwrap().text, text, "{name}");
             assert_eq!(encoded, bytes, "{name}");
-            converter
-                .decode("t", encoded, &[])
-                .map(|data| to_envelope(&data))
+            converter.decode("t", encoded, &[]).map(|data| to_envelope(&data))
         });
         match case.get("decoded") {
             Some(expected) => assert_eq!(decoded.as_ref(), Ok(expected), "{name}"),
-            None => assert!(
-                matches!(decoded, Err(RegistryError::Rejected(_))),
-                "{name}: {decoded:?}"
-            ),
+            None => {
+                assert!(matches!(decoded, Err(RegistryError::Rejected(_))), "{name}: {decoded:?}")
+            }
         }
     }
 }
@@ -91,30 +81,20 @@ fn a_record_of_another_producer_has_the_same_bytes_in_a_file() {
         {"name": "f", "type": {"type": "string", "connect.parameters": {"doc": null}}, "default": 1},
         {"name": "g", "type": [{"type": "int", "connect.default": 5}, "null"], "default": 5},
     ]));
-    let datum = [
-        0, 2, 2, 12, 0, 2, 2, b'Y', 4, 2, 6, 0, 8, 2, 10, 2, 0, 7, 0xff, 0xfe, 0, 2,
-    ];
+    let datum = [0, 2, 2, 12, 0, 2, 2, b'Y', 4, 2, 6, 0, 8, 2, 10, 2, 0, 7, 0xff, 0xfe, 0, 2];
     let data = decode(schema, &datum).unwrap();
     let settings =
         json!({"enhanced_avro_schema_support": true, "ignore_default_for_nullables": true});
-    let (text, write) = AvroMapping::deserialize(settings)
-        .unwrap()
-        .for_file(data.schema.as_ref())
-        .unwrap();
+    let (text, write) =
+        AvroMapping::deserialize(settings).unwrap().for_file(data.schema.as_ref()).unwrap();
     let mut written = Vec::new();
     write(&data.value, &mut written).unwrap();
     assert_eq!(written, datum);
     assert_eq!(decode(text, &datum).unwrap().to_string(), data.to_string());
 
-    let data = decode(
-        record(json!([{"name": "a", "type": ["string"], "default": "x"}])),
-        &[0, 0],
-    )
-    .unwrap();
-    assert_eq!(
-        data.schema.unwrap().fields()[0].schema.default,
-        Some("x".into())
-    );
+    let data = decode(record(json!([{"name": "a", "type": ["string"], "default": "x"}])), &[0, 0])
+        .unwrap();
+    assert_eq!(data.schema.unwrap().fields()[0].schema.default, Some("x".into()));
 }
 
 #[test]
@@ -127,9 +107,8 @@ fn a_selected_schema_is_filled_by_field_name_and_never_with_another_unit() {
         let encode = |fields| {
             let registry = OneSchema::with(Format::Avro, record(fields));
             let config = json!({"auto.register.schemas": false, key: value});
-            let encoded = converter("Avro", &config, &registry)
-                .unwrap()
-                .encode("t", &from_envelope(&data));
+            let encoded =
+                converter("Avro", &config, &registry).unwrap().encode("t", &from_envelope(&data));
             encoded.map_err(|error| error.to_string())
         };
         let evolved = json!([
@@ -156,12 +135,7 @@ fn a_schema_that_doubles_at_each_level_is_rejected() {
         let fields = json!([{"name": "a", "type": inner}, {"name": "b", "type": inner["name"]}]);
         json!({"type": "record", "name": format!("R{level}"), "fields": fields})
     });
-    assert!(
-        decode(schema, &[])
-            .unwrap_err()
-            .to_string()
-            .contains("expands to more than")
-    );
+    assert!(decode(schema, &[]).unwrap_err().to_string().contains("expands to more than"));
 }
 
 #[test]
@@ -173,10 +147,7 @@ fn a_time_in_any_unit_keeps_its_logical_type_in_a_file() {
         assert_eq!(data.value.get("a"), Some(&Value::Int64(7)));
         let mapping = AvroMapping::deserialize(json!({"connect_meta_data": false})).unwrap();
         let (text, _) = mapping.for_file(data.schema.as_ref()).unwrap();
-        assert!(
-            text.contains(&format!(r#"{{"type":"long","logicalType":"{name}"}}"#)),
-            "{text}"
-        );
+        assert!(text.contains(&format!(r#"{{"type":"long","logicalType":"{name}"}}"#)), "{text}");
     }
 }
 
@@ -189,19 +160,11 @@ fn a_selected_schema_neither_rounds_an_integer_nor_changes_debeziums_unit() {
         let registry = OneSchema::with(Format::Avro, record(json!([{"name": "a", "type": kind}])));
         let config = json!({"auto.register.schemas": false, "use.latest.version": true});
         let mut converter = converter("Avro", &config, &registry).unwrap();
-        converter
-            .encode("t", &from_envelope(&data))
-            .map_err(|error| error.to_string())
+        converter.encode("t", &from_envelope(&data)).map_err(|error| error.to_string())
     };
     let time = |name| json!({"type": "long", "logicalType": name});
-    assert_eq!(
-        encode(time("local-timestamp-micros"), 1),
-        Ok(Some(framed(&[2])))
-    );
-    assert_eq!(
-        encode(json!("float"), 1),
-        Ok(Some(framed(&1_f32.to_le_bytes())))
-    );
+    assert_eq!(encode(time("local-timestamp-micros"), 1), Ok(Some(framed(&[2]))));
+    assert_eq!(encode(json!("float"), 1), Ok(Some(framed(&1_f32.to_le_bytes()))));
     for (kind, number) in [
         (time("timestamp-millis"), 1),
         (json!("float"), (1 << 24) + 1),

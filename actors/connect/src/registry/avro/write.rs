@@ -24,18 +24,11 @@ pub(super) fn writer(
 ) -> Result<Writer, Error> {
     match schema {
         Some(schema) => {
-            let plan = Planner {
-                mapping,
-                target,
-                memory,
-            }
-            .plan(schema, target.root(), 0)?;
+            let plan = Planner { mapping, target, memory }.plan(schema, target.root(), 0)?;
             Ok(Box::new(move |value, out| plan.write(value, out)))
         }
         None if target.text() == schemaless::SCHEMA => Ok(Box::new(schemaless::write)),
-        None => Err(Error::new(
-            "data without a schema cannot be written with a given Avro schema",
-        )),
+        None => Err(Error::new("data without a schema cannot be written with a given Avro schema")),
     }
 }
 
@@ -88,9 +81,8 @@ impl Planner<'_> {
             Kind::Union(branches) => (branches.iter().map(|id| &target[*id]).collect(), true),
             _ => (vec![&target[id]], false),
         };
-        let (nulls, others): (Vec<_>, Vec<_>) = (0..)
-            .zip(nodes)
-            .partition(|(_, node)| matches!(node.kind, Kind::Null));
+        let (nulls, others): (Vec<_>, Vec<_>) =
+            (0..).zip(nodes).partition(|(_, node)| matches!(node.kind, Kind::Null));
         let null = nulls.first().map(|(index, _)| {
             let mut bytes = Vec::new();
             write_long(&mut bytes, *index);
@@ -103,16 +95,9 @@ impl Planner<'_> {
                 .enumerate()
                 .map(|(at, field)| self.plan(&field.schema, id, at));
             let encoding = Encoding::Union(Arc::clone(schema), plans.collect::<Result<_, _>>()?);
-            return Ok(Plan {
-                null,
-                branch: None,
-                encoding,
-            });
+            return Ok(Plan { null, branch: None, encoding });
         }
-        let fitting = others
-            .into_iter()
-            .enumerate()
-            .filter(|(_, (_, node))| fits(schema, node));
+        let fitting = others.into_iter().enumerate().filter(|(_, (_, node))| fits(schema, node));
         let best = fitting.min_by_key(|(at, (_, node))| {
             (
                 schema.name.as_deref() != Some(&node.name),
@@ -143,12 +128,8 @@ impl Planner<'_> {
             (Kind::Bytes, ..) => Encoding::Bytes,
             (Kind::Fixed(size), ..) => Encoding::Fixed(*size),
             (Kind::Enum(symbols, _), ..) => {
-                self.memory.add(
-                    symbols
-                        .iter()
-                        .map(|symbol| size_of::<String>() + symbol.len())
-                        .sum(),
-                )?;
+                self.memory
+                    .add(symbols.iter().map(|symbol| size_of::<String>() + symbol.len()).sum())?;
                 Encoding::Enum(symbols.clone())
             }
             (Kind::Array(id), Type::Array(items), _) => {
@@ -156,17 +137,10 @@ impl Planner<'_> {
             }
             (Kind::Array(id), Type::Map(keys, values), _) => {
                 let [key, value] = entry(&self.target[*id]).ok_or_else(|| unfit(schema, node))?;
-                Encoding::Map(Box::new([
-                    self.plan(keys, key, 0)?,
-                    self.plan(values, value, 0)?,
-                ]))
+                Encoding::Map(Box::new([self.plan(keys, key, 0)?, self.plan(values, value, 0)?]))
             }
             (Kind::Map(id), Type::Map(_, values), _) => {
-                let keys = Plan {
-                    null: None,
-                    branch: None,
-                    encoding: Encoding::String,
-                };
+                let keys = Plan { null: None, branch: None, encoding: Encoding::String };
                 Encoding::Map(Box::new([keys, self.plan(values, *id, 0)?]))
             }
             (Kind::Record(fields), ..) => {
@@ -177,25 +151,13 @@ impl Planner<'_> {
     }
 
     fn sources(&mut self, schema: &Schema, fields: &Fields) -> Result<Vec<Source>, Error> {
-        let names = schema
-            .fields()
-            .iter()
-            .map(|field| self.mapping.name(&field.name));
+        let names = schema.fields().iter().map(|field| self.mapping.name(&field.name));
         let mut unused: HashMap<_, _> = names.zip(0..).collect();
         let mut sources = Vec::new();
         for (name, field) in fields {
-            let aliases = field
-                .aliases
-                .iter()
-                .filter(|alias| !fields.contains_key(*alias));
-            let position = [name]
-                .into_iter()
-                .chain(aliases)
-                .find_map(|name| unused.remove(name));
-            sources.push(
-                self.source(schema, position, field)
-                    .map_err(in_field(name))?,
-            );
+            let aliases = field.aliases.iter().filter(|alias| !fields.contains_key(*alias));
+            let position = [name].into_iter().chain(aliases).find_map(|name| unused.remove(name));
+            sources.push(self.source(schema, position, field).map_err(in_field(name))?);
         }
         if !unused.is_empty() {
             tracing::warn!(fields = ?unused.keys(), "AvroConverter leaves out fields that the selected schema lacks");
@@ -240,11 +202,9 @@ fn fits(schema: &Schema, node: &Node) -> bool {
     );
     (is_convertible || [keyword(&schema.kind), schema.kind.name()].contains(&node.kind.keyword()))
         && (schema.logical() == Some(Logical::Decimal)) == node.scale().is_some()
-        && unit(schema)
-            .zip(node.property("logicalType"))
-            .is_none_or(|(own, other)| {
-                own.trim_start_matches("local-") == other.trim_start_matches("local-")
-            })
+        && unit(schema).zip(node.property("logicalType")).is_none_or(|(own, other)| {
+            own.trim_start_matches("local-") == other.trim_start_matches("local-")
+        })
 }
 
 fn unit(schema: &Schema) -> Option<&'static str> {
@@ -254,9 +214,7 @@ fn unit(schema: &Schema) -> Option<&'static str> {
 fn unfit(schema: &Schema, node: &Node) -> Error {
     let own = unit(schema).unwrap_or(schema.kind.name());
     let other = node.property("logicalType").unwrap_or(node.label());
-    Error::new(format!(
-        "the type {own} cannot be written as the Avro type {other:?}"
-    ))
+    Error::new(format!("the type {own} cannot be written as the Avro type {other:?}"))
 }
 
 impl Plan {
@@ -283,15 +241,13 @@ impl Plan {
             }
             (Encoding::Double, Value::Float64(number)) => out.extend(number.to_le_bytes()),
             (Encoding::Float, _) => {
-                let exact = value
-                    .as_i64()
-                    .filter(|number| *number as f32 as i128 == i128::from(*number));
+                let exact =
+                    value.as_i64().filter(|number| *number as f32 as i128 == i128::from(*number));
                 out.extend((exact.ok_or_else(wrong)? as f32).to_le_bytes());
             }
             (Encoding::Double, _) => {
-                let exact = value
-                    .as_i64()
-                    .filter(|number| *number as f64 as i128 == i128::from(*number));
+                let exact =
+                    value.as_i64().filter(|number| *number as f64 as i128 == i128::from(*number));
                 out.extend((exact.ok_or_else(wrong)? as f64).to_le_bytes());
             }
             (Encoding::String | Encoding::Bytes, Value::String(text)) => {
@@ -303,11 +259,7 @@ impl Plan {
             }
             (Encoding::Decimal(scale, size), Value::Decimal(decimal)) => {
                 let rescaled = || decimal.with_scale(*scale).ok_or_else(wrong);
-                let decimal = if decimal.scale() == *scale {
-                    decimal
-                } else {
-                    &rescaled()?
-                };
+                let decimal = if decimal.scale() == *scale { decimal } else { &rescaled()? };
                 match size {
                     Some(size) => write_padded(out, decimal.unscaled_bytes(), *size)?,
                     None => write_bytes(out, decimal.unscaled_bytes()),
@@ -321,9 +273,7 @@ impl Plan {
             }
             (Encoding::Map(plans), Value::Map(entries)) => {
                 write_items(out, entries.iter(), |out, (key, value)| {
-                    plans[0]
-                        .write(key, out)
-                        .and_then(|()| plans[1].write(value, out))
+                    plans[0].write(key, out).and_then(|()| plans[1].write(value, out))
                 })?
             }
             (Encoding::Record(schema, sources), Value::Struct(value))
@@ -340,10 +290,7 @@ impl Plan {
     }
 
     fn write_union(&self, plans: &[Self], value: &Struct, out: &mut Vec<u8>) -> Result<(), Error> {
-        let mut set = plans
-            .iter()
-            .zip(value.values())
-            .filter(|(_, value)| !value.is_null());
+        let mut set = plans.iter().zip(value.values()).filter(|(_, value)| !value.is_null());
         match (set.next(), set.next()) {
             (None, _) => self.write(&Value::Null, out),
             (Some((plan, value)), None) => plan.write(value, out),

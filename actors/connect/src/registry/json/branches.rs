@@ -72,15 +72,11 @@ impl Branches {
         let rule = match selector {
             Selector::Schema(node) => self.position(node, &mut pending),
             Selector::Type(name) => {
-                self.rules.push(Rule {
-                    types: vec![name.to_owned()],
-                    ..Rule::default()
-                });
+                self.rules.push(Rule { types: vec![name.to_owned()], ..Rule::default() });
                 self.rules.len() - 1
             }
         };
-        self.of_branch
-            .insert(Arc::as_ptr(branch).addr(), (Arc::clone(branch), rule));
+        self.of_branch.insert(Arc::as_ptr(branch).addr(), (Arc::clone(branch), rule));
         while let Some((at, node)) = pending.pop() {
             let rule = Rule::new(node, links, |child| self.position(child, &mut pending));
             memory.add(rule.size_bytes())?;
@@ -91,14 +87,11 @@ impl Branches {
 
     /// The position of a subschema's rule. A new one is added to `pending`, so that references may form a cycle.
     fn position<'a>(&mut self, node: &'a Json, pending: &mut Vec<(usize, &'a Json)>) -> usize {
-        *self
-            .of_node
-            .entry(std::ptr::from_ref(node).addr())
-            .or_insert_with(|| {
-                pending.push((self.rules.len(), node));
-                self.rules.push(Rule::default());
-                self.rules.len() - 1
-            })
+        *self.of_node.entry(std::ptr::from_ref(node).addr()).or_insert_with(|| {
+            pending.push((self.rules.len(), node));
+            self.rules.push(Rule::default());
+            self.rules.len() - 1
+        })
     }
 
     pub(super) fn allows(
@@ -122,48 +115,26 @@ impl Branches {
             return Err(Error::new("the value or its union nests too deeply"));
         }
         let rule = &self.rules[at];
-        let scanned = json
-            .as_str()
-            .filter(|_| rule.pattern.is_some())
-            .map_or(0, str::len);
+        let scanned = json.as_str().filter(|_| rule.pattern.is_some()).map_or(0, str::len);
         let listed =
             rule.values.as_ref().map_or(0, Vec::len) + rule.required.len() + rule.types.len();
         budget.spend(1 + (scanned + listed + json.as_object().map_or(0, |all| all.len())) / 64)?;
         if !rule.allows(json) {
             return Ok(false);
         }
-        let properties = json
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter_map(|(name, value)| {
-                Some((
-                    rule.properties
-                        .get(name)
-                        .copied()
-                        .or(rule.other_properties)?,
-                    value,
-                ))
-            });
-        let items = json
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map_while(|item| Some((rule.items?, item)));
+        let properties = json.as_object().into_iter().flatten().filter_map(|(name, value)| {
+            Some((rule.properties.get(name).copied().or(rule.other_properties)?, value))
+        });
+        let items =
+            json.as_array().into_iter().flatten().map_while(|item| Some((rule.items?, item)));
         for (child, value) in properties.chain(items) {
             if !self.matches(child, value, depth + 1, budget)? {
                 return Ok(false);
             }
         }
         for group in &rule.groups {
-            let mut results = group
-                .iter()
-                .map(|part| self.matches(*part, json, depth + 1, budget));
-            if results
-                .find(|result| *result != Ok(false))
-                .transpose()?
-                .is_none()
-            {
+            let mut results = group.iter().map(|part| self.matches(*part, json, depth + 1, budget));
+            if results.find(|result| *result != Ok(false)).transpose()?.is_none() {
                 return Ok(false);
             }
         }
@@ -178,12 +149,7 @@ impl Rule {
         mut position: impl FnMut(&'a Json) -> usize,
     ) -> Self {
         let names = |keyword| {
-            Vec::from_iter(
-                list(node, keyword)
-                    .iter()
-                    .filter_map(Json::as_str)
-                    .map(str::to_owned),
-            )
+            Vec::from_iter(list(node, keyword).iter().filter_map(Json::as_str).map(str::to_owned))
         };
         let mut types = names("type");
         if !types.is_empty() && node.get("connect.type").and_then(Json::as_str) == Some("bytes") {
@@ -202,12 +168,8 @@ impl Rule {
             types,
             values: allowed_values(node).map(<[Json]>::to_vec).or(nothing),
             required: names("required"),
-            pattern: pattern.and_then(|text| {
-                RegexBuilder::new(text)
-                    .size_limit(MAX_REGEX_BYTES)
-                    .build()
-                    .ok()
-            }),
+            pattern: pattern
+                .and_then(|text| RegexBuilder::new(text).size_limit(MAX_REGEX_BYTES).build().ok()),
             bounds: BOUNDS
                 .iter()
                 .filter_map(|key| Some((*key, node.get(key)?.as_number()?)))
@@ -223,16 +185,8 @@ impl Rule {
     }
 
     fn size_bytes(&self) -> usize {
-        let names = self
-            .types
-            .iter()
-            .chain(&self.required)
-            .chain(self.properties.keys());
-        let values = self
-            .values
-            .iter()
-            .flatten()
-            .map(|value| value.to_string().len());
+        let names = self.types.iter().chain(&self.required).chain(self.properties.keys());
+        let values = self.values.iter().flatten().map(|value| value.to_string().len());
         size_of::<Self>()
             + names
                 .map(String::len)
@@ -251,10 +205,7 @@ impl Rule {
             _ => value == json,
         };
         (self.types.is_empty() || self.types.iter().any(has_type))
-            && self
-                .values
-                .as_ref()
-                .is_none_or(|values| values.iter().any(is_equal))
+            && self.values.as_ref().is_none_or(|values| values.iter().any(is_equal))
             && json
                 .as_object()
                 .is_none_or(|all| self.required.iter().all(|name| all.contains_key(name)))
@@ -263,10 +214,7 @@ impl Rule {
                 .as_ref()
                 .zip(json.as_str())
                 .is_none_or(|(pattern, text)| pattern.is_match(text))
-            && self
-                .bounds
-                .iter()
-                .all(|(keyword, bound)| is_within(json, keyword, *bound))
+            && self.bounds.iter().all(|(keyword, bound)| is_within(json, keyword, *bound))
     }
 }
 
@@ -286,9 +234,7 @@ fn is_within(json: &Json, keyword: &str, bound: f64) -> bool {
 
 /// The values of `const` or `enum`.
 pub(super) fn allowed_values(node: &Json) -> Option<&[Json]> {
-    node.get("const")
-        .map(std::slice::from_ref)
-        .or_else(|| node.get("enum")?.as_array())
+    node.get("const").map(std::slice::from_ref).or_else(|| node.get("enum")?.as_array())
 }
 
 /// The narrowest name in `type` that a value has.

@@ -47,8 +47,5 @@ fn dropped(old: &Json) -> Json {
     if let Json::Object(keywords) = &mut kept {
         keywords.retain(|keyword, _| !["connect.index", "default"].contains(&&**keyword));
     }
-    Json::object([
-        ("oneOf", Json::Array(vec![null(), kept])),
-        (DROPPED, Json::Bool(true)),
-    ])
+    Json::object([("oneOf", Json::Array(vec![null(), kept])), (DROPPED, Json::Bool(true))])
 }

@@ -22,9 +22,7 @@ pub(super) fn reader(
 ) -> Result<Reader, Error> {
     let plain = translate::root(source, Form::Plain, keeps_unions, memory)?;
     if is_text(&plain.schema) {
-        return Ok(Box::new(|payload| {
-            Ok(Value::from_json(&payload).map_err(Error::new)?.into())
-        }));
+        return Ok(Box::new(|payload| Ok(Value::from_json(&payload).map_err(Error::new)?.into())));
     }
     let reader = |mut form: Translated| {
         form.schema.version = form.schema.version.or(version);
@@ -43,12 +41,9 @@ pub(super) fn reader(
     let plain = reader(plain);
     Ok(Box::new(move |payload| {
         let document = Json::parse(str::from_utf8(&payload).map_err(Error::new)?)?;
-        wider
-            .iter()
-            .flatten()
-            .fold(plain(&document, &payload), |result, read| {
-                result.or_else(|_| read(&document, &payload))
-            })
+        wider.iter().flatten().fold(plain(&document, &payload), |result, read| {
+            result.or_else(|_| read(&document, &payload))
+        })
     }))
 }
 
@@ -62,11 +57,7 @@ pub(super) struct Conversion<'a> {
 
 impl<'a> Conversion<'a> {
     pub(super) fn new(branches: &'a Branches, payload: &[u8]) -> Self {
-        Self {
-            branches,
-            budget: Budget::of(payload),
-            is_ambiguous: false,
-        }
+        Self { branches, budget: Budget::of(payload), is_ambiguous: false }
     }
 
     /// Converts a value, or with `None` an absent property.
@@ -87,11 +78,7 @@ impl<'a> Conversion<'a> {
             }
             (Some(json), _) => json,
         };
-        let row = |values| {
-            Struct::new(schema.clone(), values)
-                .map(Value::from)
-                .map_err(Error::new)
-        };
+        let row = |values| Struct::new(schema.clone(), values).map(Value::from).map_err(Error::new);
         match (&schema.kind, json) {
             _ if is_text(schema) => Ok(json.to_string().into()),
             (Type::Struct(branches), _) if schema.name.as_deref() == Some(UNION) => {
@@ -99,10 +86,7 @@ impl<'a> Conversion<'a> {
             }
             (Type::Struct(_), Json::Number(digits)) if schema.name.as_deref() == Some(DECIMAL) => {
                 let number: Decimal = digits.parse().map_err(Error::new)?;
-                row(vec![
-                    number.scale().into(),
-                    number.unscaled_bytes().clone().into(),
-                ])
+                row(vec![number.scale().into(), number.unscaled_bytes().clone().into()])
             }
             (Type::Struct(fields), Json::Object(members)) => row(self.object(fields, members)?),
             (Type::Array(schema), Json::Array(items)) => items
@@ -132,22 +116,16 @@ impl<'a> Conversion<'a> {
     }
 
     fn object(&mut self, fields: &[Field], members: &Object) -> Result<Vec<Value>, Error> {
-        let keeps_others = fields
-            .last()
-            .is_some_and(|last| last.schema.name.as_deref() == Some(OTHERS));
+        let keeps_others =
+            fields.last().is_some_and(|last| last.schema.name.as_deref() == Some(OTHERS));
         let declared = &fields[..fields.len() - usize::from(keeps_others)];
         let mut others = Value::Null;
-        if declared
-            .iter()
-            .filter(|field| members.contains_key(&*field.name))
-            .count()
+        if declared.iter().filter(|field| members.contains_key(&*field.name)).count()
             < members.len()
         {
             self.budget.spend(declared.len())?;
             let names: HashSet<_> = declared.iter().map(|field| &*field.name).collect();
-            let mut rest = members
-                .iter()
-                .filter(|(name, _)| !names.contains(name.as_str()));
+            let mut rest = members.iter().filter(|(name, _)| !names.contains(name.as_str()));
             if !keeps_others {
                 let name = rest.next().map_or("", |(name, _)| name);
                 return Err(in_field(name)(Error::new("the schema does not declare it")));
@@ -157,8 +135,7 @@ impl<'a> Conversion<'a> {
                 .into();
         }
         let values = declared.iter().map(|Field { name, schema }| {
-            self.value(schema, members.get(&**name))
-                .map_err(in_field(name))
+            self.value(schema, members.get(&**name)).map_err(in_field(name))
         });
         values.chain(keeps_others.then_some(Ok(others))).collect()
     }
@@ -167,10 +144,7 @@ impl<'a> Conversion<'a> {
     fn union(&mut self, branches: &[Field], json: &Json) -> Result<Vec<Value>, Error> {
         let mut allowed = Vec::new();
         for (index, branch) in branches.iter().enumerate() {
-            if self
-                .branches
-                .allows(&branch.schema, json, &mut self.budget)?
-            {
+            if self.branches.allows(&branch.schema, json, &mut self.budget)? {
                 allowed.push(index);
             }
         }
@@ -179,9 +153,8 @@ impl<'a> Conversion<'a> {
         let mut values = vec![Value::Null; branches.len()];
         let mut result = Err(Error::new("the value fits no branch of its union"));
         for index in allowed {
-            result = self
-                .value(&branches[index].schema, Some(json))
-                .map(|found| values[index] = found);
+            result =
+                self.value(&branches[index].schema, Some(json)).map(|found| values[index] = found);
             if result.is_ok() {
                 break;
             }
@@ -193,8 +166,7 @@ impl<'a> Conversion<'a> {
 
 /// JSON Schema counts 1.0 and 1e3 as integers.
 pub(super) fn integer(json: &Json) -> Option<i128> {
-    json.as_number()
-        .or_else(|| json.as_number::<Decimal>()?.with_scale(0)?.unscaled())
+    json.as_number().or_else(|| json.as_number::<Decimal>()?.with_scale(0)?.unscaled())
 }
 
 fn scalar(schema: &Schema, json: &Json) -> Option<Value> {
@@ -208,14 +180,11 @@ fn scalar(schema: &Schema, json: &Json) -> Option<Value> {
     };
     Some(match (schema.logical(), &schema.kind, json) {
         (Some(Logical::Decimal), _, Json::String(_)) => {
-            Decimal::from_unscaled_bytes(bytes()?, schema.scale()?)
-                .ok()?
-                .into()
+            Decimal::from_unscaled_bytes(bytes()?, schema.scale()?).ok()?.into()
         }
-        (Some(Logical::Decimal), ..) => json
-            .as_number::<Decimal>()?
-            .with_scale(schema.scale()?)?
-            .into(),
+        (Some(Logical::Decimal), ..) => {
+            json.as_number::<Decimal>()?.with_scale(schema.scale()?)?.into()
+        }
         (Some(Logical::Date), ..) => Value::Date(integer()?.try_into().ok()?),
         (Some(Logical::Time), ..) => Value::Time(integer()?.try_into().ok()?),
         (Some(Logical::Timestamp), ..) => Value::Timestamp(integer()?.try_into().ok()?),

@@ -6,12 +6,7 @@ use crate::registry::tests::{
 };
 
 fn payload(schema: &Document, document: Document) -> Result<Document, String> {
-    read(
-        "JsonSchemaConverter",
-        Format::Json,
-        &schema.to_string(),
-        document.to_string().as_bytes(),
-    )
+    read("JsonSchemaConverter", Format::Json, &schema.to_string(), document.to_string().as_bytes())
 }
 
 #[test]
@@ -22,10 +17,7 @@ fn every_type_survives_with_its_schema() {
         assert_eq!(to_envelope(&copy), to_envelope(&every_type()));
     }
     let schemaless = json!({"a": [1, "b"]}).into();
-    assert_eq!(
-        round_trip("JsonSchemaConverter", &json!({}), &schemaless).unwrap(),
-        schemaless
-    );
+    assert_eq!(round_trip("JsonSchemaConverter", &json!({}), &schemaless).unwrap(), schemaless);
 }
 
 #[test]
@@ -48,16 +40,10 @@ fn an_applications_schema_keeps_every_value_or_rejects_the_record() {
         found.unwrap(),
         json!({"id": 1, "note": null, "absent": null, "free": r#"{"a":1}"#, "next": r#"{"id":2}"#, "either": either})
     );
-    for (document, field) in [
-        (json!({}), "id"),
-        (json!({"id": 1.5}), "id"),
-        (json!({"id": 1, "extra": 2}), "extra"),
-    ] {
-        assert!(
-            payload(&schema, document)
-                .unwrap_err()
-                .contains(&format!("field {field:?}"))
-        );
+    for (document, field) in
+        [(json!({}), "id"), (json!({"id": 1.5}), "id"), (json!({"id": 1, "extra": 2}), "extra")]
+    {
+        assert!(payload(&schema, document).unwrap_err().contains(&format!("field {field:?}")));
     }
 }
 
@@ -83,47 +69,22 @@ fn a_value_takes_its_own_branch_and_only_that_branchs_defaults() {
         ]})
     };
     for (first, second, tag) in [
-        (
-            json!({"const": "money"}),
-            json!({"const": "points"}),
-            json!("points"),
-        ),
-        (
-            json!({"enum": [1, 2]}),
-            json!({"allOf": [{"const": 3}]}),
-            json!(3),
-        ),
-        (
-            json!({"type": "string", "pattern": "^m"}),
-            json!({"type": "string"}),
-            json!("p"),
-        ),
-        (
-            json!({"type": "integer", "maximum": 2}),
-            json!({"type": "integer"}),
-            json!(3),
-        ),
+        (json!({"const": "money"}), json!({"const": "points"}), json!("points")),
+        (json!({"enum": [1, 2]}), json!({"allOf": [{"const": 3}]}), json!(3)),
+        (json!({"type": "string", "pattern": "^m"}), json!({"type": "string"}), json!("p")),
+        (json!({"type": "integer", "maximum": 2}), json!({"type": "integer"}), json!(3)),
     ] {
         let found = branch(&union(first, second), json!({"tag": tag, "n": 1}));
         assert_eq!(found, (1, json!({"tag": tag, "n": 1, "unit": "p"})));
     }
     let format = |name| json!({"type": "string", "format": name});
-    let found = branch(
-        &union(format("date"), format("email")),
-        json!({"tag": "a@b", "n": 1}),
-    );
+    let found = branch(&union(format("date"), format("email")), json!({"tag": "a@b", "n": 1}));
     assert_eq!(found.1, json!({"tag": "a@b", "n": 1.0, "currency": null}));
 
     let large = json!(9_007_199_254_740_993_i64);
+    assert_eq!(branch(&json!({"type": ["number", "integer"]}), large.clone()), (1, large.clone()));
     assert_eq!(
-        branch(&json!({"type": ["number", "integer"]}), large.clone()),
-        (1, large.clone())
-    );
-    assert_eq!(
-        branch(
-            &json!({"type": ["object", "number", "string"]}),
-            json!("NaN")
-        ),
+        branch(&json!({"type": ["object", "number", "string"]}), json!("NaN")),
         (2, json!("NaN"))
     );
     assert_eq!(
@@ -131,11 +92,7 @@ fn a_value_takes_its_own_branch_and_only_that_branchs_defaults() {
         Ok(json!({"scale": 0, "value": "IAAAAAAAAQ=="}))
     );
     let tagged = union(json!({"const": 1}), json!({"const": 2}));
-    assert!(
-        property(&tagged, json!({"tag": 3}))
-            .unwrap_err()
-            .contains("no branch")
-    );
+    assert!(property(&tagged, json!({"tag": 3})).unwrap_err().contains("no branch"));
 }
 
 #[test]
@@ -145,21 +102,11 @@ fn an_enum_has_the_type_of_its_values() {
         (json!({"enum": [1, 2, null]}), json!([2, null])),
         (json!({"enum": [1, 2.5]}), json!([2.5])),
         (json!({"const": true}), json!([true])),
-        (
-            json!({"oneOf": [{"const": "a"}, {"const": "b"}, {"const": null}]}),
-            json!(["b", null]),
-        ),
-        (
-            json!({"allOf": [{"enum": ["a"]}, {"description": "d"}]}),
-            json!(["a"]),
-        ),
+        (json!({"oneOf": [{"const": "a"}, {"const": "b"}, {"const": null}]}), json!(["b", null])),
+        (json!({"allOf": [{"enum": ["a"]}, {"description": "d"}]}), json!(["a"])),
     ] {
         for value in values.as_array().unwrap() {
-            assert_eq!(
-                property(&schema, value.clone()).as_ref(),
-                Ok(value),
-                "{schema}"
-            );
+            assert_eq!(property(&schema, value.clone()).as_ref(), Ok(value), "{schema}");
         }
     }
 }
@@ -177,11 +124,7 @@ fn a_property_that_any_subschema_declares_arrives() {
     ] {
         schema["properties"] = json!({"id": {"type": "integer"}});
         let found = payload(&schema, json!({"id": 1, "iban": "NO93"}));
-        assert_eq!(
-            found,
-            Ok(json!({"id": 1, "iban": "NO93", "card": null})),
-            "{schema}"
-        );
+        assert_eq!(found, Ok(json!({"id": 1, "iban": "NO93", "card": null})), "{schema}");
     }
     let schema = json!({"properties": {"id": {"type": "integer"}}, "patternProperties": {"^x": {"type": "string"}}});
     assert_eq!(payload(&schema, json!({"id": 1})), Ok(json!({"id": 1})));
@@ -199,11 +142,7 @@ fn a_union_that_contains_itself_is_an_error_or_text() {
         Ok(json!({"id": 1, "next": r#"{"id":2}"#}))
     );
     let cycle = json!({"anyOf": [{"$ref": "#"}, {"type": "string"}]});
-    assert!(
-        payload(&cycle, json!("x"))
-            .unwrap_err()
-            .contains("nests too deeply")
-    );
+    assert!(payload(&cycle, json!("x")).unwrap_err().contains("nests too deeply"));
 }
 
 #[test]
@@ -217,11 +156,7 @@ fn closed_objects_allow_added_dropped_renamed_and_widened_columns() {
         vec![text("email"), text("note")],
     ];
     for _restart in 0..2 {
-        for (at, columns) in steps
-            .iter()
-            .enumerate()
-            .skip(subject.len().saturating_sub(1))
-        {
+        for (at, columns) in steps.iter().enumerate().skip(subject.len().saturating_sub(1)) {
             assert_eq!(subject.copy("JsonSchema", &config, &event(columns)), at + 1);
         }
     }
@@ -238,18 +173,9 @@ fn a_selected_schema_with_another_scale_is_rejected() {
         )])
     };
     let registry = Arc::new(OneSchema::default());
-    converter("JsonSchema", &json!({}), &registry)
-        .unwrap()
-        .encode("t", &price(2))
-        .unwrap();
+    converter("JsonSchema", &json!({}), &registry).unwrap().encode("t", &price(2)).unwrap();
     let config = json!({"auto.register.schemas": false, "use.latest.version": true});
     let mut converter = converter("JsonSchema", &config, &registry).unwrap();
     assert!(converter.encode("t", &price(2)).is_ok());
-    assert!(
-        converter
-            .encode("t", &price(3))
-            .unwrap_err()
-            .to_string()
-            .contains(r#"field "price""#)
-    );
+    assert!(converter.encode("t", &price(3)).unwrap_err().to_string().contains(r#"field "price""#));
 }

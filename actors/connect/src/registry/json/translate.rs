@@ -100,18 +100,12 @@ impl<'a> Translation<'a> {
         let is_recursive =
             outer >= 2 * MAX_DEPTH || nodes.iter().any(|node| self.open.contains(&from_ref(node)));
         self.open.extend(roots.iter().copied().map(from_ref));
-        let schema = if is_recursive {
-            json_text()
-        } else {
-            self.shape(&nodes)?
-        };
+        let schema = if is_recursive { json_text() } else { self.shape(&nodes)? };
         self.open.truncate(outer);
         if is_text(&schema) {
             return Ok(json_text());
         }
-        nodes
-            .iter()
-            .try_fold(schema, |schema, node| self.annotate(schema, node))
+        nodes.iter().try_fold(schema, |schema, node| self.annotate(schema, node))
     }
 
     /// The subschemas, each after those that it includes through `$ref` and `allOf`.
@@ -126,11 +120,7 @@ impl<'a> Translation<'a> {
                 self.memory.add(
                     2 * size_of::<Schema>() + lists.iter().sum::<usize>() + self.open.len() / 8,
                 )?;
-                let parts = self
-                    .links
-                    .target(node)
-                    .into_iter()
-                    .chain(list(node, "allOf"));
+                let parts = self.links.target(node).into_iter().chain(list(node, "allOf"));
                 pending.push((node, true));
                 pending.extend(parts.rev().map(|part| (part, false)));
             }
@@ -140,18 +130,14 @@ impl<'a> Translation<'a> {
 
     fn annotate(&mut self, mut schema: Schema, node: &Json) -> Result<Schema, Error> {
         for keyword in ["title", "description", "default", "connect.parameters"] {
-            self.memory
-                .add(node.get(keyword).map_or(0, |value| value.to_string().len()))?;
+            self.memory.add(node.get(keyword).map_or(0, |value| value.to_string().len()))?;
         }
         let text = |keyword| node.get(keyword).and_then(Json::as_str);
         schema.name = schema.name.take().or(text("title")
             .filter(|title| ![JSON_TEXT, OTHERS, UNION].contains(title))
             .map(Into::into));
         schema.doc = text("description").map(Into::into).or(schema.doc.take());
-        schema.version = node
-            .get("connect.version")
-            .and_then(Json::as_number)
-            .or(schema.version);
+        schema.version = node.get("connect.version").and_then(Json::as_number).or(schema.version);
         let parameters = members(node, "connect.parameters");
         schema.parameters.extend(
             parameters
@@ -162,10 +148,9 @@ impl<'a> Translation<'a> {
             Conversion::new(&self.branches, &[]).value(&Arc::new(schema.clone()), Some(default))
         });
         match default {
-            Some(Ok(default)) => self
-                .memory
-                .add(default.size_bytes())
-                .map(|()| schema.default_value(default)),
+            Some(Ok(default)) => {
+                self.memory.add(default.size_bytes()).map(|()| schema.default_value(default))
+            }
             _ => Ok(schema),
         }
     }
@@ -179,9 +164,8 @@ impl<'a> Translation<'a> {
             branches.push((self.typed(nodes, name)?, Selector::Type(name)));
         }
         let union = |node: &'a Json| list(node, "oneOf").iter().chain(list(node, "anyOf"));
-        let owner = nodes
-            .iter()
-            .find(|node| node.get("type").is_none() && union(node).next().is_some());
+        let owner =
+            nodes.iter().find(|node| node.get("type").is_none() && union(node).next().is_some());
         if let Some(owner) = owner.filter(|_| branches.iter().all(|(schema, _)| is_text(schema))) {
             branches.clear();
             for branch in union(owner) {
@@ -202,10 +186,8 @@ impl<'a> Translation<'a> {
         let Some((first, _)) = branches.first() else {
             return Ok(json_text());
         };
-        let is_scalar = matches!(
-            first.kind,
-            Type::String | Type::Int64 | Type::Float64 | Type::Boolean
-        );
+        let is_scalar =
+            matches!(first.kind, Type::String | Type::Int64 | Type::Float64 | Type::Boolean);
         let is_plain =
             !self.keeps_unions && is_scalar && !is_text(first) && first.logical().is_none();
         if branches.len() == 1 {
@@ -217,8 +199,7 @@ impl<'a> Translation<'a> {
         for (index, (mut schema, selector)) in branches.into_iter().enumerate() {
             schema.default = None;
             let schema = Arc::new(schema.optional());
-            self.branches
-                .add(&schema, selector, &self.links, self.memory)?;
+            self.branches.add(&schema, selector, &self.links, self.memory)?;
             fields.push(Field::new(format!("{UNION}.field.{index}"), schema));
         }
         Ok(Schema::structure(fields).named(UNION))
@@ -228,19 +209,11 @@ impl<'a> Translation<'a> {
         let find = |keyword| nodes.iter().find_map(|node| node.get(keyword));
         let child = |keyword, unless| {
             let child = |node: &&'a Json| {
-                Some((
-                    *node,
-                    node.get(keyword).filter(|one| one.as_object().is_some())?,
-                ))
+                Some((*node, node.get(keyword).filter(|one| one.as_object().is_some())?))
             };
-            nodes
-                .iter()
-                .find_map(child)
-                .filter(|_| find(unless).is_none())
+            nodes.iter().find_map(child).filter(|_| find(unless).is_none())
         };
-        let declared = find("connect.type")
-            .and_then(Json::as_str)
-            .unwrap_or_default();
+        let declared = find("connect.type").and_then(Json::as_str).unwrap_or_default();
         Ok(match (name, declared) {
             (_, "bytes") => Schema::bytes(),
             (_, "int8") => Schema::int8(),
@@ -253,8 +226,7 @@ impl<'a> Translation<'a> {
                     .named(DECIMAL)
             }
             ("number", _) => {
-                self.wider
-                    .extend(declared.is_empty().then_some(Form::WithDecimals));
+                self.wider.extend(declared.is_empty().then_some(Form::WithDecimals));
                 Schema::float64()
             }
             ("boolean", _) => Schema::boolean(),
@@ -269,9 +241,7 @@ impl<'a> Translation<'a> {
                 }
             }
             ("object", _)
-                if nodes
-                    .iter()
-                    .any(|node| members(node, "properties").next().is_some()) =>
+                if nodes.iter().any(|node| members(node, "properties").next().is_some()) =>
             {
                 self.structure(nodes)?
             }
@@ -301,24 +271,17 @@ impl<'a> Translation<'a> {
             }
         }
         let declares_others = |node: &&Json| {
-            let keywords = [
-                "patternProperties",
-                "additionalProperties",
-                "unevaluatedProperties",
-            ];
-            keywords.iter().any(|keyword| {
-                node.get(keyword)
-                    .is_some_and(|value| *value != Json::Bool(false))
-            })
+            let keywords = ["patternProperties", "additionalProperties", "unevaluatedProperties"];
+            keywords
+                .iter()
+                .any(|keyword| node.get(keyword).is_some_and(|value| *value != Json::Bool(false)))
         };
         if nodes.iter().chain(&conditional).any(declares_others)
             && !names.contains("additionalProperties")
         {
             self.wider.insert(Form::WithOthers);
-            let others = Field::new(
-                "additionalProperties",
-                Schema::string().named(OTHERS).optional(),
-            );
+            let others =
+                Field::new("additionalProperties", Schema::string().named(OTHERS).optional());
             fields.extend((self.form >= Form::WithOthers).then_some(others));
         }
         Ok(Schema::structure(fields))
@@ -331,11 +294,7 @@ impl<'a> Translation<'a> {
         let mut at = 0;
         while let Some(&node) = all.get(at) {
             let parts = self.included(&Vec::from_iter(json::branches(node)))?;
-            all.extend(
-                parts
-                    .into_iter()
-                    .filter(|part| seen.insert(from_ref(*part))),
-            );
+            all.extend(parts.into_iter().filter(|part| seen.insert(from_ref(*part))));
             at += 1;
         }
         Ok(all.split_off(nodes.len()))
@@ -347,10 +306,7 @@ impl<'a> Translation<'a> {
         for (owner, node) in property.owners.iter().zip(&property.nodes) {
             if node.as_object().is_some() {
                 let schema = self.schema(&[*owner], &[*node])?;
-                if common
-                    .as_ref()
-                    .is_some_and(|common| !is_same_type(common, &schema))
-                {
+                if common.as_ref().is_some_and(|common| !is_same_type(common, &schema)) {
                     return Ok(json_text());
                 }
                 common.get_or_insert(schema);
@@ -366,10 +322,8 @@ impl<'a> Translation<'a> {
         let mut all: Vec<Property<'a>> = Vec::new();
         let mut positions = HashMap::new();
         for &owner in owners {
-            let required: HashSet<_> = list(owner, "required")
-                .iter()
-                .filter_map(Json::as_str)
-                .collect();
+            let required: HashSet<_> =
+                list(owner, "required").iter().filter_map(Json::as_str).collect();
             let mut own: Vec<_> = members(owner, "properties").collect();
             own.sort_by_key(|(_, node)| index(node).unwrap_or(usize::MAX));
             for (name, node) in own {
@@ -378,10 +332,7 @@ impl<'a> Translation<'a> {
                     continue;
                 }
                 let at = *positions.entry(name).or_insert(all.len());
-                all.extend((at == all.len()).then(|| Property {
-                    name,
-                    ..Property::default()
-                }));
+                all.extend((at == all.len()).then(|| Property { name, ..Property::default() }));
                 all[at].nodes.push(node);
                 all[at].owners.push(owner);
                 // A converter's schema marks optional fields with a union, and has no `required`.
@@ -394,19 +345,15 @@ impl<'a> Translation<'a> {
 
 /// The names of the narrowest `type`, or else those that `properties`, `const` or `enum` imply.
 fn type_names<'a>(nodes: &[&'a Json]) -> Vec<&'a str> {
-    let declared = nodes
-        .iter()
-        .map(|node| Vec::from_iter(list(node, "type").iter().filter_map(Json::as_str)));
+    let declared =
+        nodes.iter().map(|node| Vec::from_iter(list(node, "type").iter().filter_map(Json::as_str)));
     let declared = declared.filter(|names| !names.is_empty());
     if let Some(names) = declared.min_by_key(|names| (names.len(), names.contains(&"number"))) {
         return names;
     } else if nodes.iter().any(|node| node.get("properties").is_some()) {
         return vec!["object"];
     }
-    let values = nodes
-        .iter()
-        .find_map(|node| allowed_values(node))
-        .unwrap_or_default();
+    let values = nodes.iter().find_map(|node| allowed_values(node)).unwrap_or_default();
     let mut names: Vec<_> = values.iter().map(type_of).collect();
     names.sort_unstable();
     names.dedup();

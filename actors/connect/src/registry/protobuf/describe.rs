@@ -25,23 +25,12 @@ pub(super) fn file(
     };
     let (package, name, fields) = match (&schema.kind, scalar(&schema.kind)) {
         (Type::Struct(fields), _) => {
-            let package = schema
-                .name
-                .as_deref()
-                .and_then(|name| name.rsplit_once('.'));
-            (
-                package.map(|(package, _)| package),
-                file.message_name(schema)?,
-                fields.clone(),
-            )
+            let package = schema.name.as_deref().and_then(|name| name.rsplit_once('.'));
+            (package.map(|(package, _)| package), file.message_name(schema)?, fields.clone())
         }
         (_, Some((_, wrapper))) if schema.logical().is_none() => {
             let value = Field::new("value", Schema::new(schema.kind.clone()));
-            (
-                Some("google.protobuf"),
-                format!("{wrapper}Value"),
-                vec![value],
-            )
+            (Some("google.protobuf"), format!("{wrapper}Value"), vec![value])
         }
         _ => {
             return Err(Error::new(
@@ -51,18 +40,12 @@ pub(super) fn file(
     };
     let mut text = "syntax = \"proto3\";\n".to_owned();
     if let Some(package) = package {
-        let parts: Result<Vec<_>, _> = package
-            .split('.')
-            .map(|part| file.identifier(part))
-            .collect();
+        let parts: Result<Vec<_>, _> =
+            package.split('.').map(|part| file.identifier(part)).collect();
         text += &format!("package {};\n", parts?.join("."));
     }
     let body = file.body(&fields, earlier)?;
-    text.extend(
-        file.imports
-            .iter()
-            .map(|import| format!("import \"{import}.proto\";\n")),
-    );
+    text.extend(file.imports.iter().map(|import| format!("import \"{import}.proto\";\n")));
     Ok(text + &format!("message {name} {body}"))
 }
 
@@ -97,11 +80,7 @@ impl File {
     }
 
     fn message_name(&mut self, schema: &Schema) -> Result<String, Error> {
-        if let Some(name) = schema
-            .name
-            .as_deref()
-            .and_then(|name| name.rsplit('.').next())
-        {
+        if let Some(name) = schema.name.as_deref().and_then(|name| name.rsplit('.').next()) {
             return self.identifier(name);
         }
         self.unnamed += 1;
@@ -117,11 +96,7 @@ impl File {
         scope: &mut Scope<'_>,
     ) -> Result<String, Error> {
         let mut name = self.message_name(schema)?;
-        let stem = if schema.name.is_some() {
-            &*name
-        } else {
-            UNNAMED
-        };
+        let stem = if schema.name.is_some() { &*name } else { UNNAMED };
         let kept = scope.earlier.type_name(&scope.field);
         let kept = kept.filter(|kept| kept.contains(stem) && kept.ends_with(suffix));
         if kept.is_none() && schema.name.is_none() && !self.is_first_version {
@@ -129,9 +104,7 @@ impl File {
             let mut taken = scope.earlier.nested_names();
             taken.extend(scope.nested.iter().map(|(name, _)| name.clone()));
             let mut names = (1..).map(|count| format!("{UNNAMED}{count}"));
-            name = names
-                .find(|name| !taken.contains(&format!("{name}{suffix}")))
-                .unwrap_or(name);
+            name = names.find(|name| !taken.contains(&format!("{name}{suffix}"))).unwrap_or(name);
         }
         let name = kept.unwrap_or(name + suffix);
         let body = self.body(fields, &scope.earlier.nested(&name))?;
@@ -139,24 +112,14 @@ impl File {
     }
 
     fn body(&mut self, fields: &[Field], earlier: &Earlier) -> Result<String, Error> {
-        let taken = fields
-            .iter()
-            .map(|field| (scrubbed(&field.name), String::new()));
-        let mut scope = Scope {
-            earlier,
-            field: String::new(),
-            nested: taken.collect(),
-        };
+        let taken = fields.iter().map(|field| (scrubbed(&field.name), String::new()));
+        let mut scope = Scope { earlier, field: String::new(), nested: taken.collect() };
         let mut unused = earlier.unused();
         let mut text = "{\n".to_owned();
         for Field { name, schema } in fields {
             scope.field = self.identifier(name)?;
-            let (kind, item) = self
-                .labelled_type(schema, &mut scope)
-                .map_err(in_field(name))?;
-            let number = earlier
-                .number(&scope.field, &kind, item)
-                .or_else(|| unused.next());
+            let (kind, item) = self.labelled_type(schema, &mut scope).map_err(in_field(name))?;
+            let number = earlier.number(&scope.field, &kind, item).or_else(|| unused.next());
             let number =
                 number.ok_or_else(|| in_field(name)(Error::new("no field number is left")))?;
             text += &format!("{kind} {} = {number}{};\n", scope.field, self.options(item));
@@ -189,14 +152,8 @@ impl File {
                 return Ok((format!("repeated {}", self.type_name(item, scope)?), item));
             }
             (Type::Map(key, value), _) => {
-                let fields = [
-                    Field::new("key", key.clone()),
-                    Field::new("value", value.clone()),
-                ];
-                format!(
-                    "repeated {}",
-                    self.nested_message(schema, "Entry", &fields, scope)?
-                )
+                let fields = [Field::new("key", key.clone()), Field::new("value", value.clone())];
+                format!("repeated {}", self.nested_message(schema, "Entry", &fields, scope)?)
             }
             (_, Some((_, wrapper))) if self.mapping.wrapper_for_nullables => {
                 self.imports.insert("google/protobuf/wrappers".to_owned());

@@ -39,9 +39,8 @@ impl Earlier {
     pub(super) fn number(&self, name: &str, labelled_type: &str, item: &Schema) -> Option<u32> {
         self.0.iter().enumerate().find_map(|(at, message)| {
             let field = message.get_field_by_name(name)?;
-            let is_taken = self.0[..at]
-                .iter()
-                .any(|later| later.get_field(field.number()).is_some());
+            let is_taken =
+                self.0[..at].iter().any(|later| later.get_field(field.number()).is_some());
             (!is_taken && has_type(&field, labelled_type, item)).then(|| field.number())
         })
     }
@@ -49,22 +48,15 @@ impl Earlier {
     /// The numbers for new fields: those above all that were used, apart from reserved ones.
     pub(super) fn unused(&self) -> impl Iterator<Item = u32> {
         const RESERVED_BY_PROTOBUF: std::ops::Range<u32> = 19_000..20_000;
-        let mut reserved: Vec<_> = self
-            .0
-            .iter()
-            .flat_map(MessageDescriptor::reserved_ranges)
-            .collect();
+        let mut reserved: Vec<_> =
+            self.0.iter().flat_map(MessageDescriptor::reserved_ranges).collect();
         reserved.push(RESERVED_BY_PROTOBUF);
         reserved.sort_by_key(|range| range.start);
         let fields = self.0.iter().flat_map(MessageDescriptor::fields);
         let highest = fields.map(|field| field.number()).max().unwrap_or(0);
         let next = move |last: &u32| {
             let skip = |number, range: &std::ops::Range<u32>| {
-                if range.contains(&number) {
-                    range.end
-                } else {
-                    number
-                }
+                if range.contains(&number) { range.end } else { number }
             };
             Some(reserved.iter().fold(last.checked_add(1)?, skip))
         };

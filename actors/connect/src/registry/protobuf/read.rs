@@ -19,11 +19,8 @@ use crate::registry::{Budget, JSON_TEXT, Memory, Reader, in_field};
 const UNION: &str = "io.confluent.connect.protobuf.Union.";
 
 /// The messages that stand for JSON values.
-const FREE_FORM: [&str; 3] = [
-    "google.protobuf.Struct",
-    "google.protobuf.Value",
-    "google.protobuf.ListValue",
-];
+const FREE_FORM: [&str; 3] =
+    ["google.protobuf.Struct", "google.protobuf.Value", "google.protobuf.ListValue"];
 
 type Parameters = BTreeMap<String, String>;
 
@@ -34,12 +31,7 @@ pub(super) fn reader(
     memory: &mut Memory,
 ) -> Result<Reader, Error> {
     let file = as_protobuf(&source)?.file();
-    let mut translation = Translation {
-        mapping,
-        memory,
-        open: Vec::new(),
-        has_time: false,
-    };
+    let mut translation = Translation { mapping, memory, open: Vec::new(), has_time: false };
     let schemas = translation.file(file, version);
     let has_two_forms =
         translation.has_time && mapping.time_precision_mode == TimePrecision::Adaptive;
@@ -56,15 +48,10 @@ pub(super) fn reader(
                 "ProtobufConverter truncates times to milliseconds; set its time.precision.mode=isostring to keep them"
             );
         }
-        let with_text = with_text
-            .as_ref()
-            .filter(|_| logical::has_fine_time(&record));
+        let with_text = with_text.as_ref().filter(|_| logical::has_fine_time(&record));
         let schema = with_text.unwrap_or(&schemas)[record.descriptor().full_name()].clone()?;
         let value = message(&record, &schema, &mut Budget::of(&payload))?;
-        Ok(Data {
-            schema: Some(schema),
-            value,
-        })
+        Ok(Data { schema: Some(schema), value })
     }))
 }
 
@@ -138,24 +125,15 @@ impl Translation<'_> {
     }
 
     fn fields(&mut self, message: &MessageDescriptor) -> Result<Vec<Field>, Error> {
-        let ProtobufMapping {
-            flatten_unions,
-            generate_index_for_unions,
-            ..
-        } = self.mapping;
+        let ProtobufMapping { flatten_unions, generate_index_for_unions, .. } = self.mapping;
         let mut fields = Vec::new();
-        for (index, oneof) in message
-            .oneofs()
-            .filter(|oneof| !flatten_unions && !oneof.is_synthetic())
-            .enumerate()
+        for (index, oneof) in
+            message.oneofs().filter(|oneof| !flatten_unions && !oneof.is_synthetic()).enumerate()
         {
             let members: Result<Vec<_>, _> =
                 oneof.fields().map(|field| self.field(&field)).collect();
-            let suffix = if generate_index_for_unions {
-                format!("_{index}")
-            } else {
-                String::new()
-            };
+            let suffix =
+                if generate_index_for_unions { format!("_{index}") } else { String::new() };
             let name = format!("{}{suffix}", oneof.name());
             if message.get_field_by_name(&name).is_some() {
                 return Err(Error::new(format!(
@@ -164,17 +142,11 @@ impl Translation<'_> {
             }
             fields.push(Field::new(
                 name,
-                Schema::structure(members?)
-                    .named(format!("{UNION}{}", oneof.name()))
-                    .optional(),
+                Schema::structure(members?).named(format!("{UNION}{}", oneof.name())).optional(),
             ));
         }
         for field in message.fields() {
-            if flatten_unions
-                || field
-                    .containing_oneof()
-                    .is_none_or(|oneof| oneof.is_synthetic())
-            {
+            if flatten_unions || field.containing_oneof().is_none_or(|oneof| oneof.is_synthetic()) {
                 fields.push(self.field(&field)?);
             }
         }
@@ -183,18 +155,11 @@ impl Translation<'_> {
 
     fn field(&mut self, field: &FieldDescriptor) -> Result<Field, Error> {
         let (kind, mut parameters) = (field.kind(), parameters(field).unwrap_or_default());
-        let text_bytes: usize = parameters
-            .iter()
-            .map(|(key, value)| 64 + key.len() + value.len())
-            .sum();
-        self.memory
-            .add(2 * size_of::<Schema>() + 2 * field.full_name().len() + text_bytes)?;
-        let mut schema = self
-            .single(&kind, &mut parameters)
-            .map_err(in_field(field.name()))?;
-        let is_entry = kind
-            .as_message()
-            .is_some_and(|entry| entry.name().ends_with("Entry"))
+        let text_bytes: usize =
+            parameters.iter().map(|(key, value)| 64 + key.len() + value.len()).sum();
+        self.memory.add(2 * size_of::<Schema>() + 2 * field.full_name().len() + text_bytes)?;
+        let mut schema = self.single(&kind, &mut parameters).map_err(in_field(field.name()))?;
+        let is_entry = kind.as_message().is_some_and(|entry| entry.name().ends_with("Entry"))
             && schema.fields().len() == 2;
         let parts = schema.field("key").zip(schema.field("value"));
         let parts = parts.filter(|_| field.is_map() || field.is_list() && is_entry);
@@ -216,11 +181,7 @@ impl Translation<'_> {
                 _ => schema.parameter(key, value),
             };
         }
-        let schema = if field.is_list() && !is_map {
-            Schema::array(schema)
-        } else {
-            schema
-        };
+        let schema = if field.is_list() && !is_map { Schema::array(schema) } else { schema };
         Ok(Field::new(field.name(), schema.optional()))
     }
 
@@ -249,9 +210,8 @@ impl Translation<'_> {
 
 pub(super) fn parameters(field: &FieldDescriptor) -> Option<Parameters> {
     let options = field.options();
-    let (_, meta) = options
-        .extensions()
-        .find(|(option, _)| option.full_name() == "confluent.field_meta")?;
+    let (_, meta) =
+        options.extensions().find(|(option, _)| option.full_name() == "confluent.field_meta")?;
     let entries = meta.as_message()?.get_field_by_name("params")?;
     entries
         .as_map()?
@@ -268,21 +228,15 @@ fn message(
     let descriptor = record.descriptor();
     if let Type::Struct(fields) = &schema.kind {
         let values = members(record, fields, budget)?;
-        return Struct::new(schema.clone(), values)
-            .map(Value::from)
-            .map_err(Error::new);
+        return Struct::new(schema.clone(), values).map(Value::from).map_err(Error::new);
     } else if schema.name.as_deref() == Some(JSON_TEXT) && !is_wrapper(&descriptor) {
         let json = protobuf::to_json(record)?;
         return budget.spend(json.len() / 32).map(|()| json.into());
     } else if is_wrapper(&descriptor) {
         return field(record, "value", schema, budget);
     }
-    logical::read(record, schema).ok_or_else(|| {
-        Error::new(format!(
-            "the {} is invalid or does not fit",
-            descriptor.name()
-        ))
-    })
+    logical::read(record, schema)
+        .ok_or_else(|| Error::new(format!("the {} is invalid or does not fit", descriptor.name())))
 }
 
 fn members(
@@ -292,10 +246,7 @@ fn members(
 ) -> Result<Vec<Value>, Error> {
     budget.spend(fields.len() + record.unknown_fields().count() / 4)?;
     let mut markers = HashSet::new();
-    for unknown in record
-        .unknown_fields()
-        .filter(|unknown| unknown.number() == NULLS)
-    {
+    for unknown in record.unknown_fields().filter(|unknown| unknown.number() == NULLS) {
         let mut bytes = Vec::new();
         unknown.encode(&mut bytes);
         markers.insert(bytes);
@@ -304,11 +255,7 @@ fn members(
         !record.has_field(&field) && markers.contains(&null_marker(field.number()))
     };
     let values = fields.iter().map(|Field { name, schema }| {
-        if !markers.is_empty()
-            && record
-                .descriptor()
-                .get_field_by_name(name)
-                .is_some_and(is_marked)
+        if !markers.is_empty() && record.descriptor().get_field_by_name(name).is_some_and(is_marked)
         {
             return Ok(Value::Null);
         }
@@ -340,11 +287,7 @@ fn field(
             value(&field.default_value(), &field.kind(), schema, budget)
         }
         // The struct of a oneof takes its fields from the same message.
-        None if schema
-            .fields()
-            .iter()
-            .any(|member| record.has_field_by_name(&member.name)) =>
-        {
+        None if schema.fields().iter().any(|member| record.has_field_by_name(&member.name)) => {
             message(record, schema, budget)
         }
         None => Ok(Value::Null),
@@ -360,16 +303,10 @@ fn value(
     Ok(match (proto, &schema.kind, kind) {
         (Proto::Message(record), ..) => message(record, schema, budget)?,
         (Proto::List(items), Type::Array(schema), _) => Value::Array(
-            items
-                .iter()
-                .map(|item| value(item, kind, schema, budget))
-                .collect::<Result<_, _>>()?,
+            items.iter().map(|item| value(item, kind, schema, budget)).collect::<Result<_, _>>()?,
         ),
         (Proto::List(entries), Type::Map(keys, values), _) => {
-            let fields = [
-                Field::new("key", keys.clone()),
-                Field::new("value", values.clone()),
-            ];
+            let fields = [Field::new("key", keys.clone()), Field::new("value", values.clone())];
             let entries = entries.iter().filter_map(Proto::as_message).map(|entry| {
                 let mut parts = members(entry, &fields, budget)?;
                 Ok((parts.remove(0), parts.remove(0)))
@@ -379,16 +316,12 @@ fn value(
         (Proto::Map(entries), Type::Map(keys, values), Kind::Message(entry)) => {
             let kind = &entry.map_entry_value_field().kind();
             let entries =
-                entries
-                    .iter()
-                    .collect::<BTreeMap<_, _>>()
-                    .into_iter()
-                    .map(|(key, item)| {
-                        Ok((
-                            value(&key.clone().into(), kind, keys, budget)?,
-                            value(item, kind, values, budget)?,
-                        ))
-                    });
+                entries.iter().collect::<BTreeMap<_, _>>().into_iter().map(|(key, item)| {
+                    Ok((
+                        value(&key.clone().into(), kind, keys, budget)?,
+                        value(item, kind, values, budget)?,
+                    ))
+                });
             Value::Map(entries.collect::<Result<_, Error>>()?)
         }
         (&Proto::EnumNumber(number), Type::String, Kind::Enum(values)) => {
@@ -403,9 +336,9 @@ fn value(
         (&(Proto::I32(number) | Proto::EnumNumber(number)), ..) => number.into(),
         (&Proto::I64(number), ..) => number.into(),
         (&Proto::U32(number), ..) => number.into(),
-        (&Proto::U64(number), ..) => i64::try_from(number)
-            .map_err(|_| Error::new("the value exceeds int64"))?
-            .into(),
+        (&Proto::U64(number), ..) => {
+            i64::try_from(number).map_err(|_| Error::new("the value exceeds int64"))?.into()
+        }
         (&Proto::F32(number), ..) => number.into(),
         (&Proto::F64(number), ..) => number.into(),
         (&Proto::Bool(flag), ..) => flag.into(),

@@ -16,10 +16,7 @@ const MAX_REPAIR_BYTES: usize = 32 << 10;
 impl Job {
     /// An estimate of the stored size.
     fn bytes(&self) -> usize {
-        let texts = self
-            .condition
-            .iter()
-            .chain([&self.table.namespace, &self.table.table]);
+        let texts = self.condition.iter().chain([&self.table.namespace, &self.table.table]);
         texts.map(|text| text.len() + 20).sum()
     }
 }
@@ -34,14 +31,7 @@ impl Incremental {
         if !self.repairs(&table) {
             return Ok(());
         }
-        self.enqueue(
-            vec![Job {
-                table,
-                ..Job::default()
-            }],
-            reason,
-        )
-        .map_err(ConnectError::fatal)
+        self.enqueue(vec![Job { table, ..Job::default() }], reason).map_err(ConnectError::fatal)
     }
 
     /// Reports that a change of a table was skipped. Only the first one since the last acknowledgement queues a
@@ -51,10 +41,7 @@ impl Incremental {
     /// The queue is full.
     pub fn skipped(&mut self, table: TableId, cause: &ConnectError) -> Result<()> {
         self.task.count_event("events_skipped", 1);
-        match self
-            .problems
-            .mark_incomplete(Some(&table), &cause.to_string())
-        {
+        match self.problems.mark_incomplete(Some(&table), &cause.to_string()) {
             true => self.repair(table, "a change was skipped"),
             false => Ok(()),
         }
@@ -76,18 +63,11 @@ impl Incremental {
                 && (job.repairs_rows || job.condition.is_none())
         }) else {
             let condition = is_usable.then_some(condition);
-            let job = Job {
-                table,
-                condition,
-                repairs_rows: is_usable,
-                ..Job::default()
-            };
+            let job = Job { table, condition, repairs_rows: is_usable, ..Job::default() };
             return self.enqueue(vec![job], reason).map_err(ConnectError::fatal);
         };
-        let pending = job
-            .condition
-            .take()
-            .filter(|pending| is_usable && pending.len() < MAX_REPAIR_BYTES);
+        let pending =
+            job.condition.take().filter(|pending| is_usable && pending.len() < MAX_REPAIR_BYTES);
         job.condition = pending.map(|pending| format!("{pending} OR {condition}"));
         job.repairs_rows = job.condition.is_some();
         self.changed();
@@ -100,14 +80,8 @@ impl Incremental {
     /// # Errors
     /// The queue is full.
     pub fn read_new(&mut self, table: TableId, condition: Option<String>) -> Result<()> {
-        let job = Job {
-            table,
-            repairs_rows: condition.is_some(),
-            condition,
-            ..Job::default()
-        };
-        self.enqueue(vec![job], "the table is new")
-            .map_err(ConnectError::fatal)
+        let job = Job { table, repairs_rows: condition.is_some(), condition, ..Job::default() };
+        self.enqueue(vec![job], "the table is new").map_err(ConnectError::fatal)
     }
 
     /// Starts the snapshots of a renamed table again under its new name. `None` removes them.
@@ -179,10 +153,8 @@ impl Incremental {
     }
 
     fn execute(&mut self, data: &Arguments, captured: &[TableId]) -> Result<(), String> {
-        if let Some(kind) = data
-            .kind
-            .as_ref()
-            .filter(|kind| !kind.eq_ignore_ascii_case("incremental"))
+        if let Some(kind) =
+            data.kind.as_ref().filter(|kind| !kind.eq_ignore_ascii_case("incremental"))
         {
             return Err(format!(
                 "the snapshot type {kind:?} is not supported; use \"incremental\""
@@ -202,9 +174,7 @@ impl Incremental {
         for entry in &data.data_collections {
             for table in named(entry)? {
                 let own = filters.iter().filter(|(tables, _)| tables.contains(&table));
-                let all = own
-                    .map(|(_, filter)| *filter)
-                    .chain(&data.additional_condition);
+                let all = own.map(|(_, filter)| *filter).chain(&data.additional_condition);
                 let mut parts = Vec::new();
                 for filter in all.filter(|filter| !filter.trim().is_empty()) {
                     signal::check_filter(filter, self.settings.flavor)?;
@@ -234,12 +204,7 @@ impl Incremental {
     }
 
     fn stop(&mut self, entries: &[String]) -> Result<(), String> {
-        let queued: Vec<_> = self
-            .queue
-            .jobs
-            .iter()
-            .map(|job| job.table.clone())
-            .collect();
+        let queued: Vec<_> = self.queue.jobs.iter().map(|job| job.table.clone()).collect();
         let mut stopped = std::collections::BTreeSet::new();
         for entry in entries {
             match signal::named(entry, &queued)? {
@@ -249,9 +214,7 @@ impl Incremental {
                 tables => stopped.extend(tables),
             }
         }
-        self.queue
-            .jobs
-            .retain(|job| !entries.is_empty() && !stopped.contains(&job.table));
+        self.queue.jobs.retain(|job| !entries.is_empty() && !stopped.contains(&job.table));
         self.held = None;
         Ok(())
     }

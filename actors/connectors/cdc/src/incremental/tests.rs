@@ -31,10 +31,8 @@ fn table(name: &str) -> Arc<Table> {
 
 fn send(incremental: &mut Incremental, action: &str, data: &Json) -> Result<(), String> {
     let signal = json!({"type": format!("{action}-snapshot"), "data": data});
-    incremental.apply(
-        signal.to_string().as_bytes(),
-        &["a", "b", "c+"].map(|name| TableId::new("s", name)),
-    )
+    incremental
+        .apply(signal.to_string().as_bytes(), &["a", "b", "c+"].map(|name| TableId::new("s", name)))
 }
 
 #[test]
@@ -47,21 +45,13 @@ fn signals_queue_pause_and_stop_tables_and_the_stored_form_is_stable() {
     send(&mut incremental, "execute", &data).unwrap();
     incremental.hold(Chunk::new(table("a")), Some(vec!["7".into()]));
     incremental.release().unwrap();
-    send(
-        &mut incremental,
-        "stop",
-        &json!({"data-collections": ["s.b"]}),
-    )
-    .unwrap();
+    send(&mut incremental, "stop", &json!({"data-collections": ["s.b"]})).unwrap();
     send(&mut incremental, "pause", &Json::Null).unwrap();
     let stored = json!({"paused": true, "jobs": [
         {"namespace": "s", "table": "a", "condition": "(x = ';')", "after": ["7"]},
         {"namespace": "s", "table": "c+"},
     ]});
-    assert_eq!(
-        offset(&incremental),
-        json!({"incremental_snapshots": stored.to_string()})
-    );
+    assert_eq!(offset(&incremental), json!({"incremental_snapshots": stored.to_string()}));
 
     let mut incremental = open(&offset(&incremental)).unwrap();
     assert_eq!(incremental.next_chunk(), None);
@@ -69,25 +59,13 @@ fn signals_queue_pause_and_stop_tables_and_the_stored_form_is_stable() {
     assert_eq!(incremental.next_chunk().unwrap().after, ["7"]);
     send(&mut incremental, "stop", &json!({})).unwrap();
     assert_eq!(offset(&incremental), json!({}));
-    assert!(
-        open(&json!({"incremental_snapshots": "{"}))
-            .unwrap_err()
-            .is_fatal()
-    );
+    assert!(open(&json!({"incremental_snapshots": "{"})).unwrap_err().is_fatal());
 }
 
 #[test]
 fn an_invalid_signal_has_no_effect() {
     let mut incremental = open(&Json::Null).unwrap();
-    let filters = [
-        "1) OR (1",
-        "1; SELECT 1",
-        "1 --",
-        "1 /*",
-        "'",
-        r"E'\'' = ''",
-        "$$'$$",
-    ];
+    let filters = ["1) OR (1", "1; SELECT 1", "1 --", "1 /*", "'", r"E'\'' = ''", "$$'$$"];
     let filters =
         filters.map(|filter| json!({"data-collections": ["s.a"], "additional-condition": filter}));
     let others = [
@@ -105,22 +83,11 @@ fn an_invalid_signal_has_no_effect() {
 #[test]
 fn only_inserts_into_the_signal_table_are_signals() {
     let mut incremental = open(&Json::Null).unwrap();
-    let row = vec![
-        "1".into(),
-        "execute-snapshot".into(),
-        r#"{"data-collections": ["s.a"]}"#.into(),
-    ];
-    assert_eq!(
-        incremental.signal_in(&table("a"), &Change::Create(row.clone())),
-        None
-    );
-    assert_eq!(
-        incremental.signal_in(&table("signals"), &Change::Delete(row.clone())),
-        None
-    );
-    let signal = incremental
-        .signal_in(&table("signals"), &Change::Create(row))
-        .unwrap();
+    let row =
+        vec!["1".into(), "execute-snapshot".into(), r#"{"data-collections": ["s.a"]}"#.into()];
+    assert_eq!(incremental.signal_in(&table("a"), &Change::Create(row.clone())), None);
+    assert_eq!(incremental.signal_in(&table("signals"), &Change::Delete(row.clone())), None);
+    let signal = incremental.signal_in(&table("signals"), &Change::Create(row)).unwrap();
     incremental.apply_row(&signal, &[TableId::new("s", "a")]);
     assert_eq!(incremental.next_chunk().unwrap().table.table, "a");
 }
@@ -129,14 +96,9 @@ fn only_inserts_into_the_signal_table_are_signals() {
 fn repairs_of_rows_merge_and_fall_back_to_the_whole_table() {
     let mut incremental = open(&Json::Null).unwrap();
     for condition in ["id = 1", "id = 2"] {
-        incremental
-            .repair_rows(TableId::new("s", "a"), condition.into(), "")
-            .unwrap();
+        incremental.repair_rows(TableId::new("s", "a"), condition.into(), "").unwrap();
     }
-    assert_eq!(
-        incremental.next_chunk().unwrap().condition.unwrap(),
-        "id = 1 OR id = 2"
-    );
+    assert_eq!(incremental.next_chunk().unwrap().condition.unwrap(), "id = 1 OR id = 2");
     incremental.abandon("the column was renamed");
     assert_eq!(incremental.next_chunk().unwrap().condition, None);
 }

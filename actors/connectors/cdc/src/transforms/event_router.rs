@@ -211,10 +211,7 @@ impl EventRouter {
             Placement::parse(text).ok_or_else(invalid)
         };
         let placements = settings.table_fields_additional_placement.iter();
-        let (regex, topic) = (
-            &settings.route_topic_regex,
-            &settings.route_topic_replacement,
-        );
+        let (regex, topic) = (&settings.route_topic_regex, &settings.route_topic_replacement);
         Ok(Self {
             placements: placements.map(placement).collect::<Result<_, _>>()?,
             route: Rewrite::new("route.topic", regex, topic)?,

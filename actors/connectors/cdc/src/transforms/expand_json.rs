@@ -102,9 +102,7 @@ impl Expansion {
     fn adjust_names(self, value: &mut Value) -> Result<(), DataError> {
         let mut names = HashSet::new();
         match value {
-            Value::Array(items) => items
-                .iter_mut()
-                .try_for_each(|item| self.adjust_names(item)),
+            Value::Array(items) => items.iter_mut().try_for_each(|item| self.adjust_names(item)),
             Value::Map(entries) => entries.iter_mut().try_for_each(|(key, value)| {
                 let name = self.names.field(&key.to_string());
                 if !names.insert(name.clone()) {

@@ -111,9 +111,8 @@ struct Reference {
 
 impl Reference {
     fn parse(key: &str, prefix: &str, text: &str) -> Result<Self, ConfigError> {
-        let (path, alias) = text
-            .split_once(':')
-            .map_or((text, None), |(path, alias)| (path, Some(alias)));
+        let (path, alias) =
+            text.split_once(':').map_or((text, None), |(path, alias)| (path, Some(alias)));
         let (parent, field) = match path.split_once('.') {
             Some((parent, field)) => (Some(parent), field),
             None => match path {
@@ -147,11 +146,7 @@ impl Reference {
         let mut schema = Schema::clone(&field.schema).optional();
         schema.default = None;
         let field = Field::new(self.name.clone(), schema);
-        Some(Added {
-            outer,
-            inner,
-            field,
-        })
+        Some(Added { outer, inner, field })
     }
 }
 
@@ -265,12 +260,7 @@ impl Plan {
             };
             find(envelope, name).map(side).transpose()
         };
-        Ok(Self {
-            before: side("before")?,
-            after: side("after")?,
-            fields,
-            headers,
-        })
+        Ok(Self { before: side("before")?, after: side("after")?, fields, headers })
     }
 }
 
@@ -297,15 +287,13 @@ impl Transform for NewRecordState {
             record = record.header(header.field.name.clone(), data);
         }
         let has_row = |side: &&Side| envelope.get(side.index).is_some_and(|row| !row.is_null());
-        let (side, is_delete) = match (
-            plan.after.as_ref().filter(has_row),
-            plan.before.as_ref().filter(has_row),
-        ) {
-            (Some(after), _) => (after, false),
-            (None, Some(before)) if self.mode != Mode::Drop => (before, true),
-            // A truncate, a message, or a delete that is dropped.
-            _ => return Ok(None),
-        };
+        let (side, is_delete) =
+            match (plan.after.as_ref().filter(has_row), plan.before.as_ref().filter(has_row)) {
+                (Some(after), _) => (after, false),
+                (None, Some(before)) if self.mode != Mode::Drop => (before, true),
+                // A truncate, a message, or a delete that is dropped.
+                _ => return Ok(None),
+            };
         let added = plan.fields.iter().map(|field| field.value(&envelope));
         let added: Vec<_> = added.collect();
         let Value::Struct(row) = std::mem::take(&mut envelope[side.index]) else {

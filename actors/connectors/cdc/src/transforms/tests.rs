@@ -12,11 +12,8 @@ use crate::config::NameAdjustment;
 /// Written by `tests/differential/debezium/TransformCases.java`.
 const CASES: &str = include_str!("../../fixtures/transforms.jsonl");
 
-const EXPANSION: Expansion = Expansion {
-    names: NameAdjustment::None,
-    keeps_nulls: false,
-    keeps_empty_arrays: false,
-};
+const EXPANSION: Expansion =
+    Expansion { names: NameAdjustment::None, keeps_nulls: false, keeps_empty_arrays: false };
 
 fn create(class: &str, config: Json) -> Result<Box<dyn Transform>, Vec<ConfigError>> {
     let mut factories = super::factories().into_iter();
@@ -131,15 +128,10 @@ fn an_invalid_or_unimplemented_setting_is_rejected_by_name() {
 #[test]
 fn names_are_adjusted_for_avro() {
     let expand = |names, json| {
-        Expansion { names, ..EXPANSION }
-            .expand("p", json)
-            .map(|data| data.to_string())
+        Expansion { names, ..EXPANSION }.expand("p", json).map(|data| data.to_string())
     };
     let json = r#"{"1a":[{"é_语":1}]}"#;
-    assert_eq!(
-        expand(NameAdjustment::Avro, json).unwrap(),
-        r#"{"_1a":[{"___":1}]}"#
-    );
+    assert_eq!(expand(NameAdjustment::Avro, json).unwrap(), r#"{"_1a":[{"___":1}]}"#);
     assert_eq!(
         expand(NameAdjustment::AvroUnicode, json).unwrap(),
         r#"{"_u0031a":[{"_u00e9_u005f_u8bed":1}]}"#
@@ -149,15 +141,9 @@ fn names_are_adjusted_for_avro() {
     let first = serde_json::from_str(CASES.lines().next().unwrap()).unwrap();
     let config = json!({"topic.regex": ".*", "topic.replacement": "a-b", "schema.name.adjustment.mode": "avro"});
     let mut router = create("ByLogicalTableRouter", config).unwrap();
-    let routed = router
-        .apply(inputs(&first).unwrap().remove(0))
-        .unwrap()
-        .unwrap();
+    let routed = router.apply(inputs(&first).unwrap().remove(0)).unwrap().unwrap();
     let names = [routed.key, routed.value].map(|data| data.schema.unwrap().name.clone().unwrap());
-    assert_eq!(
-        [&*routed.topic, &names[0], &names[1]],
-        ["a-b", "a_b.Key", "a_b.Envelope"]
-    );
+    assert_eq!([&*routed.topic, &names[0], &names[1]], ["a-b", "a_b.Key", "a_b.Envelope"]);
 }
 
 #[test]

@@ -33,11 +33,7 @@ pub(super) fn factory() -> Factory<dyn Transform> {
     Factory::<dyn Transform>::new(
         "io.debezium.transforms.TimezoneConverter",
         "Converts the timestamps in change events to a time zone.",
-        |settings| {
-            Ok(Box::new(
-                Converter::new(&settings).map_err(|error| vec![error])?,
-            ))
-        },
+        |settings| Ok(Box::new(Converter::new(&settings).map_err(|error| vec![error])?)),
     )
 }
 
@@ -85,44 +81,27 @@ impl Converter {
                 let reason = "expected source:TABLE or topic:TOPIC, optionally followed by :FIELD";
                 return Err(ConfigError::invalid(key, entry, reason));
             }
-            rules[scope]
-                .entry(parts[0].clone())
-                .or_default()
-                .extend_from_slice(&parts[1..]);
+            rules[scope].entry(parts[0].clone()).or_default().extend_from_slice(&parts[1..]);
         }
-        Ok(Self {
-            zone,
-            includes,
-            rules,
-        })
+        Ok(Self { zone, includes, rules })
     }
 
     /// The fields of the most specific rule for a record.
     fn rule(&self, topic: &str, table: &str) -> Option<&[String]> {
         let [topics, tables, either] = &self.rules;
-        let lookups = [
-            (topics, topic),
-            (tables, table),
-            (either, topic),
-            (either, table),
-        ];
-        lookups
-            .iter()
-            .find_map(|(rules, name)| rules.get(*name))
-            .map(Vec::as_slice)
+        let lookups = [(topics, topic), (tables, table), (either, topic), (either, table)];
+        lookups.iter().find_map(|(rules, name)| rules.get(*name)).map(Vec::as_slice)
     }
 
     /// Whether a field of `before`, `after` or `source` is converted. `source` needs a rule that mentions it.
     fn selects(&self, rule: Option<&[String]>, part: &str, field: &str) -> bool {
         let mut listed =
-            rule.into_iter()
-                .flatten()
-                .filter_map(|entry| match entry.split_once('.') {
-                    Some((named @ ("before" | "after" | "source"), name)) => {
-                        (named == part).then_some(name)
-                    }
-                    _ => (part != "source").then_some(entry.as_str()),
-                });
+            rule.into_iter().flatten().filter_map(|entry| match entry.split_once('.') {
+                Some((named @ ("before" | "after" | "source"), name)) => {
+                    (named == part).then_some(name)
+                }
+                _ => (part != "source").then_some(entry.as_str()),
+            });
         let is_eligible = matches!(part, "before" | "after")
             || (part == "source" && listed.clone().next().is_some());
         is_eligible
@@ -140,11 +119,7 @@ impl Converter {
     ) -> Option<Value> {
         let name = field.schema.name.as_deref();
         let name = name.and_then(|name| name.strip_prefix("io.debezium.time."));
-        let name = if is_source {
-            name.or(Some(&field.name))
-        } else {
-            name
-        };
+        let name = if is_source { name.or(Some(&field.name)) } else { name };
         Some(match (name, value) {
             (_, Value::Timestamp(ms)) => Value::Timestamp(self.to_utc(ms, 1_000)?),
             (Some("Timestamp"), Value::Int64(ms)) => self.to_utc(ms, 1_000)?.into(),
@@ -186,10 +161,7 @@ impl Converter {
     /// Writes the same instant with the offset that the zone has at `at`, or else at that instant.
     fn with_offset(&self, text: &str, at: Option<Timestamp>) -> Option<String> {
         let pieces = Pieces::parse(text).ok()?;
-        let (time, old) = (
-            pieces.date().to_datetime(pieces.time()?),
-            pieces.to_numeric_offset()?,
-        );
+        let (time, old) = (pieces.date().to_datetime(pieces.time()?), pieces.to_numeric_offset()?);
         let at = at.or(old.to_timestamp(time).ok()).unwrap_or(Timestamp::MAX);
         let offset = self.zone.to_offset(at).seconds();
         let shift = SignedDuration::from_secs((offset - old.seconds()).into());
@@ -210,11 +182,7 @@ impl Converter {
 
 /// The nearest instant that a time zone has rules for.
 fn instant(count: i64, per_second: i64) -> Timestamp {
-    let limit = if count < 0 {
-        Timestamp::MIN
-    } else {
-        Timestamp::MAX
-    };
+    let limit = if count < 0 { Timestamp::MIN } else { Timestamp::MAX };
     Timestamp::from_second(count.div_euclid(per_second)).unwrap_or(limit)
 }
 
@@ -228,9 +196,7 @@ fn map_fields(
     };
     let schema = Arc::clone(old.schema());
     let fields = schema.fields().iter().zip(old.into_values());
-    let values = fields
-        .map(|(field, value)| map(field, value))
-        .collect::<Result<_, _>>()?;
+    let values = fields.map(|(field, value)| map(field, value)).collect::<Result<_, _>>()?;
     Struct::new(schema, values).map(Value::from)
 }
 
@@ -241,14 +207,10 @@ impl Transform for Converter {
         }
         let event = std::mem::replace(&mut record.value.value, Value::Null);
         let source = |name| event.get("source")?.get(name);
-        let rule = self.rule(
-            &record.topic,
-            source("table").and_then(Value::as_str).unwrap_or_default(),
-        );
-        let event_ms = [event.get("ts_ms"), source("ts_ms")]
-            .into_iter()
-            .flatten()
-            .find_map(Value::as_i64);
+        let rule =
+            self.rule(&record.topic, source("table").and_then(Value::as_str).unwrap_or_default());
+        let event_ms =
+            [event.get("ts_ms"), source("ts_ms")].into_iter().flatten().find_map(Value::as_i64);
         record.value.value = map_fields(event, &|part, row| {
             map_fields(row, &|field, value| {
                 let name = &*field.name;
@@ -257,8 +219,7 @@ impl Transform for Converter {
                 }
                 let invalid =
                     || DataError::new(format!("the time in the field {name:?} is not valid"));
-                self.convert(field, value, part.name == "source", event_ms)
-                    .ok_or_else(invalid)
+                self.convert(field, value, part.name == "source", event_ms).ok_or_else(invalid)
             })
         })?;
         Ok(Some(record))

@@ -8,10 +8,8 @@ fn validate(keys: &[(&str, &str)]) -> Result<(), ConfigError> {
         ("confluent.license", ""),
         ("max.retry.time.ms", "30000"),
     ];
-    let properties = required
-        .iter()
-        .chain(keys)
-        .map(|(key, value)| ((*key).into(), (*value).into()));
+    let properties =
+        required.iter().chain(keys).map(|(key, value)| ((*key).into(), (*value).into()));
     let config: MqttConfig = odeon_connect::data::config::parse(&properties.collect()).unwrap();
     config.validate(&Access::default())
 }

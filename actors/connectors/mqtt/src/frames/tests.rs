@@ -13,11 +13,7 @@ const VERSION_5: &[u8] = b"\x20\x0d\x01\0\x0a\x26\0\x01k\0\x01v\x13\0\x09\
 fn stream(messages: &[(bool, usize)]) -> (BytesMut, Vec<Frame>) {
     let (mut bytes, mut frames) = (BytesMut::new(), Vec::new());
     for &(has_id, size) in messages {
-        let qos = if has_id {
-            QoS::AtLeastOnce
-        } else {
-            QoS::AtMostOnce
-        };
+        let qos = if has_id { QoS::AtLeastOnce } else { QoS::AtMostOnce };
         let message = |size| Publish {
             pkid: u16::from(has_id) * 300,
             ..Publish::new("a/b", qos, vec![0x30; size])
@@ -36,10 +32,7 @@ fn stream(messages: &[(bool, usize)]) -> (BytesMut, Vec<Frame>) {
 
 fn messages() -> impl Strategy<Value = Vec<(bool, usize)>> {
     prop::collection::vec(
-        (
-            any::<bool>(),
-            prop_oneof![0..3_usize, LIMIT - 1..LIMIT + 2, 0..20_000_usize],
-        ),
+        (any::<bool>(), prop_oneof![0..3_usize, LIMIT - 1..LIMIT + 2, 0..20_000_usize]),
         1..6,
     )
 }
@@ -76,13 +69,8 @@ proptest! {
 #[test]
 fn an_oversized_payload_is_not_buffered() {
     let mut decoder = Decoder::new(Version::V3, LIMIT);
-    decoder
-        .input
-        .extend_from_slice(&[0x30, 0xff, 0xff, 0xff, 0x7f, 0, 1, b'a']);
-    assert!(matches!(
-        decoder.next(),
-        Ok(Some(Frame::Oversized(_, 268_435_452)))
-    ));
+    decoder.input.extend_from_slice(&[0x30, 0xff, 0xff, 0xff, 0x7f, 0, 1, b'a']);
+    assert!(matches!(decoder.next(), Ok(Some(Frame::Oversized(_, 268_435_452)))));
     decoder.input.extend_from_slice(&[0x30; 1000]);
     assert!(matches!(decoder.next(), Ok(None)) && decoder.input.is_empty());
 }
@@ -94,10 +82,7 @@ fn the_properties_of_mqtt_5_are_skipped_however_the_bytes_arrive() {
         Frame::ConnAck {
             has_resumed: true,
             code: 0,
-            limits: Limits {
-                keep_alive_seconds: Some(9),
-                ..Limits::default()
-            },
+            limits: Limits { keep_alive_seconds: Some(9), ..Limits::default() },
         },
         Frame::Packet(Packet::Publish(Publish {
             pkid: 7,
@@ -110,10 +95,7 @@ fn the_properties_of_mqtt_5_are_skipped_however_the_bytes_arrive() {
         Frame::Disconnect(0x8e),
     ];
     for piece in 1..VERSION_5.len() {
-        assert_eq!(
-            decode_all(VERSION_5, Version::V5, piece, 2).unwrap(),
-            expected
-        );
+        assert_eq!(decode_all(VERSION_5, Version::V5, piece, 2).unwrap(), expected);
     }
 }
 
@@ -129,21 +111,9 @@ fn a_publisher_gets_the_limits_and_the_reason_codes_of_mqtt_5() {
         rejects_retained: true,
     };
     let expected = [
-        Frame::ConnAck {
-            has_resumed: false,
-            code: 0,
-            limits,
-        },
-        Frame::Ack {
-            kind: AckKind::Acknowledged,
-            id: 1,
-            code: 0,
-        },
-        Frame::Ack {
-            kind: AckKind::Received,
-            id: 2,
-            code: 0x87,
-        },
+        Frame::ConnAck { has_resumed: false, code: 0, limits },
+        Frame::Ack { kind: AckKind::Acknowledged, id: 1, code: 0 },
+        Frame::Ack { kind: AckKind::Received, id: 2, code: 0x87 },
     ];
     assert_eq!(decode_all(bytes, Version::V5, 3, 0).unwrap(), expected);
 }

@@ -18,11 +18,9 @@ const MAX_V3_MESSAGES: usize = 10;
 /// The most messages in a flight.
 pub(super) fn window(version: Version, qos: QoS, limits: &Limits) -> usize {
     match (version, qos) {
-        (Version::V5, _) => limits
-            .receive_maximum
-            .unwrap_or(u16::MAX)
-            .clamp(1, MAX_MESSAGES)
-            .into(),
+        (Version::V5, _) => {
+            limits.receive_maximum.unwrap_or(u16::MAX).clamp(1, MAX_MESSAGES).into()
+        }
         // Beyond its limit, Mosquitto acknowledges such a message and drops it.
         (Version::V3, QoS::ExactlyOnce) => 1,
         (Version::V3, _) => MAX_V3_MESSAGES,
@@ -39,15 +37,13 @@ pub(super) fn message(
         (Value::Null, OnNull::Ignore) => return Ok(None),
         (Value::Null, OnNull::Fail) => {
             return Err(
-                "it has no value; set behavior.on.null.values to ignore or write".to_owned(),
+                "it has no value; set behavior.on.null.values to ignore or write".to_owned()
             );
         }
         (Value::Null, OnNull::Write) => Bytes::new(),
         (Value::Bytes(bytes), _) => bytes.clone(),
         (Value::String(text), _) => text.as_bytes().clone(),
-        (other, _) => serde_json::to_vec(other)
-            .map_err(|error| error.to_string())?
-            .into(),
+        (other, _) => serde_json::to_vec(other).map_err(|error| error.to_string())?.into(),
     };
     let topic = &*record.topic;
     if !(1..=MAX_STRING_BYTES).contains(&topic.len()) || topic.contains(is_forbidden) {
@@ -135,12 +131,9 @@ impl Flight {
             QoS::ExactlyOnce => State::Awaiting(AckKind::Received),
         });
         let states: Vec<_> = states.collect();
-        let ping = states
-            .contains(&State::AwaitingPing)
-            .then_some(Packet::PingReq);
-        let numbered = (1..)
-            .zip(messages)
-            .map(|(pkid, message)| Packet::Publish(Publish { pkid, ..message }));
+        let ping = states.contains(&State::AwaitingPing).then_some(Packet::PingReq);
+        let numbered =
+            (1..).zip(messages).map(|(pkid, message)| Packet::Publish(Publish { pkid, ..message }));
         (Self(states), numbered.chain(ping).collect())
     }
 
@@ -152,12 +145,9 @@ impl Flight {
                 self.0.fill(State::Finished(Outcome::Accepted));
             }
             Frame::Ack { kind, id, code } => {
-                let state = id
-                    .checked_sub(1)
-                    .and_then(|index| self.0.get_mut(usize::from(index)));
-                let state = state
-                    .filter(|state| **state == State::Awaiting(kind))
-                    .ok_or(UNEXPECTED)?;
+                let state = id.checked_sub(1).and_then(|index| self.0.get_mut(usize::from(index)));
+                let state =
+                    state.filter(|state| **state == State::Awaiting(kind)).ok_or(UNEXPECTED)?;
                 // A broker may forward the message only when it is released.
                 if kind == AckKind::Received && code < 0x80 {
                     *state = State::Awaiting(AckKind::Completed);
@@ -201,10 +191,7 @@ mod tests {
             message.map(|message| message.map(|message| message.payload))
         };
         assert_eq!(payload("fail", json!("é").into()), Ok(Some("é".into())));
-        assert_eq!(
-            payload("fail", json!({"a": [1]}).into()),
-            Ok(Some(r#"{"a":[1]}"#.into()))
-        );
+        assert_eq!(payload("fail", json!({"a": [1]}).into()), Ok(Some(r#"{"a":[1]}"#.into())));
         assert_eq!(payload("ignore", Data::NULL), Ok(None));
         assert_eq!(payload("write", Data::NULL), Ok(Some(Bytes::new())));
         assert!(payload("fail", Data::NULL).is_err());
@@ -219,23 +206,13 @@ mod tests {
         for length in [0, 121, 122, 20_000] {
             let record = Record::to("t").value("v".repeat(length));
             let within = |limit| {
-                message(
-                    &record,
-                    &config,
-                    &Limits {
-                        max_packet_bytes: limit,
-                        ..Limits::default()
-                    },
-                )
+                message(&record, &config, &Limits { max_packet_bytes: limit, ..Limits::default() })
             };
             let (_, packets) = Flight::start(Vec::from_iter(within(None).unwrap()));
             let mut bytes = bytes::BytesMut::new();
             crate::v5::write(&packets[0], 1, &mut bytes).unwrap();
             let size = bytes.len() as u32;
-            assert!(
-                within(Some(size)).is_ok() && within(Some(size - 1)).is_err(),
-                "{length}"
-            );
+            assert!(within(Some(size)).is_ok() && within(Some(size - 1)).is_err(), "{length}");
         }
     }
 
@@ -257,10 +234,7 @@ mod tests {
             flight.receive(&ack(AckKind::Received, 1, 0)),
             Ok(Some(Packet::PubRel(PubRel::new(1))))
         );
-        assert_eq!(
-            [flight.outcome(0), flight.outcome(1)],
-            [None, Some(Outcome::Failed(0x87))]
-        );
+        assert_eq!([flight.outcome(0), flight.outcome(1)], [None, Some(Outcome::Failed(0x87))]);
         assert_eq!(flight.receive(&ack(AckKind::Completed, 1, 0)), Ok(None));
         assert_eq!(flight.outcome(0), Some(Outcome::Accepted));
 

@@ -79,20 +79,12 @@ impl Dump {
     /// Reads a dump that has been requested.
     pub(crate) fn new(mut client: Client) -> Self {
         client.set_timeout(SILENCE_TIMEOUT);
-        Self {
-            client,
-            file: FileState::default(),
-            payload: None,
-            decoder: None,
-        }
+        Self { client, file: FileState::default(), payload: None, decoder: None }
     }
 
     /// Whether the next event has begun to arrive, or does so within `limit`. Cancel safe.
     pub(crate) async fn has_input_within(&mut self, limit: Duration) -> Result<bool> {
-        Ok(self
-            .payload
-            .as_ref()
-            .is_some_and(|payload| !payload.is_drained())
+        Ok(self.payload.as_ref().is_some_and(|payload| !payload.is_drained())
             || self.client.has_input_within(limit).await?)
     }
 
@@ -142,15 +134,8 @@ struct Assembly {
 
 impl Assembly {
     fn new(header: &Header) -> Self {
-        let limit = if is_too_large(header) {
-            KEPT_BYTES
-        } else {
-            header.size as usize
-        };
-        Self {
-            bytes: Vec::with_capacity(limit),
-            limit,
-        }
+        let limit = if is_too_large(header) { KEPT_BYTES } else { header.size as usize };
+        Self { bytes: Vec::with_capacity(limit), limit }
     }
 
     fn push(&mut self, part: &[u8]) {
@@ -198,10 +183,8 @@ impl FileState {
             if length < HEADER_BYTES
                 || crc32fast::hash(&bytes[..length]).to_le_bytes() != bytes[length..]
             {
-                let message = format!(
-                    "the event after offset {} has a wrong checksum",
-                    self.offset
-                );
+                let message =
+                    format!("the event after offset {} has a wrong checksum", self.offset);
                 return Err(ConnectError::retriable(message));
             }
             bytes.truncate(length);
@@ -211,13 +194,7 @@ impl FileState {
         if header.code == ROTATE {
             self.offset = Reader::new(&bytes).little(8)?.min(u32::MAX.into());
         }
-        Ok(RawEvent {
-            header,
-            body: bytes,
-            is_truncated,
-            start,
-            end,
-        })
+        Ok(RawEvent { header, body: bytes, is_truncated, start, end })
     }
 }
 
@@ -264,14 +241,7 @@ impl Payload {
             }
         };
         let unpacked = unpacked.unwrap_or(packed);
-        Ok(Self {
-            decoder,
-            input,
-            packed,
-            unpacked,
-            output: Bytes::new(),
-            place,
-        })
+        Ok(Self { decoder, input, packed, unpacked, output: Bytes::new(), place })
     }
 
     fn is_drained(&self) -> bool {
@@ -306,13 +276,7 @@ impl Payload {
         };
         body.advance(HEADER_BYTES);
         let (is_truncated, (start, end)) = (is_too_large(&header), self.place);
-        Ok(Some(RawEvent {
-            header,
-            body,
-            is_truncated,
-            start,
-            end,
-        }))
+        Ok(Some(RawEvent { header, body, is_truncated, start, end }))
     }
 
     /// Makes a step towards more output.

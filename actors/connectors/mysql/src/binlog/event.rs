@@ -82,10 +82,7 @@ pub(crate) enum Event {
 
 impl Event {
     pub(crate) fn is_about_rows(&self) -> bool {
-        matches!(
-            self,
-            Self::TableMap(_) | Self::Rows(_) | Self::RowsQuery { .. }
-        )
+        matches!(self, Self::TableMap(_) | Self::Rows(_) | Self::RowsQuery { .. })
     }
 }
 
@@ -145,9 +142,7 @@ impl RawEvent {
                 Event::Rotate(lossy(body.rest()), position)
             }
             16 => Event::Commit,
-            38 => Event::Prepare {
-                commits: body.byte()? != 0,
-            },
+            38 => Event::Prepare { commits: body.byte()? != 0 },
             19 => Event::TableMap(body.little(6)?),
             23..=25 | 30..=32 | 39 | 166..=171 => Event::Rows(body.little(6)?),
             26 => Event::Incident(lossy(self.body.get(3..).unwrap_or_default())),
@@ -161,9 +156,7 @@ impl RawEvent {
             3 | 5 | 9 | 11 | 13..=15 | 17 | 28 | 35..=37 | 161 | 163 | 164 => Event::Other,
             _ if self.header.flags & IGNORABLE != 0 => Event::Other,
             code => {
-                return Err(ConnectError::fatal(format!(
-                    "the event type {code} is not supported"
-                )));
+                return Err(ConnectError::fatal(format!("the event type {code} is not supported")));
             }
         })
     }
@@ -232,12 +225,7 @@ impl RawEvent {
             166.. => inflate(body)?,
             _ => self.body.slice_ref(body.rest()),
         };
-        Ok(Rows {
-            change,
-            columns,
-            is_complete,
-            images,
-        })
+        Ok(Rows { change, columns, is_complete, images })
     }
 }
 
@@ -253,10 +241,7 @@ fn inflate(mut body: Reader<'_>) -> Result<Bytes> {
         return Err(too_large());
     }
     let mut bytes = Vec::new();
-    match flate2::bufread::ZlibDecoder::new(body.rest())
-        .take(size + 1)
-        .read_to_end(&mut bytes)
-    {
+    match flate2::bufread::ZlibDecoder::new(body.rest()).take(size + 1).read_to_end(&mut bytes) {
         Ok(length) if length as u64 == size => Ok(bytes.into()),
         _ => Err(malformed("a compressed event cannot be unpacked")),
     }
@@ -266,13 +251,7 @@ fn mysql_gtid(mut body: Reader<'_>, has_gtid: bool) -> Result<TransactionStart> 
     const ORIGINAL_FOLLOWS: u64 = 1 << 55;
     body.take(1)?;
     let uuid = u128::from(body.big(8)?) << 64 | u128::from(body.big(8)?);
-    let gtid = Gtid::MySql(
-        Origin {
-            uuid,
-            tag: String::new(),
-        },
-        body.little(8)?,
-    );
+    let gtid = Gtid::MySql(Origin { uuid, tag: String::new() }, body.little(8)?);
     // MySQL 5.7 has no commit times after the logical clock.
     let committed_us = match body.take(17).and_then(|_| body.little(7)) {
         Ok(immediate) if immediate & ORIGINAL_FOLLOWS != 0 => body.little(7)?,
@@ -336,11 +315,7 @@ fn mariadb_gtid(mut body: Reader<'_>, server: u32) -> Result<TransactionStart> {
     body.take(if flags & HAS_COMMIT_ID != 0 { 8 } else { 0 })?;
     let extra = body.byte().ok().filter(|_| flags & HAS_XID == 0);
     Ok(TransactionStart {
-        gtid: Some(Gtid::MariaDb {
-            domain,
-            server,
-            sequence,
-        }),
+        gtid: Some(Gtid::MariaDb { domain, server, sequence }),
         committed_us: None,
         begins: flags & STANDALONE == 0,
         is_xa: flags & PREPARED_XA != 0,

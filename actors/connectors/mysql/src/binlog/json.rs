@@ -27,10 +27,7 @@ impl<'a> Binary<'a> {
         match bytes {
             [code, bytes @ ..] => Self { code: *code, bytes },
             // A required column without a value reads as null.
-            [] => Self {
-                code: LITERAL,
-                bytes: &[0],
-            },
+            [] => Self { code: LITERAL, bytes: &[0] },
         }
     }
 
@@ -42,21 +39,12 @@ impl<'a> Binary<'a> {
     pub(super) fn members(self, visit: &mut dyn FnMut(&'a [u8], Self) -> Result<()>) -> Result<()> {
         let width = if self.code & 1 == 0 { 2 } else { 4 };
         let mut header = Reader::new(self.bytes);
-        let (count, size) = (
-            header.little(width)? as usize,
-            header.little(width)? as usize,
-        );
+        let (count, size) = (header.little(width)? as usize, header.little(width)? as usize);
         let bytes = Reader::new(self.bytes).take(size)?;
         let from = |offset: u64| {
-            bytes
-                .get(offset as usize..)
-                .ok_or_else(|| malformed("an offset in JSON is invalid"))
+            bytes.get(offset as usize..).ok_or_else(|| malformed("an offset in JSON is invalid"))
         };
-        let key_bytes = if OBJECTS.contains(&self.code) {
-            width + 2
-        } else {
-            0
-        };
+        let key_bytes = if OBJECTS.contains(&self.code) { width + 2 } else { 0 };
         let mut keys = Reader::new(header.take(count.saturating_mul(key_bytes))?);
         for _ in 0..count {
             let key = match key_bytes {
@@ -65,11 +53,7 @@ impl<'a> Binary<'a> {
             };
             let (code, entry) = (header.byte()?, header.take(width)?);
             let is_inlined = matches!(code, 4..=6) || (width == 4 && matches!(code, 7 | 8));
-            let bytes = if is_inlined {
-                entry
-            } else {
-                from(Reader::new(entry).little(width)?)?
-            };
+            let bytes = if is_inlined { entry } else { from(Reader::new(entry).little(width)?)? };
             visit(key, Self { code, bytes })?;
         }
         Ok(())
@@ -209,10 +193,8 @@ fn write_opaque(column_type: u8, bytes: &[u8], out: &mut String) -> Result<()> {
         }
         253 => write_string(bytes, out)?,
         _ => {
-            let lines: Vec<_> = bytes
-                .chunks(LINE_BYTES)
-                .map(|line| STANDARD.encode(line))
-                .collect();
+            let lines: Vec<_> =
+                bytes.chunks(LINE_BYTES).map(|line| STANDARD.encode(line)).collect();
             write!(out, "\"base64:type{column_type}:{}\"", lines.join("\\n"))?;
         }
     }

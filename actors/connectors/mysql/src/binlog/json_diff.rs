@@ -42,10 +42,7 @@ pub(super) fn apply(old: &[u8], diffs: &[u8]) -> Result<String> {
             REMOVE => None,
             _ => return Err(misfit()),
         };
-        let steps = str::from_utf8(path)
-            .ok()
-            .and_then(steps)
-            .ok_or_else(misfit)?;
+        let steps = str::from_utf8(path).ok().and_then(steps).ok_or_else(misfit)?;
         let Some((last, parents)) = steps.split_last() else {
             root = value.ok_or_else(misfit)?;
             continue;
@@ -93,10 +90,7 @@ impl<'a> Node<'a> {
                 members.push((key.to_vec(), Self::Stored(member)));
                 Ok(())
             })?;
-            *self = Self::Open {
-                is_object: OBJECTS.contains(&binary.code),
-                members,
-            };
+            *self = Self::Open { is_object: OBJECTS.contains(&binary.code), members };
         }
         let Self::Open { is_object, members } = self else {
             return Err(misfit());
@@ -151,10 +145,7 @@ fn steps(path: &str) -> Option<Vec<Step>> {
             (step, rest)
         } else if rest.starts_with(".\"") {
             let mut strings = serde_json::Deserializer::from_str(&rest[1..]).into_iter();
-            (
-                Step::Key(strings.next()?.ok()?),
-                &rest[1 + strings.byte_offset()..],
-            )
+            (Step::Key(strings.next()?.ok()?), &rest[1 + strings.byte_offset()..])
         } else {
             let key = rest.strip_prefix('.')?;
             let (key, rest) = key.split_at(key.find(['.', '[']).unwrap_or(key.len()));

@@ -61,12 +61,7 @@ impl Metadata {
                 .iter_mut()
                 .zip(storage)
                 .filter(|(_, one)| concerns(field, **one, is_mariadb));
-            read_field(
-                field,
-                value,
-                concerned.map(|(column, _)| column).collect(),
-                charsets,
-            )?;
+            read_field(field, value, concerned.map(|(column, _)| column).collect(), charsets)?;
         }
         Ok(Self { columns, key })
     }
@@ -84,14 +79,9 @@ impl Metadata {
             column.set_charset(charset);
             // The length is in bytes, not in characters.
             column.length = column.length.filter(|_| column.charset.is_none());
-            let charset = charset
-                .and_then(|name| charsets.named(name))
-                .unwrap_or(Charset::Utf8);
-            column.labels = metadata
-                .labels
-                .iter()
-                .map(|label| charset.decode(label).into_owned())
-                .collect();
+            let charset = charset.and_then(|name| charsets.named(name)).unwrap_or(Charset::Utf8);
+            column.labels =
+                metadata.labels.iter().map(|label| charset.decode(label).into_owned()).collect();
             table.columns.push(column);
         }
         let key = self.key.iter().filter_map(|at| table.columns.get(*at));
@@ -130,14 +120,11 @@ fn read_field(
     if matches!(field, DEFAULT_CHARSET | ENUM_AND_SET_DEFAULT_CHARSET) {
         // The most common character set comes first, and then the exceptions.
         let common = value.packed()?;
-        columns
-            .iter_mut()
-            .for_each(|column| column.charset = charset(common));
+        columns.iter_mut().for_each(|column| column.charset = charset(common));
         while !value.is_empty() {
             let column = columns.get_mut(value.packed()? as usize);
-            column
-                .ok_or_else(|| malformed("a column's number is invalid"))?
-                .charset = charset(value.packed()?);
+            column.ok_or_else(|| malformed("a column's number is invalid"))?.charset =
+                charset(value.packed()?);
         }
         return Ok(());
     }

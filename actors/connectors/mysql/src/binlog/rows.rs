@@ -23,11 +23,7 @@ pub(crate) fn image<'a>(
     let nulls = reader.take(columns.len().div_ceil(8))?;
     cells.clear();
     for (index, column) in columns.iter().enumerate() {
-        cells.push(if bit(nulls, index) {
-            Cell::Null
-        } else {
-            cell(reader, *column)?
-        });
+        cells.push(if bit(nulls, index) { Cell::Null } else { cell(reader, *column)? });
     }
     Ok(())
 }
@@ -47,10 +43,7 @@ pub(crate) fn partial_image<'a>(
         _ => reader.take(json_columns().count().div_ceil(8))?,
     };
     image(reader, columns, cells)?;
-    for (_, at) in json_columns()
-        .enumerate()
-        .filter(|(index, _)| bit(partial, *index))
-    {
+    for (_, at) in json_columns().enumerate().filter(|(index, _)| bit(partial, *index)) {
         cells[at] = match (&before[at], &cells[at]) {
             (Cell::BinaryJson(old), Cell::BinaryJson(diffs)) => {
                 Cell::Json(json_diff::apply(old, diffs)?)
@@ -84,12 +77,7 @@ fn cell<'a>(reader: &mut Reader<'a>, column: Layout) -> Result<Cell<'a>> {
         }),
         Storage::Date => {
             let bits = unsigned(3)?;
-            Cell::Civil(Civil {
-                year: bits >> 9,
-                month: bits >> 5 & 15,
-                day: bits & 31,
-                micros: 0,
-            })
+            Cell::Civil(Civil { year: bits >> 9, month: bits >> 5 & 15, day: bits & 31, micros: 0 })
         }
         Storage::Timestamp(None) => Cell::Micros(unsigned(4)? * MICROS),
         Storage::Timestamp(Some(digits)) => {
@@ -138,10 +126,7 @@ fn with_fraction(reader: &mut Reader<'_>, width: usize, digits: u8) -> Result<u6
 fn split_fraction(value: u64, digits: u8) -> (i64, i64) {
     let bytes = u32::from(digits.div_ceil(2));
     let fraction = value & ((1 << (8 * bytes)) - 1);
-    (
-        (value >> (8 * bytes)).cast_signed(),
-        (fraction * 100_u64.pow(3 - bytes)).cast_signed(),
-    )
+    ((value >> (8 * bytes)).cast_signed(), (fraction * 100_u64.pow(3 - bytes)).cast_signed())
 }
 
 fn decimal_time(digits: i64) -> i64 {
@@ -191,11 +176,7 @@ pub(super) fn decimal(reader: &mut Reader<'_>, precision: u8, scale: u8) -> Resu
     if fraction > 0 {
         text.insert(1 + whole, '.');
     }
-    let zeros = text
-        .bytes()
-        .take(whole)
-        .take_while(|digit| *digit == b'0')
-        .count();
+    let zeros = text.bytes().take(whole).take_while(|digit| *digit == b'0').count();
     text.replace_range(..zeros, if is_negative { "-" } else { "" });
     Ok(text)
 }

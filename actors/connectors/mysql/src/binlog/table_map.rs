@@ -76,29 +76,17 @@ impl TableMap {
         let nullable = reader.take(codes.len().div_ceil(8))?;
         let nullable = (0..codes.len()).map(|index| bit(nullable, index)).collect();
         let metadata = Metadata::parse(reader, &storage, charsets, is_mariadb)?;
-        Ok(Self {
-            storage,
-            nullable,
-            metadata,
-            is_mariadb,
-            described: None,
-        })
+        Ok(Self { storage, nullable, metadata, is_mariadb, described: None })
     }
 
     /// The character sets that [`Self::describe`] needs.
     pub(crate) fn charsets(&self) -> Vec<&str> {
-        self.metadata
-            .columns
-            .iter()
-            .filter_map(|column| column.charset.as_deref())
-            .collect()
+        self.metadata.columns.iter().filter_map(|column| column.charset.as_deref()).collect()
     }
 
     pub(crate) fn describe(&mut self, charsets: &Charsets) {
-        self.described = self
-            .metadata
-            .table(&self.storage, charsets)
-            .map(|table| self.correct(table));
+        self.described =
+            self.metadata.table(&self.storage, charsets).map(|table| self.correct(table));
     }
 
     /// Whether [`Self::matches`] checks signs and character sets.
@@ -114,18 +102,9 @@ impl TableMap {
         let Some(hidden) = self.storage.get(table.columns.len()..) else {
             return false;
         };
-        hidden.len()
-            <= if self.is_mariadb {
-                table.max_hash_columns()
-            } else {
-                0
-            }
+        hidden.len() <= if self.is_mariadb { table.max_hash_columns() } else { 0 }
             && hidden.iter().all(|storage| *storage == Storage::Integer(8))
-            && table
-                .columns
-                .iter()
-                .enumerate()
-                .all(|(at, column)| self.has_column(at, column))
+            && table.columns.iter().enumerate().all(|(at, column)| self.has_column(at, column))
     }
 
     /// Whether `table` has the key that the event names, if it names one.
@@ -135,18 +114,12 @@ impl TableMap {
     }
 
     fn has_column(&self, at: usize, column: &Column) -> bool {
-        let ColumnMetadata {
-            is_unsigned,
-            charset,
-            ..
-        } = &self.metadata.columns[at];
+        let ColumnMetadata { is_unsigned, charset, .. } = &self.metadata.columns[at];
         // Whether a `YEAR` has a bit among the signs depends on the server's version.
         let has_sign = is_unsigned.is_none_or(|is_unsigned| is_unsigned == column.unsigned)
             || self.storage[..=at].contains(&Storage::Year);
         let known = column.charset.as_deref().unwrap_or("binary");
-        let has_charset = charset
-            .as_deref()
-            .is_none_or(|logged| same_encoding(logged, known));
+        let has_charset = charset.as_deref().is_none_or(|logged| same_encoding(logged, known));
         let is_described = |described: &Column| {
             let has_label = |at: usize| {
                 described.labels[at] == column.labels[at] || column.unknown_labels.contains(&at)
@@ -158,10 +131,7 @@ impl TableMap {
         self.storage[at].holds(column)
             && has_sign
             && (has_charset || column.kind().is_none())
-            && self
-                .described
-                .as_ref()
-                .is_none_or(|table| is_described(&table.columns[at]))
+            && self.described.as_ref().is_none_or(|table| is_described(&table.columns[at]))
     }
 
     /// `table`, which matches, with the labels and the nullability of this map. Whether a `TIMESTAMP` allows NULL
@@ -187,9 +157,7 @@ impl TableMap {
             return Some(table);
         };
         for (at, column) in table.columns.iter_mut().enumerate() {
-            if let Some(same) = known
-                .column(&column.name)
-                .filter(|same| self.has_column(at, same))
+            if let Some(same) = known.column(&column.name).filter(|same| self.has_column(at, same))
             {
                 column.clone_from(same);
             }
@@ -245,10 +213,7 @@ fn storage(code: u8, metadata: &mut Reader<'_>) -> Result<Storage> {
         DOUBLE => up_to(8).map(|_| Storage::Double)?,
         NEWDECIMAL => {
             let precision = up_to(65)?;
-            Storage::Decimal {
-                precision,
-                scale: up_to(precision)?,
-            }
+            Storage::Decimal { precision, scale: up_to(precision)? }
         }
         BIT => Storage::Bit((u16::from(up_to(7)?) + 8 * u16::from(up_to(8)?)).min(64)),
         DATE | NEWDATE => Storage::Date,
@@ -347,11 +312,6 @@ impl Storage {
             Self::Geometry(_) => ("GEOMETRY", None, None),
             Self::Vector(_) => ("VECTOR", None, None),
         };
-        Column {
-            type_name: type_name.to_owned(),
-            length,
-            scale,
-            ..Column::default()
-        }
+        Column { type_name: type_name.to_owned(), length, scale, ..Column::default() }
     }
 }

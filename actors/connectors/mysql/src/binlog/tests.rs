@@ -31,27 +31,18 @@ fn a_real_binlog_gives_its_gtids_columns_and_rows() {
         Event::Start(start) => start.gtid.map(|gtid| gtid.to_string()),
         _ => None,
     });
-    assert_eq!(
-        gtids.collect::<Vec<_>>()[1],
-        "00000000-0000-0000-0000-0000000000ff:batch:300"
-    );
+    assert_eq!(gtids.collect::<Vec<_>>()[1], "00000000-0000-0000-0000-0000000000ff:batch:300");
 
     let of_type = |code| events.iter().find(|raw| raw.header.code == code).unwrap();
     let (name, rest) = table_map::name(&of_type(19).body).unwrap();
     let mut map = TableMap::parse(rest, &Charsets::default(), false).unwrap();
     map.describe(&Charsets::default());
     let table = map.described.unwrap();
-    assert_eq!(
-        (name.to_string(), table.key()),
-        ("test.t".to_owned(), vec![0])
-    );
+    assert_eq!((name.to_string(), table.key()), ("test.t".to_owned(), vec![0]));
     assert_eq!(table.columns[9].labels, ["a", "b"]);
     let layout = map.storage.iter().zip(&table.columns);
     let layout: Vec<_> = layout
-        .map(|(storage, column)| Layout {
-            storage: *storage,
-            is_unsigned: column.unsigned,
-        })
+        .map(|(storage, column)| Layout { storage: *storage, is_unsigned: column.unsigned })
         .collect();
 
     let update = of_type(39).rows().unwrap();
@@ -65,22 +56,14 @@ fn a_real_binlog_gives_its_gtids_columns_and_rows() {
         Cell::Float(1.5),
         Cell::Integer(257),
         Cell::Micros(-1_500_000),
-        Cell::Civil(Civil {
-            year: 2024,
-            month: 2,
-            day: 29,
-            micros: 3_723_000_004,
-        }),
+        Cell::Civil(Civil { year: 2024, month: 2, day: 29, micros: 3_723_000_004 }),
         Cell::Integer(2024),
         Cell::Bytes("é".as_bytes()),
         Cell::Integer(2),
         Cell::Integer(1),
     ];
     assert_eq!(before[..11], expected);
-    assert_eq!(
-        after[12],
-        Cell::Json(r#"{"a":[2.50,0.001,"2020-01-02"],"b c":null}"#.to_owned())
-    );
+    assert_eq!(after[12], Cell::Json(r#"{"a":[2.50,0.001,"2020-01-02"],"b c":null}"#.to_owned()));
     assert_eq!(crate::fuzz::binlog(EVENTS).0, 3);
 }
 
@@ -96,14 +79,7 @@ fn compressed(extra: u16) -> Vec<u8> {
     ]
     .concat();
     let size = (HEADER_BYTES + fields.len() + packed.len()) as u32;
-    [
-        &[0, 0, 0, 0, 40, 0, 0, 0, 0][..],
-        &size.to_le_bytes(),
-        &[0; 6],
-        &fields,
-        &packed,
-    ]
-    .concat()
+    [&[0, 0, 0, 0, 40, 0, 0, 0, 0][..], &size.to_le_bytes(), &[0; 6], &fields, &packed].concat()
 }
 
 #[test]
@@ -122,17 +98,9 @@ fn a_compressed_transaction_is_unpacked_or_rejected_but_never_skipped() {
 /// MariaDB 11.4 does not fill in the positions of the events inside a transaction.
 #[test]
 fn events_with_the_position_zero_are_placed_by_their_sizes() {
-    let places = |bytes| {
-        read(bytes)
-            .iter()
-            .map(|raw| (raw.start, raw.end))
-            .collect::<Vec<_>>()
-    };
+    let places = |bytes| read(bytes).iter().map(|raw| (raw.start, raw.end)).collect::<Vec<_>>();
     let mut zeroed = EVENTS.to_vec();
-    for raw in read(EVENTS)
-        .iter()
-        .filter(|raw| matches!(raw.header.code, 2 | 19 | 30 | 39))
-    {
+    for raw in read(EVENTS).iter().filter(|raw| matches!(raw.header.code, 2 | 19 | 30 | 39)) {
         zeroed[raw.start as usize - 4..][13..17].fill(0);
     }
     assert_eq!(places(&zeroed), places(EVENTS));
@@ -143,20 +111,10 @@ fn events_with_the_position_zero_are_placed_by_their_sizes() {
 fn positions_continue_beyond_four_gibibytes() {
     let mut file = FileState::default();
     let mut end_of = |end| {
-        let header = Header {
-            code: 16,
-            size: HEADER_BYTES as u32,
-            end,
-            ..Header::default()
-        };
-        file.event(header, Bytes::from_static(&[0; HEADER_BYTES]))
-            .unwrap()
-            .end
+        let header = Header { code: 16, size: HEADER_BYTES as u32, end, ..Header::default() };
+        file.event(header, Bytes::from_static(&[0; HEADER_BYTES])).unwrap().end
     };
-    assert_eq!(
-        [end_of(u32::MAX - 9), end_of(9)],
-        [(1 << 32) - 10, (1 << 32) + 9]
-    );
+    assert_eq!([end_of(u32::MAX - 9), end_of(9)], [(1 << 32) - 10, (1 << 32) + 9]);
 }
 
 #[test]

@@ -101,14 +101,8 @@ impl Alteration {
 
     /// `CREATE INDEX`, `DROP INDEX`, or both.
     pub(super) fn of_index(dropped: Option<String>, added: Item) -> Self {
-        let clauses = dropped
-            .map(Clause::DropIndex)
-            .into_iter()
-            .chain([Clause::Add(added)]);
-        Self {
-            clauses: clauses.map(|clause| (clause, false)).collect(),
-            ..Self::default()
-        }
+        let clauses = dropped.map(Clause::DropIndex).into_iter().chain([Clause::Add(added)]);
+        Self { clauses: clauses.map(|clause| (clause, false)).collect(), ..Self::default() }
     }
 
     /// Whether the events of a row may differ before and after the statement.
@@ -128,10 +122,7 @@ impl Alteration {
     ///
     /// With `checks_types`, a redefined column keeps its new type, which the caller checks against the binlog.
     pub(crate) fn undo(&self, new: &Table, checks_types: bool) -> Option<Table> {
-        let mut inverse = Self {
-            is_incomplete: self.is_incomplete,
-            ..Self::default()
-        };
+        let mut inverse = Self { is_incomplete: self.is_incomplete, ..Self::default() };
         let has_primary_key = !new.primary_key.is_empty();
         for (clause, is_optional) in &self.clauses {
             let clause = match clause {
@@ -185,8 +176,7 @@ impl Alteration {
             is_optional = column_prefix(c);
             if let Some(group) = c.group() {
                 for item in group.items() {
-                    self.clauses
-                        .push((Clause::Add(create::item(item)?), is_optional));
+                    self.clauses.push((Clause::Add(create::item(item)?), is_optional));
                 }
                 return Some(());
             }
@@ -272,9 +262,8 @@ impl Alteration {
                 Clause::DropIndex(name) => table.drop_key(name),
                 Clause::RenameIndex(..) => {}
                 Clause::DefaultCharset(name) | Clause::ConvertCharset(name) => {
-                    let name = Some(&**name)
-                        .filter(|name| *name != "default")
-                        .or(database_charset)?;
+                    let name =
+                        Some(&**name).filter(|name| *name != "default").or(database_charset)?;
                     if matches!(clause, Clause::ConvertCharset(_)) {
                         converted = Some(name);
                     }
@@ -284,12 +273,9 @@ impl Alteration {
         }
         // A column that is dropped and added again stays in its keys.
         self.rename_keys(&mut table, |name| {
-            let added = placed
-                .iter()
-                .find(|(new, is_new)| *is_new && same_name(&new.column.name, name));
-            let column = slots[old.position(name)?]
-                .as_ref()
-                .or(added.map(|(new, _)| &new.column));
+            let added =
+                placed.iter().find(|(new, is_new)| *is_new && same_name(&new.column.name, name));
+            let column = slots[old.position(name)?].as_ref().or(added.map(|(new, _)| &new.column));
             Some(column?.name.clone())
         });
         table.columns = slots.into_iter().flatten().collect();
@@ -312,10 +298,8 @@ impl Alteration {
                     _ => None,
                 });
                 key.name = new_name.unwrap_or(&key.name).clone();
-                (key.columns, key.prefixes) = key
-                    .parts()
-                    .filter_map(|(name, prefix)| Some((renamed(name)?, prefix)))
-                    .unzip();
+                (key.columns, key.prefixes) =
+                    key.parts().filter_map(|(name, prefix)| Some((renamed(name)?, prefix))).unzip();
                 !key.columns.is_empty()
             });
         }

@@ -80,9 +80,8 @@ pub(super) fn parse(mut cursor: Cursor<'_>) -> Option<ColumnClause> {
     // MariaDB creates only one key for a column.
     clause.is_unique &= !(clause.is_primary_key && cursor.session.is_mariadb);
     clause.column.unsigned &= clause.column.kind() != Some(Kind::Year);
-    clause.column.default = stored_default(&clause.column)
-        .map(Literal::Text)
-        .or(clause.column.default);
+    clause.column.default =
+        stored_default(&clause.column).map(Literal::Text).or(clause.column.default);
     Some(clause)
 }
 
@@ -94,23 +93,14 @@ fn stored_default(column: &Column) -> Option<String> {
     let trimmed = text.trim_end_matches(' ');
     let label = |name: &str| {
         let exact = column.labels.iter().position(|label| label == name);
-        exact.or_else(|| {
-            column
-                .labels
-                .iter()
-                .position(|label| same_name(label, name))
-        })
+        exact.or_else(|| column.labels.iter().position(|label| same_name(label, name)))
     };
     Some(match column.kind()? {
         Kind::Char => trimmed.to_owned(),
         Kind::Enum => column.labels[label(trimmed)?].clone(),
         Kind::Set => {
             let members: BTreeSet<_> = trimmed.split(',').map(label).collect::<Option<_>>()?;
-            members
-                .iter()
-                .map(|at| &*column.labels[*at])
-                .collect::<Vec<_>>()
-                .join(",")
+            members.iter().map(|at| &*column.labels[*at]).collect::<Vec<_>>().join(",")
         }
         Kind::Integer(_) if text.contains(['.', 'e', '+', ' ']) => {
             text.trim().parse::<f64>().ok()?.round().to_string()
@@ -118,17 +108,10 @@ fn stored_default(column: &Column) -> Option<String> {
         Kind::Decimal => {
             let ((whole, fraction), scale) = (text.split_once('.')?, column.scale? as usize);
             let digits: i128 = format!("{whole}{}", fraction.get(..=scale)?).parse().ok()?;
-            let mut rounded = format!(
-                "{:01$}",
-                (digits.unsigned_abs() + 5) / 10,
-                scale.min(38) + 1
-            );
+            let mut rounded =
+                format!("{:01$}", (digits.unsigned_abs() + 5) / 10, scale.min(38) + 1);
             rounded.insert(rounded.len().checked_sub(scale)?, '.');
-            [
-                if digits <= -5 { "-" } else { "" },
-                rounded.trim_end_matches('.'),
-            ]
-            .concat()
+            [if digits <= -5 { "-" } else { "" }, rounded.trim_end_matches('.')].concat()
         }
         Kind::Date | Kind::DateTime | Kind::Timestamp if text == "0" => "0000-00-00".to_owned(),
         _ => return None,

@@ -28,23 +28,13 @@ pub(super) fn item(mut cursor: Cursor<'_>) -> Option<Item> {
     if cursor.eat("PRIMARY KEY") {
         return Some(Item::PrimaryKey(keys::parse(None, cursor)?.columns));
     }
-    if cursor.is_at(&[
-        "FOREIGN",
-        "CHECK",
-        "PERIOD FOR",
-        "VECTOR KEY",
-        "VECTOR INDEX",
-    ]) {
+    if cursor.is_at(&["FOREIGN", "CHECK", "PERIOD FOR", "VECTOR KEY", "VECTOR INDEX"]) {
         return Some(Item::Other);
     }
     if !cursor.is_at(&["UNIQUE", "KEY", "INDEX", "FULLTEXT", "SPATIAL"]) {
         return column::parse(cursor).map(Item::Column);
     }
-    let kind = if cursor.eat("UNIQUE") {
-        Item::UniqueKey
-    } else {
-        Item::Key
-    };
+    let kind = if cursor.eat("UNIQUE") { Item::UniqueKey } else { Item::Key };
     while cursor.eat_any(&["FULLTEXT", "SPATIAL", "KEY", "INDEX", "IF NOT EXISTS"]) {}
     if !cursor.is_at(&["USING"]) {
         name = cursor.name().or(name);
@@ -76,10 +66,7 @@ pub(super) fn table(mut cursor: Cursor<'_>) -> Option<Table> {
         }
     }
     // That engine has hash indexes of its own.
-    table
-        .unique_keys
-        .iter_mut()
-        .for_each(|key| key.is_hash &= !is_memory);
+    table.unique_keys.iter_mut().for_each(|key| key.is_hash &= !is_memory);
     table.complete();
     Some(table)
 }
@@ -120,22 +107,11 @@ impl Table {
                     0x1_0000..0x100_0000 => "MEDIUM",
                     _ => "LONG",
                 };
-                column.type_name = [
-                    size,
-                    if kind == Kind::VarChar {
-                        "TEXT"
-                    } else {
-                        "BLOB"
-                    },
-                ]
-                .concat();
+                column.type_name =
+                    [size, if kind == Kind::VarChar { "TEXT" } else { "BLOB" }].concat();
                 column.length = None;
             }
-            if self
-                .primary_key
-                .iter()
-                .any(|name| same_name(name, &column.name))
-            {
+            if self.primary_key.iter().any(|name| same_name(name, &column.name)) {
                 column.nullable = false;
             }
         }

@@ -13,20 +13,16 @@ const MAX_KEY_BYTES: u64 = 3072;
 
 /// Reads a key from before its list of columns. Returns `None` if one of its parts is an expression.
 pub(super) fn parse(name: Option<String>, mut cursor: Cursor<'_>) -> Option<Index> {
-    let mut index = Index {
-        name: name.unwrap_or_default(),
-        ..Index::default()
-    };
+    let mut index = Index { name: name.unwrap_or_default(), ..Index::default() };
     while !cursor.is_empty() {
         if cursor.eat_any(&["USING HASH", "TYPE HASH"]) {
             index.is_hash = cursor.session.is_mariadb;
         } else if let Some(group) = cursor.group() {
             for mut part in group.items() {
                 index.columns.push(part.name()?);
-                index.prefixes.push(
-                    part.group()
-                        .and_then(|mut length| length.name()?.parse().ok()),
-                );
+                index
+                    .prefixes
+                    .push(part.group().and_then(|mut length| length.name()?.parse().ok()));
             }
         } else {
             cursor.next();
@@ -38,9 +34,7 @@ pub(super) fn parse(name: Option<String>, mut cursor: Cursor<'_>) -> Option<Inde
 impl Index {
     /// Each column's name, and the length of its prefix if the key has only that.
     pub(super) fn parts(&self) -> impl Iterator<Item = (&String, Option<u32>)> {
-        self.columns
-            .iter()
-            .zip(self.prefixes.iter().copied().chain(std::iter::repeat(None)))
+        self.columns.iter().zip(self.prefixes.iter().copied().chain(std::iter::repeat(None)))
     }
 }
 
@@ -53,10 +47,7 @@ impl Table {
                     self.primary_key.clone_from(&columns);
                 }
                 if clause.is_unique {
-                    self.unique_keys.extend(self.named(Index {
-                        columns,
-                        ..Index::default()
-                    }));
+                    self.unique_keys.extend(self.named(Index { columns, ..Index::default() }));
                 }
             }
             // A second primary key is accepted only with `IF NOT EXISTS`.
@@ -79,10 +70,8 @@ impl Table {
 
     /// When MariaDB alters a table, it keeps a hash key only if the key is too long for another kind.
     pub(super) fn forget_hash_options(&mut self) {
-        let hash_keys = self
-            .unique_keys
-            .iter_mut()
-            .map(|key| usize::from(std::mem::take(&mut key.is_hash)));
+        let hash_keys =
+            self.unique_keys.iter_mut().map(|key| usize::from(std::mem::take(&mut key.is_hash)));
         self.hash_columns = self.hash_columns.max(hash_keys.sum());
     }
 
@@ -120,11 +109,7 @@ impl Table {
         keys.sort_by_cached_key(|key| {
             let allows_null = self.key_parts(key).any(|(column, _)| column.nullable);
             let is_hash = key.is_hash || self.key_bytes(key) > MAX_KEY_BYTES;
-            (
-                is_hash,
-                allows_null,
-                key.prefixes.iter().any(Option::is_some),
-            )
+            (is_hash, allows_null, key.prefixes.iter().any(Option::is_some))
         });
         self.unique_keys = keys;
     }
@@ -141,8 +126,7 @@ impl Table {
     }
 
     fn key_parts<'a>(&'a self, key: &'a Index) -> impl Iterator<Item = (&'a Column, Option<u32>)> {
-        key.parts()
-            .filter_map(|(name, prefix)| Some((self.column(name)?, prefix)))
+        key.parts().filter_map(|(name, prefix)| Some((self.column(name)?, prefix)))
     }
 
     /// The size of a key, where types other than strings and integers count as one byte.

@@ -134,11 +134,7 @@ fn create(mut c: Cursor<'_>) -> Option<Statement> {
             if_not_exists,
         });
     }
-    let kind = if c.eat("UNIQUE") {
-        Item::UniqueKey
-    } else {
-        Item::Key
-    };
+    let kind = if c.eat("UNIQUE") { Item::UniqueKey } else { Item::Key };
     c.eat_any(&["FULLTEXT", "SPATIAL", "VECTOR"]);
     c.eat("INDEX").then_some(())?;
     c.eat("IF NOT EXISTS");
@@ -182,8 +178,5 @@ fn drop_object(mut c: Cursor<'_>) -> Option<Statement> {
     c.eat("IF EXISTS");
     let index = c.name()?;
     let name = c.eat("ON").then(|| c.table_name())??;
-    Some(Statement::AlterTable(
-        name,
-        Alteration::of_index(Some(index), Item::Other),
-    ))
+    Some(Statement::AlterTable(name, Alteration::of_index(Some(index), Item::Other)))
 }

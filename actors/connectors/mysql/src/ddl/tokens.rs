@@ -50,11 +50,7 @@ pub(super) fn tokenize<'a>(mut sql: &'a str, session: &Session<'_>) -> Vec<Token
             let is_name = first == '`' || (first == '"' && session.has(Session::ANSI_QUOTES));
             let escapes = !is_name && !session.has(Session::NO_BACKSLASH_ESCAPES);
             let (text, rest) = quoted(rest, first, escapes);
-            tokens.push(if is_name {
-                Token::Name(text)
-            } else {
-                Token::Text(text)
-            });
+            tokens.push(if is_name { Token::Name(text) } else { Token::Text(text) });
             rest
         } else if is_word(first) {
             let (word, rest) = sql.split_at(sql.find(|c| !is_word(c)).unwrap_or(sql.len()));
@@ -204,10 +200,7 @@ impl<'a> Cursor<'a> {
         while !rest.is_empty() && !rest.is_at(keywords) {
             rest.skip();
         }
-        Self::new(
-            &self.tokens[..self.tokens.len() - rest.tokens.len()],
-            self.session,
-        )
+        Self::new(&self.tokens[..self.tokens.len() - rest.tokens.len()], self.session)
     }
 
     /// Splits the remaining tokens at the commas outside parentheses.

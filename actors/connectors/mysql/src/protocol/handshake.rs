@@ -39,9 +39,7 @@ pub(super) async fn log_in(mut packets: Packets, settings: &Settings) -> Result<
             return Err(ConnectError::fatal(message));
         }
     };
-    let mut response = (CAPABILITIES | if is_secure { SSL } else { 0 })
-        .to_le_bytes()
-        .to_vec();
+    let mut response = (CAPABILITIES | if is_secure { SSL } else { 0 }).to_le_bytes().to_vec();
     response.extend((1_u32 << 30).to_le_bytes());
     response.push(UTF8MB4);
     response.extend([0; 23]);
@@ -52,11 +50,7 @@ pub(super) async fn log_in(mut packets: Packets, settings: &Settings) -> Result<
         packets.write(&response).await?;
         packets = Box::pin(packets.upgrade(|stream| connector.connect(name, stream))).await?;
     }
-    let password = settings
-        .password
-        .as_ref()
-        .map_or("", Password::expose)
-        .as_bytes();
+    let password = settings.password.as_ref().map_or("", Password::expose).as_bytes();
     let proof = challenge.proof(password)?;
     response.extend(settings.user.bytes().filter(|byte| *byte != 0));
     response.extend([0, proof.len() as u8]);
@@ -74,9 +68,7 @@ fn greeting(packet: &[u8]) -> Result<(u32, Challenge)> {
         10 => {}
         ERROR => return Err(Failure::of_packet(packet).into()),
         _ => {
-            return Err(ConnectError::fatal(
-                "the server does not speak MySQL's protocol",
-            ));
+            return Err(ConnectError::fatal("the server does not speak MySQL's protocol"));
         }
     }
     let _version = reader.terminated();
@@ -160,7 +152,6 @@ fn encrypt(plain: &[u8], pem: &[u8]) -> Option<Vec<u8>> {
     let der = SubjectPublicKeyInfoDer::from_pem_slice(pem).ok()?;
     let key = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(&der).ok()?).ok()?;
     let mut encrypted = vec![0; key.ciphertext_size()];
-    key.encrypt(&OAEP_SHA1_MGF1SHA1, plain, &mut encrypted, None)
-        .ok()?;
+    key.encrypt(&OAEP_SHA1_MGF1SHA1, plain, &mut encrypted, None).ok()?;
     Some(encrypted)
 }

@@ -71,9 +71,7 @@ impl Packets {
 
     pub(super) async fn write(&mut self, message: &[u8]) -> Result<()> {
         if message.len() >= FULL_PACKET {
-            return Err(ConnectError::fatal(
-                "a request to the server exceeds 16 MiB",
-            ));
+            return Err(ConnectError::fatal("a request to the server exceeds 16 MiB"));
         }
         let mut header = (message.len() as u32).to_le_bytes();
         header[3] = self.sequence;
@@ -95,9 +93,7 @@ impl Packets {
             self.fill(4).await?;
             let header = self.buffer.get_u32_le();
             if (header >> 24) as u8 != self.sequence {
-                return Err(ConnectError::retriable(
-                    "the server sent a packet out of order",
-                ));
+                return Err(ConnectError::retriable("the server sent a packet out of order"));
             }
             self.sequence = self.sequence.wrapping_add(1);
             self.unread = header as usize & FULL_PACKET;
@@ -148,11 +144,7 @@ impl Packets {
         if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 8 {
             self.buffer.reserve(READ_BYTES);
         }
-        match self
-            .task
-            .within(limit, self.stream.read_buf(&mut self.buffer))
-            .await
-        {
+        match self.task.within(limit, self.stream.read_buf(&mut self.buffer)).await {
             Some(Ok(0)) => Err(ConnectError::retriable("the server closed the connection")),
             Some(Ok(_)) => Ok(true),
             Some(Err(error)) => Err(io_error(&error)),
@@ -161,9 +153,6 @@ impl Packets {
     }
 
     fn silence(&self) -> ConnectError {
-        ConnectError::retriable(format!(
-            "the server has not responded for {:?}",
-            self.timeout
-        ))
+        ConnectError::retriable(format!("the server has not responded for {:?}", self.timeout))
     }
 }

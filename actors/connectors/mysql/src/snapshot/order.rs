@@ -51,44 +51,27 @@ impl Order {
                 matches!(row.get(DIRECTION), "A" | "D") && row.get(INDEX_TYPE) != "HASH";
             let is_total =
                 row.get(NON_UNIQUE) == "0" && row.get(PREFIX).is_empty() && !column.nullable;
-            (is_sorted && is_total && row.get(VISIBILITY) != hidden && is_comparable(&column)).then(
-                || Part {
-                    at,
-                    column,
-                    is_descending: row.get(DIRECTION) == "D",
-                },
-            )
+            (is_sorted && is_total && row.get(VISIBILITY) != hidden && is_comparable(&column))
+                .then(|| Part { at, column, is_descending: row.get(DIRECTION) == "D" })
         };
-        let rows = client
-            .query(&format!("SHOW INDEX FROM {}", name.quoted()))
-            .await?;
+        let rows = client.query(&format!("SHOW INDEX FROM {}", name.quoted())).await?;
         let usable = |rows: &[TextRow]| {
             Some((
                 rows[0].get(KEY_NAME).to_owned(),
                 rows.iter().map(part).collect::<Option<Vec<_>>>()?,
             ))
         };
-        let Some((index, parts)) = rows
-            .chunk_by(|a, b| a.get(KEY_NAME) == b.get(KEY_NAME))
-            .find_map(usable)
+        let Some((index, parts)) =
+            rows.chunk_by(|a, b| a.get(KEY_NAME) == b.get(KEY_NAME)).find_map(usable)
         else {
             return Ok(None);
         };
         let mut rules = None;
-        if parts
-            .iter()
-            .any(|part| part.is_descending || part.column.charset.is_some())
-        {
-            let columns = client
-                .query(&format!("SHOW FULL COLUMNS FROM {}", name.quoted()))
-                .await?;
+        if parts.iter().any(|part| part.is_descending || part.column.charset.is_some()) {
+            let columns =
+                client.query(&format!("SHOW FULL COLUMNS FROM {}", name.quoted())).await?;
             let mut hasher = crc32fast::Hasher::new();
-            for Part {
-                at,
-                column,
-                is_descending,
-            } in &parts
-            {
+            for Part { at, column, is_descending } in &parts {
                 let collation = columns.get(*at).map_or("", |row| row.get(COLLATION));
                 // MariaDB pads such a column in the index, but not in a comparison.
                 if column.kind() == Some(Kind::Char) && collation.contains("nopad") {
@@ -100,20 +83,12 @@ impl Order {
             }
             rules = Some(format!("order {}", hasher.finalize()));
         }
-        Ok(Some(Self {
-            index,
-            parts,
-            rules,
-        }))
+        Ok(Some(Self { index, parts, rules }))
     }
 
     /// The order of version 0.1.0's cursors: ascending by the record's key, with or without an index.
     pub(super) fn of_key(table: &Table) -> Self {
-        let part = |at: usize| Part {
-            at,
-            column: table.columns[at].clone(),
-            is_descending: false,
-        };
+        let part = |at: usize| Part { at, column: table.columns[at].clone(), is_descending: false };
         Self {
             index: String::new(),
             parts: table.key().into_iter().map(part).collect(),
@@ -136,18 +111,9 @@ impl Order {
     pub(super) fn cursor(&self, row: &[Option<&[u8]>]) -> Vec<String> {
         let text = |Part { at, column, .. }: &Part| {
             let value = row[*at].unwrap_or_default();
-            label(column)
-                + &if is_string(column) {
-                    hex(value)
-                } else {
-                    lossy(value)
-                }
+            label(column) + &if is_string(column) { hex(value) } else { lossy(value) }
         };
-        self.parts
-            .iter()
-            .map(text)
-            .chain(self.rules.clone())
-            .collect()
+        self.parts.iter().map(text).chain(self.rules.clone()).collect()
     }
 
     /// Selects the rows after a cursor. Returns `None` if it is not a cursor of this order.
@@ -158,27 +124,16 @@ impl Order {
             .split_at_checked(self.parts.len())
             .filter(|(_, rules)| *rules == self.rules.as_slice())?;
         let mut condition = None;
-        for (
-            Part {
-                column,
-                is_descending,
-                ..
-            },
-            value,
-        ) in self.parts.iter().zip(values).rev()
-        {
-            let (name, value) = (
-                quote(&column.name),
-                literal(column, value.strip_prefix(&label(column))?)?,
-            );
+        for (Part { column, is_descending, .. }, value) in self.parts.iter().zip(values).rev() {
+            let (name, value) =
+                (quote(&column.name), literal(column, value.strip_prefix(&label(column))?)?);
             let later = if column.kind() == Some(Kind::Enum) {
                 // The server uses an index on an `ENUM` only for equality.
                 let number: usize = value.parse().ok()?;
                 let numbers = (0..=column.labels.len())
                     .filter(|other| *other != number && (*other < number) == *is_descending);
-                numbers.fold("FALSE".to_owned(), |sql, number| {
-                    sql + &format!(" OR {name} = {number}")
-                })
+                numbers
+                    .fold("FALSE".to_owned(), |sql, number| sql + &format!(" OR {name} = {number}"))
             } else {
                 format!("{name} {} {value}", if *is_descending { '<' } else { '>' })
             };
@@ -205,25 +160,16 @@ fn is_comparable(column: &Column) -> bool {
 }
 
 fn is_string(column: &Column) -> bool {
-    matches!(
-        column.kind(),
-        Some(Kind::Char | Kind::VarChar | Kind::Binary | Kind::VarBinary)
-    )
+    matches!(column.kind(), Some(Kind::Char | Kind::VarChar | Kind::Binary | Kind::VarBinary))
 }
 
 fn label(column: &Column) -> String {
-    format!(
-        "{} {}=",
-        column.name,
-        column.charset.as_ref().unwrap_or(&column.type_name)
-    )
+    format!("{} {}=", column.name, column.charset.as_ref().unwrap_or(&column.type_name))
 }
 
 /// A stored value as SQL. Offsets can be set through the REST API, so only characters that cannot end a literal pass.
 fn literal(column: &Column, value: &str) -> Option<String> {
-    let is_plain = value
-        .bytes()
-        .all(|byte| byte.is_ascii_hexdigit() || b"+-.: ".contains(&byte));
+    let is_plain = value.bytes().all(|byte| byte.is_ascii_hexdigit() || b"+-.: ".contains(&byte));
     match column.kind()? {
         _ if !is_plain => None,
         _ if is_string(column) => {
@@ -239,10 +185,7 @@ fn literal(column: &Column, value: &str) -> Option<String> {
         | Kind::Inet4
         | Kind::Inet6 => Some(format!("'{value}'")),
         // Without an exponent, the server would compare it as a decimal of at most 30 places.
-        Kind::Float | Kind::Double => value
-            .parse::<f64>()
-            .ok()
-            .map(|number| format!("{number:e}")),
+        Kind::Float | Kind::Double => value.parse::<f64>().ok().map(|number| format!("{number:e}")),
         _ => value.parse::<f64>().is_ok().then(|| value.to_owned()),
     }
 }

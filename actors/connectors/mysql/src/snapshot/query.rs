@@ -43,21 +43,11 @@ impl TableQuery {
             table.learn_from(known);
         }
         labels::resolve(client, &capture.server, name, &mut table).await?;
-        let kinds = table
-            .columns
-            .iter()
-            .map(|column| column.kind().unwrap_or(Kind::Blob))
-            .collect();
+        let kinds =
+            table.columns.iter().map(|column| column.kind().unwrap_or(Kind::Blob)).collect();
         let order = Order::find(client, name, &shown, capture.server.is_mariadb).await?;
         let captured = CapturedTable::new(name, &table, capture).await?;
-        Ok(Self {
-            name: name.clone(),
-            captured,
-            shown,
-            table,
-            kinds,
-            order,
-        })
+        Ok(Self { name: name.clone(), captured, shown, table, kinds, order })
     }
 
     pub(crate) fn is_ordered(&self) -> bool {
@@ -91,10 +81,8 @@ impl TableQuery {
             "SELECT {} FROM {} {} WHERE ({}) AND ({}) {}",
             columns.join(", "),
             self.name.quoted(),
-            order.map_or_else(String::new, |order| format!(
-                "FORCE INDEX ({})",
-                quote(&order.index)
-            )),
+            order
+                .map_or_else(String::new, |order| format!("FORCE INDEX ({})", quote(&order.index))),
             after.as_deref().unwrap_or("TRUE"),
             filter.unwrap_or("TRUE"),
             order.map_or_else(String::new, |order| format!("ORDER BY {}", order.sql()))
@@ -104,16 +92,9 @@ impl TableQuery {
     /// Where reading resumes after a row. It is empty if the table has no order.
     pub(crate) fn cursor(&self, row: &[u8]) -> Result<Vec<String>> {
         let mut reader = Reader::new(row);
-        let values: Vec<_> = self
-            .kinds
-            .iter()
-            .map(|_| text_value(&mut reader))
-            .collect::<Result<_>>()?;
-        Ok(self
-            .order
-            .as_ref()
-            .map(|order| order.cursor(&values))
-            .unwrap_or_default())
+        let values: Vec<_> =
+            self.kinds.iter().map(|_| text_value(&mut reader)).collect::<Result<_>>()?;
+        Ok(self.order.as_ref().map(|order| order.cursor(&values)).unwrap_or_default())
     }
 
     pub(crate) fn values(&self, row: &Bytes) -> Result<Vec<Value>> {
@@ -124,12 +105,6 @@ impl TableQuery {
                     .map_or(Ok(Cell::Null), |text| Cell::from_text(*kind, text))?,
             );
         }
-        self.captured.row(
-            &cells,
-            Input {
-                buffer: row,
-                is_binlog: false,
-            },
-        )
+        self.captured.row(&cells, Input { buffer: row, is_binlog: false })
     }
 }

@@ -26,12 +26,8 @@ pub(super) async fn at_current_position(
     capture: &mut Capture,
     client: &mut Client,
 ) -> Result<(Checkpoint, Catalog)> {
-    capture
-        .task
-        .set_progress("snapshot: reading the definitions of the tables");
-    let Capture {
-        server, options, ..
-    } = &*capture;
+    capture.task.set_progress("snapshot: reading the definitions of the tables");
+    let Capture { server, options, .. } = &*capture;
     // The definitions are read before and after instead of under the lock, which keeps the lock short.
     let catalog = Server::catalog(client, options).await?;
     let before = server.definitions(client, &catalog, options).await?;
@@ -61,12 +57,7 @@ pub(crate) async fn add_definitions(
     client: &mut Client,
     selected: impl Fn(&Capture, &TableName) -> bool,
 ) -> Result<BinlogPosition> {
-    let Capture {
-        server,
-        options,
-        definitions,
-        ..
-    } = &*capture;
+    let Capture { server, options, definitions, .. } = &*capture;
 
     let is_missing =
         |name: &TableName| selected(capture, name) && definitions.table(name).is_none();
@@ -87,12 +78,7 @@ fn remove_changed(before: &Tables, tables: &mut Tables, options: &Options) -> Re
     let has_changed = |name: &&TableName| {
         before.get(*name).map(|one| &one.table) != tables.get(*name).map(|one| &one.table)
     };
-    let changed: Vec<_> = before
-        .keys()
-        .chain(tables.keys())
-        .filter(has_changed)
-        .cloned()
-        .collect();
+    let changed: Vec<_> = before.keys().chain(tables.keys()).filter(has_changed).cloned().collect();
     for name in changed {
         if options.captures(&name) {
             return Err(ConnectError::retriable(format!(
@@ -113,9 +99,7 @@ async fn store(
 ) -> Result<()> {
     for (name, (charset, _)) in &catalog.databases {
         if !capture.definitions.has_database(name) {
-            capture
-                .definitions
-                .set_database(name, Some(charset.clone()));
+            capture.definitions.set_database(name, Some(charset.clone()));
         }
     }
     for name in catalog.tables.keys() {
@@ -132,25 +116,15 @@ async fn store(
 
 /// Sets up a session that reads tables.
 pub(crate) async fn prepare_session(client: &mut Client, server: &Server) -> Result<()> {
-    let time_limit = if server.is_mariadb {
-        "max_statement_time"
-    } else {
-        "max_execution_time"
-    };
-    client
-        .query(&format!("SET SESSION {time_limit} = 0"))
-        .await?;
-    client
-        .query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
-        .await?;
+    let time_limit = if server.is_mariadb { "max_statement_time" } else { "max_execution_time" };
+    client.query(&format!("SET SESSION {time_limit} = 0")).await?;
+    client.query("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ").await?;
     Ok(())
 }
 
 pub(super) async fn transaction(client: &mut Client, server: &Server) -> Result<()> {
     prepare_session(client, server).await?;
-    client
-        .query("START TRANSACTION WITH CONSISTENT SNAPSHOT")
-        .await?;
+    client.query("START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
     Ok(())
 }
 
@@ -164,11 +138,7 @@ async fn open(capture: &Capture, client: &mut Client) -> Result<BinlogPosition> 
     }
     let is_locked = lock(capture, client).await?;
     let position = server.position(client).await?;
-    if !is_locked
-        && !capture
-            .wait_for_commits(client, &position, None, COMMIT_TIMEOUT)
-            .await?
-    {
+    if !is_locked && !capture.wait_for_commits(client, &position, None, COMMIT_TIMEOUT).await? {
         return Err(ConnectError::retriable(
             "a transaction is in the binlog but has not committed",
         ));
@@ -177,9 +147,7 @@ async fn open(capture: &Capture, client: &mut Client) -> Result<BinlogPosition> 
     if is_locked {
         client.query("UNLOCK TABLES").await?;
     }
-    client
-        .query("SET SESSION lock_wait_timeout = 10, wait_timeout = 86400")
-        .await?;
+    client.query("SET SESSION lock_wait_timeout = 10, wait_timeout = 86400").await?;
     Ok(position)
 }
 
@@ -191,23 +159,15 @@ async fn lock(capture: &Capture, client: &mut Client) -> Result<bool> {
     let Some(seconds) = capture.options.lock_seconds else {
         return Ok(false);
     };
-    let reason = if client
-        .query(LONG_STATEMENTS)
-        .await
-        .is_ok_and(|rows| !rows.is_empty())
-    {
+    let reason = if client.query(LONG_STATEMENTS).await.is_ok_and(|rows| !rows.is_empty()) {
         "a long statement is running".to_owned()
     } else {
         // The second timeout releases the lock if the worker freezes while it holds it.
         client
-            .query(&format!(
-                "SET SESSION lock_wait_timeout = {seconds}, wait_timeout = 5"
-            ))
+            .query(&format!("SET SESSION lock_wait_timeout = {seconds}, wait_timeout = 5"))
             .await?;
         client.set_timeout(DEFAULT_TIMEOUT + Duration::from_secs(seconds));
-        let locked = client
-            .query("FLUSH NO_WRITE_TO_BINLOG TABLES WITH READ LOCK")
-            .await;
+        let locked = client.query("FLUSH NO_WRITE_TO_BINLOG TABLES WITH READ LOCK").await;
         client.set_timeout(DEFAULT_TIMEOUT);
         match locked {
             Ok(_) => return Ok(true),
@@ -239,11 +199,7 @@ async fn describe(
         None,
     )];
     for name in tables.keys() {
-        let change = TableChange {
-            kind: "DROP",
-            name,
-            table: None,
-        };
+        let change = TableChange { kind: "DROP", name, table: None };
         statements.push((
             &name.database,
             format!("DROP TABLE IF EXISTS {}", name.quoted()),
@@ -263,11 +219,7 @@ async fn describe(
             .range(TableName::new(database, "")..)
             .take_while(|(name, _)| name.database == *database);
         for (name, created) in own {
-            let change = TableChange {
-                kind: "CREATE",
-                name,
-                table: Some(&created.table),
-            };
+            let change = TableChange { kind: "CREATE", name, table: Some(&created.table) };
             statements.push((database, created.sql.clone(), Some(change)));
         }
     }

@@ -33,18 +33,13 @@ pub(super) async fn foreign_position(
     let is_own = start.server.as_deref() == Some(server.identity());
     if is_own && !is_replica && is_file_truncated(server, client, start).await? {
         return Ok(Some(Gap(
-            "its binlog was reset or restored, and lacks that position".to_owned(),
+            "its binlog was reset or restored, and lacks that position".to_owned()
         )));
     }
     let Some(gtids) = &start.position.gtids else {
-        let other = start
-            .server
-            .as_ref()
-            .filter(|identity| *identity != server.identity());
+        let other = start.server.as_ref().filter(|identity| *identity != server.identity());
         return Ok(other.map(|other| {
-            Gap(format!(
-                "the position is from the server {other}, and has no GTIDs"
-            ))
+            Gap(format!("the position is from the server {other}, and has no GTIDs"))
         }));
     };
     if server.is_mariadb && !is_replica {

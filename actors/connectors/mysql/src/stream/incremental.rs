@@ -55,27 +55,15 @@ impl Stream<'_> {
         let (options, mut client) = (&self.capture.options, self.capture.connect().await?);
         let catalog = Server::catalog(&mut client, options).await?;
         client.close().await;
-        let names: BTreeSet<_> = catalog
-            .tables
-            .keys()
-            .chain(self.capture.definitions.names())
-            .collect();
-        Ok(names
-            .into_iter()
-            .filter(|name| options.captures(name))
-            .map(TableName::id)
-            .collect())
+        let names: BTreeSet<_> =
+            catalog.tables.keys().chain(self.capture.definitions.names()).collect();
+        Ok(names.into_iter().filter(|name| options.captures(name)).map(TableName::id).collect())
     }
 
     /// Drops what has been read of a table that a statement changes.
     pub(super) fn discard_chunk(&mut self, name: &TableName) {
         self.chunks.awaited.take_if(|awaited| awaited == name);
-        if self
-            .chunks
-            .query
-            .take_if(|query| query.name == *name)
-            .is_some()
-        {
+        if self.chunks.query.take_if(|query| query.name == *name).is_some() {
             self.capture.incremental.discard();
         }
     }
@@ -108,20 +96,14 @@ impl Stream<'_> {
         }
         let read = Box::pin(self.request(&request, offset)).await;
         read.map_err(|error| {
-            in_context(
-                format_args!("incremental snapshot of {}", request.table),
-                &error,
-            )
+            in_context(format_args!("incremental snapshot of {}", request.table), &error)
         })?;
         Ok(true)
     }
 
     fn release(&mut self) -> Result<()> {
-        let Some(query) = self
-            .chunks
-            .query
-            .clone()
-            .filter(|_| self.capture.incremental.held().is_some())
+        let Some(query) =
+            self.chunks.query.clone().filter(|_| self.capture.incremental.held().is_some())
         else {
             return Ok(());
         };
@@ -132,21 +114,14 @@ impl Stream<'_> {
                 .definitions
                 .table(&query.name)
                 .is_some_and(|known| query.agrees_with(known));
-            self.capture
-                .definitions
-                .set_table(&query.name, Some(query.table.clone()), None);
+            self.capture.definitions.set_table(&query.name, Some(query.table.clone()), None);
             self.tables.retain(|_, mapped| mapped.name != query.name);
             if !agrees {
                 // Changes that were decoded differently may have failed to supersede their rows.
                 self.capture.incremental.discard();
             }
         }
-        let mut rows = self
-            .capture
-            .incremental
-            .release()
-            .into_iter()
-            .flat_map(|chunk| chunk.rows);
+        let mut rows = self.capture.incremental.release().into_iter().flat_map(|chunk| chunk.rows);
         rows.try_for_each(|row| self.emit_read(&query.captured, row))
     }
 
@@ -154,21 +129,14 @@ impl Stream<'_> {
         let capture = &mut *self.capture;
         let origin = snapshot::origin(capture, self.tracker.position());
         let source = table.source(&origin, &capture.emitter, SnapshotMark::Incremental)?;
-        capture.emitter.emit(
-            &table.events,
-            Change::Read(row),
-            source,
-            &mut capture.events,
-        )
+        capture.emitter.emit(&table.events, Change::Read(row), source, &mut capture.events)
     }
 
     /// Runs a request in a transaction of its own. An error of the server does not stop the stream.
     async fn request(&mut self, request: &ChunkRequest, offset: u64) -> Result<()> {
         let name = TableName::new(&request.table.namespace, &request.table.table);
         if !self.capture.options.captures(&name) {
-            self.capture
-                .incremental
-                .abandon("the table is no longer captured");
+            self.capture.incremental.abandon("the table is no longer captured");
             return Ok(());
         }
         let mut client = match self.chunks.client.take() {
@@ -189,11 +157,7 @@ impl Stream<'_> {
             .await?
         {
             // A filter could call a function that writes.
-            let access = if request.condition.is_some() {
-                "READ ONLY"
-            } else {
-                ""
-            };
+            let access = if request.condition.is_some() { "READ ONLY" } else { "" };
             client.query(&format!("START TRANSACTION {access}")).await?;
             match self.read(&mut client, &name, request).await {
                 Ok(()) => {}
@@ -221,15 +185,9 @@ impl Stream<'_> {
         Self::check_skippable(self.capture.options.on_bad_event, error)?;
         let (reason, incremental) = (error.to_string(), &mut self.capture.incremental);
         // Each attempt at a table without chunks would repeat its first rows.
-        if self
-            .chunks
-            .query
-            .take()
-            .is_some_and(|query| query.name == *name && !query.is_ordered())
+        if self.chunks.query.take().is_some_and(|query| query.name == *name && !query.is_ordered())
         {
-            incremental
-                .problems()
-                .mark_incomplete(Some(&name.id()), &reason);
+            incremental.problems().mark_incomplete(Some(&name.id()), &reason);
             incremental.abandon(&reason);
         } else {
             self.postpone(&reason);
@@ -258,9 +216,7 @@ impl Stream<'_> {
             }
             (Some(shown), _) => {
                 self.chunks.shares_definition = false;
-                Some(Arc::new(
-                    TableQuery::new(self.capture, client, name, shown).await?,
-                ))
+                Some(Arc::new(TableQuery::new(self.capture, client, name, shown).await?))
             }
         };
         self.chunks.query.clone_from(&query);
@@ -285,9 +241,7 @@ impl Stream<'_> {
         request: &ChunkRequest,
     ) -> Result<(), Failure> {
         let sql = query.sql(&request.after, request.condition.as_deref());
-        client
-            .start_query(&format!("{sql} LIMIT {}", request.limit))
-            .await?;
+        client.start_query(&format!("{sql} LIMIT {}", request.limit)).await?;
         let (mut chunk, mut last, mut count) =
             (Chunk::new(Arc::clone(&query.captured.events)), None, 0);
         while let Some(row) = client.next_row().await? {
@@ -302,7 +256,7 @@ impl Stream<'_> {
             .transpose()?;
         if next.as_ref() == Some(&request.after) {
             return Err(
-                ConnectError::fatal("the server returns a row as following its own key").into(),
+                ConnectError::fatal("the server returns a row as following its own key").into()
             );
         }
         self.capture.incremental.hold(chunk, next);
@@ -319,26 +273,20 @@ impl Stream<'_> {
         let (capture, name) = (&mut *self.capture, &query.name);
         let end = capture.server.position(client).await?;
         if capture.definitions.table(name).is_none() {
-            capture
-                .definitions
-                .set_table(name, Some(query.table.clone()), Some(end.clone()));
+            capture.definitions.set_table(name, Some(query.table.clone()), Some(end.clone()));
             self.tables.retain(|_, mapped| mapped.name != *name);
         }
         capture.state.snapshot_end = Some(end);
         capture.task.set_progress(format!(
             "incremental snapshot of {name} in one query, because it has no usable index"
         ));
-        client
-            .start_query(&query.sql(&[], request.condition.as_deref()))
-            .await?;
+        client.start_query(&query.sql(&[], request.condition.as_deref())).await?;
         while let Some(row) = client.next_row().await? {
             self.capture.events.add_bytes(row.len());
             self.emit_read(&query.captured, query.values(&row)?)?;
             self.flush_if_full().await?;
         }
-        self.capture
-            .incremental
-            .hold(Chunk::new(Arc::clone(&query.captured.events)), None);
+        self.capture.incremental.hold(Chunk::new(Arc::clone(&query.captured.events)), None);
         self.capture.incremental.release();
         Ok(self.flush().await?)
     }

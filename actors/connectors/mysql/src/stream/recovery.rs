@@ -20,9 +20,7 @@ impl Stream<'_> {
         map: &TableMap,
     ) -> Result<Option<Table>> {
         let stored = self.stored_definition(name).cloned();
-        let fitting = stored
-            .clone()
-            .filter(|table| map.matches(table) && map.has_key_of(table));
+        let fitting = stored.clone().filter(|table| map.matches(table) && map.has_key_of(table));
         let fitting = fitting.map(|table| map.correct(table));
         if fitting.as_ref().is_some_and(|table| {
             !table.has_unknown_labels() || !self.searched_labels.insert(name.clone())
@@ -46,9 +44,7 @@ impl Stream<'_> {
             }
         };
         if table.is_some() && table != stored {
-            self.capture
-                .definitions
-                .set_table(name, table.clone(), None);
+            self.capture.definitions.set_table(name, table.clone(), None);
             self.capture.task.count_event("definitions_read_again", 1);
         }
         Ok(table.map(|table| map.correct(table)))
@@ -57,11 +53,9 @@ impl Stream<'_> {
     /// The stored definition, unless it is from a later position.
     fn stored_definition(&self, name: &TableName) -> Option<&Table> {
         let definitions = &self.capture.definitions;
-        definitions.table(name).filter(|_| {
-            !definitions
-                .read_at(name)
-                .is_some_and(|at| self.tracker.precedes(at))
-        })
+        definitions
+            .table(name)
+            .filter(|_| !definitions.read_at(name).is_some_and(|at| self.tracker.precedes(at)))
     }
 
     /// Whether the table has no events so far, so that an incremental snapshot can stand for its changes.
@@ -81,10 +75,8 @@ impl Stream<'_> {
         map: &TableMap,
     ) -> Result<Option<Table>, Failure> {
         let at = BinlogPosition::in_file(&self.origin.file, self.origin.offset);
-        let Some((successor, mut table)) = self
-            .lookahead
-            .successor(self.capture, client, name, &at)
-            .await?
+        let Some((successor, mut table)) =
+            self.lookahead.successor(self.capture, client, name, &at).await?
         else {
             return Ok(None);
         };
@@ -97,18 +89,15 @@ impl Stream<'_> {
         }
         labels::resolve(client, &self.capture.server, &successor.name, &mut table).await?;
         let mut alterations = successor.alterations.iter().rev();
-        Ok(alterations.try_fold(table, |table, alteration| {
-            alteration.undo(&table, map.has_metadata())
-        }))
+        Ok(alterations
+            .try_fold(table, |table, alteration| alteration.undo(&table, map.has_metadata())))
     }
 
     /// Replaces the definitions that the statement ending at `offset` has produced by the server's, where those have
     /// not changed since. The server evaluates defaults and applies session settings that the parser does not know.
     pub(super) async fn confirm(&mut self, names: &[TableName], offset: u64) -> Result<()> {
-        let (at, mut client) = (
-            BinlogPosition::in_file(&self.origin.file, offset),
-            self.capture.connect().await?,
-        );
+        let (at, mut client) =
+            (BinlogPosition::in_file(&self.origin.file, offset), self.capture.connect().await?);
         client.query("SET SESSION lock_wait_timeout = 1").await?;
         let is_lagging = self
             .capture
@@ -117,22 +106,19 @@ impl Stream<'_> {
             .await?
             .is_after(&at.file, offset + MAX_CONFIRMED_LAG_BYTES);
         for name in if is_lagging { &[] } else { names } {
-            let mut table = match self
-                .lookahead
-                .successor(self.capture, &mut client, name, &at)
-                .await
-            {
-                Ok(Some((successor, table)))
-                    if successor.name == *name && successor.alterations.is_empty() =>
-                {
-                    table
-                }
-                Err(failure) if failure.code.is_none() && !failure.error.is_fatal() => {
-                    return Err(failure.into());
-                }
-                // The parser's result stays, and is checked against each table map.
-                _ => continue,
-            };
+            let mut table =
+                match self.lookahead.successor(self.capture, &mut client, name, &at).await {
+                    Ok(Some((successor, table)))
+                        if successor.name == *name && successor.alterations.is_empty() =>
+                    {
+                        table
+                    }
+                    Err(failure) if failure.code.is_none() && !failure.error.is_fatal() => {
+                        return Err(failure.into());
+                    }
+                    // The parser's result stays, and is checked against each table map.
+                    _ => continue,
+                };
             if let Some(parsed) = self
                 .capture
                 .definitions

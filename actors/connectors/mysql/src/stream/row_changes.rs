@@ -40,11 +40,7 @@ struct Decoder {
 
 impl Stream<'_> {
     pub(super) async fn map_table(&mut self, id: u64, raw: &RawEvent) -> Result<()> {
-        if self
-            .tables
-            .get(&id)
-            .is_some_and(|known| known.event == raw.body)
-        {
+        if self.tables.get(&id).is_some_and(|known| known.event == raw.body) {
             return Ok(());
         }
         let (name, rest) = table_map::name(&raw.body)?;
@@ -52,14 +48,7 @@ impl Stream<'_> {
             true => Some(Box::pin(self.decoder(&name, rest)).await?),
             false => None,
         };
-        self.tables.insert(
-            id,
-            MappedTable {
-                name,
-                event: raw.body.to_vec(),
-                decoder,
-            },
-        );
+        self.tables.insert(id, MappedTable { name, event: raw.body.to_vec(), decoder });
         Ok(())
     }
 
@@ -90,21 +79,13 @@ impl Stream<'_> {
                 "the columns of the table {name} at this position are unknown, and do not follow from its current \
                  definition"
             );
-            return Ok(Err(Undecodable::UnknownColumns(ConnectError::fatal(
-                message,
-            ))));
+            return Ok(Err(Undecodable::UnknownColumns(ConnectError::fatal(message))));
         };
-        let unsigned = table
-            .columns
-            .iter()
-            .map(|column| column.unsigned)
-            .chain(std::iter::repeat(false));
+        let unsigned =
+            table.columns.iter().map(|column| column.unsigned).chain(std::iter::repeat(false));
         let layout = map.storage.iter().zip(unsigned);
         let layout = layout
-            .map(|(storage, is_unsigned)| Layout {
-                storage: *storage,
-                is_unsigned,
-            })
+            .map(|(storage, is_unsigned)| Layout { storage: *storage, is_unsigned })
             .collect();
         let captured = CapturedTable::new(name, &table, self.capture).await;
         Ok(captured
@@ -123,9 +104,7 @@ impl Stream<'_> {
         let decoder = match self.tables.get(&id).map(|mapped| &mapped.decoder) {
             Some(None) => return Ok(()),
             Some(Some(Err(Undecodable::ReadLater))) => {
-                self.capture
-                    .task
-                    .count_event("events_replaced_by_snapshots", 1);
+                self.capture.task.count_event("events_replaced_by_snapshots", 1);
                 return Ok(());
             }
             None if NO_TABLE.contains(&id) => return Ok(()),
@@ -141,10 +120,7 @@ impl Stream<'_> {
                         "{error}. To continue, set inconsistent.schema.handling.mode=warn"
                     )));
                 }
-                return self
-                    .capture
-                    .incremental
-                    .skipped(self.tables[&id].name.id(), error);
+                return self.capture.incremental.skipped(self.tables[&id].name.id(), error);
             }
             Some(Some(Err(Undecodable::Unsupported(error)))) => {
                 let (name, error) = (self.tables[&id].name.clone(), error.clone());
@@ -153,10 +129,8 @@ impl Stream<'_> {
             Some(Some(Ok(decoder))) => Arc::clone(decoder),
         };
         self.emit_rows(&decoder, raw).await.or_else(|error| {
-            let error = in_context(
-                format_args!("table {}", decoder.captured.events.name()),
-                &error,
-            );
+            let error =
+                in_context(format_args!("table {}", decoder.captured.events.name()), &error);
             self.skip(
                 &TableName::new(&*decoder.captured.database, &*decoder.captured.table),
                 &error,
@@ -176,11 +150,8 @@ impl Stream<'_> {
         }
         // Unpacked rows are a buffer of their own.
         self.input_bytes += rows.images.len().saturating_sub(raw.body.len());
-        let (table, mut reader, mut cells) = (
-            &decoder.captured,
-            Reader::new(&rows.images),
-            Default::default(),
-        );
+        let (table, mut reader, mut cells) =
+            (&decoder.captured, Reader::new(&rows.images), Default::default());
         (self.origin.row, self.has_rows) = (0, true);
         while !reader.is_empty() {
             let change = decoder.change(&rows, &mut reader, &mut cells)?;
@@ -198,9 +169,7 @@ impl Stream<'_> {
                 // A row that an earlier run has written still counts in its transaction's metadata.
                 let source =
                     table.source(&self.origin, &self.capture.emitter, SnapshotMark::False)?;
-                self.capture
-                    .emitter
-                    .emit(&table.events, change, source, &mut Events::default())?;
+                self.capture.emitter.emit(&table.events, change, source, &mut Events::default())?;
             }
             if self.capture.events.is_full() {
                 self.flush().await?;
@@ -213,18 +182,13 @@ impl Stream<'_> {
     pub(super) fn emit_change(&mut self, table: &CapturedTable, change: cdc::Change) -> Result<()> {
         let capture = &mut *self.capture;
         let source = table.source(&self.origin, &capture.emitter, SnapshotMark::False)?;
-        let superseding = match (
-            capture.incremental.supersede(&table.events, &change),
-            &change,
-        ) {
+        let superseding = match (capture.incremental.supersede(&table.events, &change), &change) {
             (Some(_), cdc::Change::Create(row) | cdc::Change::Update { after: row, .. }) => {
                 Some((row.clone(), capture.events.batch.records().count()))
             }
             _ => None,
         };
-        capture
-            .emitter
-            .emit(&table.events, change, source, &mut capture.events)?;
+        capture.emitter.emit(&table.events, change, source, &mut capture.events)?;
         match superseding {
             // The settings skip the change, so it cannot stand for the snapshot's row.
             Some((row, records)) if records == capture.events.batch.records().count() => {
@@ -243,13 +207,7 @@ impl Decoder {
         reader: &mut Reader<'a>,
         cells: &mut [Vec<Cell<'a>>; 2],
     ) -> Result<cdc::Change> {
-        let ([first, second], input) = (
-            cells,
-            Input {
-                buffer: &rows.images,
-                is_binlog: true,
-            },
-        );
+        let ([first, second], input) = (cells, Input { buffer: &rows.images, is_binlog: true });
         rows::image(reader, &self.layout, first)?;
         let row = self.captured.row(first, input)?;
         match rows.change {
@@ -258,9 +216,6 @@ impl Decoder {
             Change::Update => rows::image(reader, &self.layout, second)?,
             Change::PartialUpdate => rows::partial_image(reader, &self.layout, first, second)?,
         }
-        Ok(cdc::Change::Update {
-            before: Some(row),
-            after: self.captured.row(second, input)?,
-        })
+        Ok(cdc::Change::Update { before: Some(row), after: self.captured.row(second, input)? })
     }
 }

@@ -55,18 +55,17 @@ impl Stream<'_> {
         match &mut statement {
             Statement::Other => return Ok(Vec::new()),
             // The tables that such a database had at this position are unknown, so this may have done nothing.
-            Statement::CreateTable {
-                name,
-                definition,
-                if_not_exists: true,
-            } if list_change.is_some_and(|change| change.adds_database(&name.database)) => {
+            Statement::CreateTable { name, definition, if_not_exists: true }
+                if list_change.is_some_and(|change| change.adds_database(&name.database)) =>
+            {
                 *definition = Definition::Unreadable
             }
             // The server itself prints the statement for a `CREATE TABLE ... SELECT`.
-            Statement::CreateTable {
-                definition: Definition::Columns(table),
-                ..
-            } if self.tracker.has_begun() => table.mark_unknown_labels(),
+            Statement::CreateTable { definition: Definition::Columns(table), .. }
+                if self.tracker.has_begun() =>
+            {
+                table.mark_unknown_labels()
+            }
             _ => {}
         }
         self.follow_rows(&statement, &sql).await?;
@@ -130,11 +129,8 @@ impl Stream<'_> {
                 names.iter().try_for_each(|name| self.rename(name, None))
             }
             Statement::DropDatabase(database) => {
-                let names = self
-                    .capture
-                    .definitions
-                    .names()
-                    .filter(|name| name.database == *database);
+                let names =
+                    self.capture.definitions.names().filter(|name| name.database == *database);
                 names
                     .cloned()
                     .collect::<Vec<_>>()
@@ -168,12 +164,7 @@ impl Stream<'_> {
 
     async fn alter(&mut self, name: &TableName, alteration: &Alteration) -> Result<()> {
         const MOVED_IN: &str = "a statement added rows without events";
-        if self
-            .capture
-            .state
-            .snapshot_end
-            .as_ref()
-            .is_some_and(|end| self.tracker.precedes(end))
+        if self.capture.state.snapshot_end.as_ref().is_some_and(|end| self.tracker.precedes(end))
             && alteration.changes_events()
         {
             self.repair(name, "the table was altered during a snapshot")?;
@@ -215,9 +206,7 @@ impl Stream<'_> {
             self.occupy(to);
         }
         self.discard_chunk(from);
-        self.capture
-            .incremental
-            .rename(&from.id(), to.map(TableName::id));
+        self.capture.incremental.rename(&from.id(), to.map(TableName::id));
         to.map_or(Ok(()), |to| self.repair(to, RENAMED))
     }
 
@@ -237,9 +226,7 @@ impl Stream<'_> {
 
     fn report_removal(&self, name: &TableName) {
         if self.capture.options.captures(name) {
-            self.capture
-                .task
-                .count_event("partition_changes_without_events", 1);
+            self.capture.task.count_event("partition_changes_without_events", 1);
             self.warn(
                 "read a statement that removes rows without events; they remain in the topic",
                 name,
@@ -252,21 +239,14 @@ impl Stream<'_> {
             Effect::Database(_) | Effect::Altered(_) => ("ALTER", sql.trim().to_owned()),
             Effect::Created(_) => ("CREATE", sql.trim().to_owned()),
             // One statement may name several tables, and each gets a record.
-            Effect::Renamed(from, to) => (
-                "ALTER",
-                format!("RENAME TABLE {} TO {}", from.quoted(), to.quoted()),
-            ),
+            Effect::Renamed(from, to) => {
+                ("ALTER", format!("RENAME TABLE {} TO {}", from.quoted(), to.quoted()))
+            }
             Effect::Dropped(name) => ("DROP", format!("DROP TABLE {}", name.quoted())),
         };
-        let table = effect
-            .table()
-            .and_then(|name| self.capture.definitions.table(name));
+        let table = effect.table().and_then(|name| self.capture.definitions.table(name));
         let table = table.filter(|_| kind != "DROP").cloned();
-        let change = effect.table().map(|name| TableChange {
-            kind,
-            name,
-            table: table.as_ref(),
-        });
+        let change = effect.table().map(|name| TableChange { kind, name, table: table.as_ref() });
         self.capture.schema_change(
             (&self.origin, SnapshotMark::False),
             effect.database(),
@@ -279,12 +259,7 @@ impl Stream<'_> {
         if !self.capture.options.captures(name) {
             return Ok(());
         }
-        let known = self
-            .capture
-            .definitions
-            .table(name)
-            .cloned()
-            .unwrap_or_default();
+        let known = self.capture.definitions.table(name).cloned().unwrap_or_default();
         let table = match CapturedTable::new(name, &known, self.capture).await {
             // The event has no row, so it does not need the columns.
             Err(error) if error.is_fatal() => {

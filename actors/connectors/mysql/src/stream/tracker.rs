@@ -32,10 +32,7 @@ impl Tracker {
         let mut position = start.position.clone();
         // The offset in another server's file must not be stored as one in this server's.
         if start.server.as_deref() != Some(server)
-            && position
-                .gtids
-                .as_ref()
-                .is_some_and(|gtids| !gtids.is_empty())
+            && position.gtids.as_ref().is_some_and(|gtids| !gtids.is_empty())
         {
             position.offset = 4;
         }
@@ -59,12 +56,8 @@ impl Tracker {
 
     /// Whether the current transaction is before a position.
     pub(super) fn precedes(&self, position: &BinlogPosition) -> bool {
-        position.follows(
-            &self.position,
-            self.transaction
-                .as_ref()
-                .and_then(|open| open.gtid.as_ref()),
-        )
+        position
+            .follows(&self.position, self.transaction.as_ref().and_then(|open| open.gtid.as_ref()))
     }
 
     pub(super) fn is_in_transaction(&self) -> bool {
@@ -103,12 +96,7 @@ impl Tracker {
     pub(super) fn open(&mut self, offset: u64, gtid: Option<Gtid>) {
         self.position.offset = offset;
         let (read, written) = Default::default();
-        self.transaction = Some(Transaction {
-            gtid,
-            has_begun: false,
-            read,
-            written,
-        });
+        self.transaction = Some(Transaction { gtid, has_begun: false, read, written });
     }
 
     /// The event at `offset` is a `BEGIN`.
@@ -119,10 +107,7 @@ impl Tracker {
         // Another server may divide the transaction into other events, so there it is written again from its start.
         // Debezium stores the position of the `BEGIN`, not of the GTID before it.
         let resumed = self.resumed.take().filter(|resumed| {
-            resumed
-                .server
-                .as_ref()
-                .is_none_or(|server| *server == self.server)
+            resumed.server.as_ref().is_none_or(|server| *server == self.server)
                 && resumed.position.file == self.position.file
                 && [self.position.offset, offset].contains(&resumed.position.offset)
         });
@@ -134,9 +119,7 @@ impl Tracker {
 
     /// Whether an earlier run has written all of the current event.
     pub(super) fn is_event_written(&self) -> bool {
-        self.transaction
-            .as_ref()
-            .is_some_and(|open| open.read.events < open.written.events)
+        self.transaction.as_ref().is_some_and(|open| open.read.events < open.written.events)
     }
 
     /// Moves past a row of the current event, and returns whether it is new.
@@ -149,10 +132,7 @@ impl Tracker {
 
     pub(super) fn next_event(&mut self) {
         if let Some(open) = self.transaction.as_mut().filter(|open| open.has_begun) {
-            open.read = Progress {
-                events: open.read.events + 1,
-                rows: 0,
-            };
+            open.read = Progress { events: open.read.events + 1, rows: 0 };
         }
     }
 
@@ -188,10 +168,7 @@ mod tests {
         }
         tracker.commit(500);
         assert_eq!(
-            (
-                tracker.checkpoint().position.offset,
-                tracker.checkpoint().progress
-            ),
+            (tracker.checkpoint().position.offset, tracker.checkpoint().progress),
             (500, Progress::default())
         );
         rows
@@ -200,10 +177,7 @@ mod tests {
     #[test]
     fn a_transaction_resumes_after_any_row_on_the_same_server_and_from_its_start_on_another() {
         let numbers = |start: &Checkpoint, server| {
-            read(start, server)
-                .into_iter()
-                .map(|(row, _)| row)
-                .collect::<Vec<_>>()
+            read(start, server).into_iter().map(|(row, _)| row).collect::<Vec<_>>()
         };
         let all = read(&Checkpoint::default(), "a");
         assert_eq!(all.len(), 6);

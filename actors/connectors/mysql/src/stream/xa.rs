@@ -79,10 +79,7 @@ impl Transactions {
         open.bytes += raw.body.len() + size_of::<RawEvent>();
         match &mut open.events {
             Some(events) if self.prepared_bytes + open.bytes <= MAX_BUFFERED_BYTES => {
-                events.push(RawEvent {
-                    body: Bytes::copy_from_slice(&raw.body),
-                    ..*raw
-                });
+                events.push(RawEvent { body: Bytes::copy_from_slice(&raw.body), ..*raw });
             }
             _ => (open.events, open.bytes) = (None, 0),
         }
@@ -90,9 +87,7 @@ impl Transactions {
     }
 
     fn take(&mut self, id: &[u8]) -> Option<Transaction> {
-        self.prepared
-            .remove(id)
-            .inspect(|transaction| self.prepared_bytes -= transaction.bytes)
+        self.prepared.remove(id).inspect(|transaction| self.prepared_bytes -= transaction.bytes)
     }
 }
 
@@ -119,12 +114,9 @@ impl Stream<'_> {
             }
             return Ok(());
         }
-        let mut scan = Scan::open(
-            self.capture.connect().await?,
-            &start,
-            self.capture.server.is_mariadb,
-        )
-        .await?;
+        let mut scan =
+            Scan::open(self.capture.connect().await?, &start, self.capture.server.is_mariadb)
+                .await?;
         loop {
             match scan.next().await?.ok_or_else(ended)? {
                 (Event::Prepare { .. }, _) => return Ok(()),
@@ -152,10 +144,8 @@ impl Stream<'_> {
                 continue;
             }
             self.collect_prepared(file).await?;
-            let (found, written) = (
-                self.xa.take(id),
-                self.capture.state.xa_written_before.as_ref(),
-            );
+            let (found, written) =
+                (self.xa.take(id), self.capture.state.xa_written_before.as_ref());
             if found.is_some() || written.is_some_and(|written| written.file == file) {
                 return Ok(found);
             }

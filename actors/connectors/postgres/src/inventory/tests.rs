@@ -7,47 +7,22 @@ use crate::publication::{Publication, Published};
 
 /// Published tables by OID, of which `a` and `b` are captured.
 fn layout(tables: &[(u32, &str)]) -> Layout {
-    let keys = [
-        "database.hostname",
-        "database.user",
-        "database.dbname",
-        "topic.prefix",
-    ];
-    let mut properties: Properties = keys
-        .into_iter()
-        .map(|key| (key.into(), "p".into()))
-        .collect();
+    let keys = ["database.hostname", "database.user", "database.dbname", "topic.prefix"];
+    let mut properties: Properties = keys.into_iter().map(|key| (key.into(), "p".into())).collect();
     properties.insert("table.include.list".into(), "s.[ab]".into());
-    let options = config::parse::<Config>(&properties)
-        .unwrap()
-        .options(&Access::default())
-        .unwrap();
+    let options =
+        config::parse::<Config>(&properties).unwrap().options(&Access::default()).unwrap();
     let mut publication = Publication::default();
     publication.has_all_tables = true;
     let table = |&(oid, name): &(u32, &str)| {
-        let name = TableName {
-            schema: "s".into(),
-            name: name.into(),
-        };
+        let name = TableName { schema: "s".into(), name: name.into() };
         publication.tables.insert(
             name.clone(),
-            Published {
-                name: name.clone(),
-                columns: None,
-                row_filter: None,
-            },
+            Published { name: name.clone(), columns: None, row_filter: None },
         );
-        TableInfo {
-            oid,
-            name,
-            ..TableInfo::default()
-        }
+        TableInfo { oid, name, ..TableInfo::default() }
     };
-    Layout::new(
-        &options,
-        tables.iter().map(table).collect(),
-        Some(publication),
-    )
+    Layout::new(&options, tables.iter().map(table).collect(), Some(publication))
 }
 
 fn inventory(is_unread: bool) -> Inventory {
@@ -58,9 +33,7 @@ fn inventory(is_unread: bool) -> Inventory {
 
 fn missing(inventory: &Inventory, tables: &[(u32, &str)]) -> Vec<u32> {
     let entries = inventory.review(&layout(tables)).into_iter();
-    entries
-        .filter_map(|(oid, entry)| (entry?.state == State::Missing).then_some(oid))
-        .collect()
+    entries.filter_map(|(oid, entry)| (entry?.state == State::Missing).then_some(oid)).collect()
 }
 
 #[test]
@@ -101,10 +74,7 @@ fn the_stored_form_is_stable_and_a_corrupt_one_is_fatal() {
         offset: json!({"tables": json!({"1": entry, "2": null}).to_string()}),
     }];
     assert_eq!(batch.positions(), pages);
-    assert_eq!(
-        Inventory::load(&pages, "p").unwrap().tables,
-        inventory.tables
-    );
+    assert_eq!(Inventory::load(&pages, "p").unwrap().tables, inventory.tables);
     pages[0].offset["tables"] = "{\"1\": 5}".into();
     assert!(Inventory::load(&pages, "p").unwrap_err().is_fatal());
 }
@@ -122,12 +92,6 @@ fn a_new_table_stays_new_until_it_is_read_and_other_partitions_are_stored() {
     inventory.store("p", &mut batch);
     assert_eq!(batch.positions()[0].offset["other_parts"], "[2]");
     let loaded = Inventory::load(batch.positions(), "p").unwrap();
-    assert_eq!(
-        [1, 2, 3].map(|oid| loaded.is_new(oid)),
-        [false, false, true]
-    );
-    assert_eq!(
-        [1, 2, 3].map(|oid| loaded.has_other_parent(oid)),
-        [false, true, false]
-    );
+    assert_eq!([1, 2, 3].map(|oid| loaded.is_new(oid)), [false, false, true]);
+    assert_eq!([1, 2, 3].map(|oid| loaded.has_other_parent(oid)), [false, true, false]);
 }

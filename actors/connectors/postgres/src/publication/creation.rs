@@ -21,20 +21,14 @@ pub(crate) fn statement(
     let (name, user) = (quote(&options.publication), quote(&options.connection.user));
     let mode = options.autocreate.unwrap_or(Autocreate::Filtered);
     check_identities(options, server, tables, mode)?;
-    let mut with = format!(
-        "publish_via_partition_root = {}",
-        options.via_partition_root
-    );
+    let mut with = format!("publish_via_partition_root = {}", options.via_partition_root);
     // A table may need that at any time.
     if server.version >= GENERATED_VERSION {
         with += ", publish_generated_columns = stored";
     }
     let create = |tables: &[&TableInfo]| match tables {
         [] => format!("CREATE PUBLICATION {name} WITH ({with})"),
-        _ => format!(
-            "CREATE PUBLICATION {name} FOR TABLE {} WITH ({with})",
-            only(tables)
-        ),
+        _ => format!("CREATE PUBLICATION {name} FOR TABLE {} WITH ({with})", only(tables)),
     };
     let for_all = format!("CREATE PUBLICATION {name} FOR ALL TABLES WITH ({with})");
     let wanted = candidates(options, server, tables, true, |_| true);
@@ -50,10 +44,9 @@ pub(crate) fn statement(
             ),
         ),
         Autocreate::AllTables if server.is_superuser => return Ok(for_all),
-        Autocreate::AllTables => (
-            MODE_KEY,
-            format!("only a superuser can publish all tables; have one run `{for_all}`"),
-        ),
+        Autocreate::AllTables => {
+            (MODE_KEY, format!("only a superuser can publish all tables; have one run `{for_all}`"))
+        }
         Autocreate::Filtered if matches_none && options.autocreate.is_some() => (
             "table.include.list",
             format!(
@@ -77,10 +70,7 @@ pub(crate) fn statement(
         Autocreate::NoTables => return Ok(create(&[])),
         Autocreate::Filtered if options.autocreate.is_some() => return Ok(create(&owned)),
         Autocreate::Filtered => {
-            return Ok(format!(
-                "{}; COMMENT ON PUBLICATION {name} IS '{COMMENT}'",
-                create(&owned)
-            ));
+            return Ok(format!("{}; COMMENT ON PUBLICATION {name} IS '{COMMENT}'", create(&owned)));
         }
     };
     Err(ConfigError::new(key, message))

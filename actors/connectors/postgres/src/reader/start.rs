@@ -48,10 +48,7 @@ impl Reader {
             let dropped = || format!("publication {} does not exist", quote(&options.publication));
             let (end, reach) = (self.server.lsn, position.reach());
             let is_behind = end < reach
-                && position
-                    .timeline
-                    .as_ref()
-                    .is_none_or(|read| history.has_system_of(read));
+                && position.timeline.as_ref().is_none_or(|read| history.has_system_of(read));
             // After a crash, a standby accepts connections before it has replayed what it had sent.
             if is_behind && self.server.is_standby && slot.is_some() && position.gap.is_none() {
                 return Err(ConnectError::retriable(format!(
@@ -66,13 +63,11 @@ impl Reader {
                 // Another system or timeline is recognised at every start, and the right server may come back.
                 let is_restored = is_behind
                     && !self.server.is_standby
-                    && position.timeline.as_ref().map_or(slot.is_some(), |read| {
-                        history.divergence(read, reach).is_none()
-                    });
-                match (
-                    self.accepts_gap(&cause),
-                    is_restored && position.gap.is_none(),
-                ) {
+                    && position
+                        .timeline
+                        .as_ref()
+                        .map_or(slot.is_some(), |read| history.divergence(read, reach).is_none());
+                match (self.accepts_gap(&cause), is_restored && position.gap.is_none()) {
                     (true, _) => resumes = false,
                     (false, true) => return Ok(Start::Gap(cause)),
                     (false, false) => return Err(slot::gap_error(position, &cause)),
@@ -80,8 +75,7 @@ impl Reader {
             }
         }
         for name in self.inventory.mark_unpublished(&layout) {
-            self.problems()
-                .mark_incomplete(Some(&name.id()), unpublished::INTERRUPTED);
+            self.problems().mark_incomplete(Some(&name.id()), unpublished::INTERRUPTED);
         }
         match publication {
             Some(_) => _ = Box::pin(unpublished::publish(self, session, &layout)).await?,
@@ -161,10 +155,7 @@ impl Reader {
         if !options.slot_failover || self.server.is_standby {
             return Ok(slot);
         }
-        if slot
-            .as_ref()
-            .is_some_and(|slot| !slot.has_failover && slot.invalidation.is_none())
-        {
+        if slot.as_ref().is_some_and(|slot| !slot.has_failover && slot.invalidation.is_none()) {
             slot::enable_failover(session, name).await?;
         }
         if !self.server.waits_for_standbys {
@@ -180,20 +171,12 @@ impl Reader {
     async fn create_publication(&self, session: &mut Session, layout: &Layout) -> Result<()> {
         let statement = creation::statement(&self.options, &self.server, &layout.tables)
             .map_err(|error| ConnectError::fatal(error.message))?;
-        tracing::info!(
-            connector = self.task.connector(),
-            ?statement,
-            "setting up the publication"
-        );
+        tracing::info!(connector = self.task.connector(), ?statement, "setting up the publication");
         let Err(error) = session.query(&statement).await else {
             return Ok(());
         };
         let error = context("failed to set up the publication", &error);
-        Err(if publication::is_outdated(&error) {
-            ConnectError::retriable(error)
-        } else {
-            error
-        })
+        Err(if publication::is_outdated(&error) { ConnectError::retriable(error) } else { error })
     }
 
     /// Returns where streaming starts. With `takes_snapshot`, the session is left in a transaction that sees exactly

@@ -47,10 +47,9 @@ impl Backend {
         loop {
             task.clock().sleep(checks.next_delay()).await;
             match (self.awaited_lock(task).await, problems) {
-                (Ok(lock), Some(problems)) => waiting
-                    .get_or_insert_with(|| Waiting(problems))
-                    .0
-                    .set_wait(lock),
+                (Ok(lock), Some(problems)) => {
+                    waiting.get_or_insert_with(|| Waiting(problems)).0.set_wait(lock)
+                }
                 (Ok(Some(lock)), None) => return ConnectError::retriable(lock),
                 // The session's own timeout detects a lost server.
                 _ => {}

@@ -51,9 +51,7 @@ impl Frames {
         };
         let length = usize::try_from(i32::from_be_bytes(length)).ok();
         let Some(length) = length.and_then(|length| length.checked_sub(4)) else {
-            return Err(ConnectError::retriable(
-                "the server does not speak PostgreSQL's protocol",
-            ));
+            return Err(ConnectError::retriable("the server does not speak PostgreSQL's protocol"));
         };
         let oversized = (length > MAX_MESSAGE_BYTES).then_some(length);
         let kept = oversized.map_or(length, |_| HEAD_BYTES);
@@ -64,11 +62,7 @@ impl Frames {
         self.buffer.advance(HEADER_BYTES);
         self.skip = length - kept;
         let body = self.buffer.split_to(kept).freeze();
-        Ok(Some(Message {
-            tag,
-            body,
-            oversized,
-        }))
+        Ok(Some(Message { tag, body, oversized }))
     }
 }
 
@@ -86,10 +80,7 @@ pub(crate) struct Notice {
 impl Notice {
     pub(crate) fn parse(body: &[u8]) -> Self {
         let mut notice = Self::default();
-        for (tag, text) in body
-            .split(|byte| *byte == 0)
-            .filter_map(<[u8]>::split_first)
-        {
+        for (tag, text) in body.split(|byte| *byte == 0).filter_map(<[u8]>::split_first) {
             let field = match tag {
                 b'C' => &mut notice.code,
                 b'M' => &mut notice.message,

@@ -63,16 +63,12 @@ pub(super) async fn negotiate_tls(
             return Err(ConnectError::fatal(message));
         }
         _ => {
-            return Err(ConnectError::retriable(
-                "the server does not speak PostgreSQL's protocol",
-            ));
+            return Err(ConnectError::retriable("the server does not speak PostgreSQL's protocol"));
         }
     }
     let name = ServerName::try_from(settings.host.clone()).map_err(ConnectError::fatal)?;
     let connecting = TlsConnector::from(settings.tls_config()?).connect(name, socket);
-    Ok(Box::new(
-        connecting.await.map_err(|error| io_error(&error))?,
-    ))
+    Ok(Box::new(connecting.await.map_err(|error| io_error(&error))?))
 }
 
 /// Returns the id of the server's process and the secret that cancels its queries.
@@ -86,15 +82,9 @@ pub(super) async fn log_in(
     parameters.extend([("user", &*settings.user), ("application_name", application)]);
     parameters.extend(settings.database.as_deref().map(|name| ("database", name)));
     parameters.extend((mode == Mode::Replication).then_some(("replication", "database")));
-    session
-        .send(|out| frontend::startup_message(parameters, out))
-        .await?;
+    session.send(|out| frontend::startup_message(parameters, out)).await?;
 
-    let password = settings
-        .password
-        .as_ref()
-        .map_or("", Password::expose)
-        .as_bytes();
+    let password = settings.password.as_ref().map_or("", Password::expose).as_bytes();
     loop {
         let (request, data) = authentication(session).await?;
         let response = match (request, data.first_chunk()) {
@@ -102,9 +92,7 @@ pub(super) async fn log_in(
             (CLEARTEXT, _) => password.to_vec(),
             (MD5, Some(salt)) => md5_hash(settings.user.as_bytes(), password, *salt).into_bytes(),
             (SASL, _)
-                if data
-                    .split(|byte| *byte == 0)
-                    .any(|name| name == SCRAM_SHA_256.as_bytes()) =>
+                if data.split(|byte| *byte == 0).any(|name| name == SCRAM_SHA_256.as_bytes()) =>
             {
                 scram(session, password).await?;
                 continue;
@@ -115,21 +103,13 @@ pub(super) async fn log_in(
                 ));
             }
         };
-        session
-            .send(|out| frontend::password_message(&response, out))
-            .await?;
+        session.send(|out| frontend::password_message(&response, out)).await?;
     }
     let mut key = None;
     loop {
         let mut message = session.next().await?;
         match message.tag {
-            b'K' => {
-                key = message
-                    .body
-                    .try_get_i32()
-                    .ok()
-                    .zip(message.body.try_get_i32().ok())
-            }
+            b'K' => key = message.body.try_get_i32().ok().zip(message.body.try_get_i32().ok()),
             b'Z' => return Ok(key),
             _ => {}
         }
@@ -148,9 +128,7 @@ async fn scram(session: &mut Session, password: &[u8]) -> Result<()> {
         return Err(out_of_order());
     };
     scram.update(&challenge).map_err(failed)?;
-    session
-        .send(|out| frontend::sasl_response(scram.message(), out))
-        .await?;
+    session.send(|out| frontend::sasl_response(scram.message(), out)).await?;
     let (SASL_FINAL, proof) = authentication(session).await? else {
         return Err(out_of_order());
     };

@@ -22,11 +22,7 @@ impl Stream {
         oversized: Option<usize>,
     ) -> Result<()> {
         match pgoutput::logical(data)? {
-            Logical::Begin {
-                xid,
-                commit,
-                commit_time_us,
-            } => {
+            Logical::Begin { xid, commit, commit_time_us } => {
                 self.monitor.unconfirmed.push(xid);
                 if !self.reader.inventory.needs_review {
                     self.monitor.check_early();
@@ -34,11 +30,8 @@ impl Stream {
                 (self.commit_lsn, self.has_new_rows) = (commit, false);
                 let position = &mut self.reader.position;
                 position.seen = position.seen.max(Lsn(commit.0.saturating_add(1)));
-                self.transaction = Some(Place {
-                    time_us: commit_time_us,
-                    xid: xid.into(),
-                    ..Place::default()
-                });
+                self.transaction =
+                    Some(Place { time_us: commit_time_us, xid: xid.into(), ..Place::default() });
             }
             Logical::Origin { lsn, name } => self.place()?.origin = Some((name.into(), lsn)),
             Logical::Commit { end } => {
@@ -46,29 +39,19 @@ impl Stream {
                 self.advance_monitor().await?;
             }
             Logical::Relation(relation) => self.relations.announce(relation),
-            Logical::Type { oid, schema, name } => self
-                .reader
-                .base_types
-                .extend(schema.is_empty().then_some((oid, name))),
-            Logical::Row {
-                relation,
-                kind,
-                rest,
-            } => {
+            Logical::Type { oid, schema, name } => {
+                self.reader.base_types.extend(schema.is_empty().then_some((oid, name)))
+            }
+            Logical::Row { relation, kind, rest } => {
                 let id = self.next_change(lsn)?;
                 if self.is_wanted(id) {
                     self.resolve(relation, id).await?;
                     self.check(
                         relation,
                         id,
-                        if kind == b'D' {
-                            Effect::Removal
-                        } else {
-                            Effect::Write
-                        },
+                        if kind == b'D' { Effect::Removal } else { Effect::Write },
                     )?;
-                    self.row(relation, id, oversized.map_or(Ok((kind, rest)), Err))
-                        .await?;
+                    self.row(relation, id, oversized.map_or(Ok((kind, rest)), Err)).await?;
                 }
                 self.has_new_rows |= kind != b'D';
                 self.advance(id);
@@ -92,10 +75,7 @@ impl Stream {
     }
 
     async fn resolve(&mut self, relation: u32, id: ChangeId) -> Result<()> {
-        if !self
-            .relations
-            .is_resolved(relation, id.xid, self.commit_lsn)
-        {
+        if !self.relations.is_resolved(relation, id.xid, self.commit_lsn) {
             Box::pin(self.relations.resolve(
                 &mut self.reader,
                 &self.monitor.layout,
@@ -111,8 +91,7 @@ impl Stream {
         if self.is_written(id) {
             return Ok(());
         }
-        self.relations
-            .check(&mut self.reader, relation, id.xid, effect)
+        self.relations.check(&mut self.reader, relation, id.xid, effect)
     }
 
     /// `message` is the kind and the rest of the message, or the length of one that is too large.
@@ -163,27 +142,20 @@ impl Stream {
         }
         if let Some(unavailable) = &mut table.unavailable {
             let name = TableId::new(&table.schema, &table.name);
-            let is_missing = reader
-                .inventory
-                .get(relation)
-                .is_some_and(|entry| entry.state != State::Complete);
+            let is_missing =
+                reader.inventory.get(relation).is_some_and(|entry| entry.state != State::Complete);
             unavailable.is_reread = reader.incremental.is_queued(&name)
                 || is_missing && reader.incremental.repairs(&name);
         }
-        if let Some(signal) = reader
-            .incremental
-            .signal_in(&table.events, &change)
-            .filter(|_| is_new)
+        if let Some(signal) =
+            reader.incremental.signal_in(&table.events, &change).filter(|_| is_new)
         {
             let mut session = Box::pin(reader.take_session()).await?;
             let layout = Box::pin(Layout::read(&mut session, &reader.options)).await?;
             reader.keep_session(session);
             reader.incremental.apply_row(&signal, &layout.names());
         }
-        if let Change::Update {
-            before: Some(before),
-            after,
-        } = &change
+        if let Change::Update { before: Some(before), after } = &change
             && table
                 .events
                 .key_columns()
@@ -248,32 +220,22 @@ impl Stream {
             reader.write_rows(rows)?;
         }
         if reader.options.transaction_topic.is_some() {
-            reader
-                .emitter
-                .in_transaction(format!("{}:{}", id.xid, id.lsn.0), place.time_us);
+            reader.emitter.in_transaction(format!("{}:{}", id.xid, id.lsn.0), place.time_us);
         }
         let source = reader.source(
             [table.schema.clone(), table.name.clone()],
             SnapshotMark::False,
             place,
         )?;
-        let events = if is_written {
-            &mut Events::default()
-        } else {
-            &mut reader.events
-        };
-        reader
-            .emitter
-            .emit_partial(&table.events, change, &unavailable, source, events)
+        let events = if is_written { &mut Events::default() } else { &mut reader.events };
+        reader.emitter.emit_partial(&table.events, change, &unavailable, source, events)
     }
 
     fn commit(&mut self, end: Lsn) -> Result<()> {
         let xid = self.place()?.xid;
         let reader = &mut self.reader;
         if reader.options.transaction_topic.is_some() {
-            reader
-                .emitter
-                .end_transaction(&format!("{xid}:{}", end.0), &mut reader.events)?;
+            reader.emitter.end_transaction(&format!("{xid}:{}", end.0), &mut reader.events)?;
         }
         (reader.position.commit, reader.position.change) = (end.max(reader.position.commit), None);
         (self.transaction, self.last_commit, self.has_moved) = (None, Some(end), true);

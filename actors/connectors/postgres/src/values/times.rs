@@ -22,8 +22,7 @@ pub(super) fn date(text: &str) -> Option<i32> {
 }
 
 fn era(text: &str) -> (&str, bool) {
-    text.strip_suffix(" BC")
-        .map_or((text, false), |text| (text, true))
+    text.strip_suffix(" BC").map_or((text, false), |text| (text, true))
 }
 
 fn day(text: &str, is_bc: bool) -> Option<i64> {
@@ -31,22 +30,14 @@ fn day(text: &str, is_bc: bool) -> Option<i64> {
     let (month, day) = rest.split_once('-')?;
     let year = i32::try_from(year.parse::<u32>().ok()?).ok()?;
     let year = if is_bc { 1 - year } else { year };
-    Some(epoch_day(
-        year,
-        month.parse::<u8>().ok()?.into(),
-        day.parse::<u8>().ok()?.into(),
-    ))
+    Some(epoch_day(year, month.parse::<u8>().ok()?.into(), day.parse::<u8>().ok()?.into()))
 }
 
 /// The microseconds of `H:MM:SS.ffffff`, in which everything after the hours is optional.
 pub(super) fn time(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let mut parts = whole.split(':');
-    let mut part = || {
-        parts
-            .next()
-            .map_or(Some(0), |part| part.parse::<u32>().ok().map(i64::from))
-    };
+    let mut part = || parts.next().map_or(Some(0), |part| part.parse::<u32>().ok().map(i64::from));
     let seconds = part()? * 3_600 + part()? * 60 + part()?;
     let unit = 10i64.pow(6u32.checked_sub(fraction.len().try_into().ok()?)?);
     let micros = i64::from(fraction.parse::<u32>().ok()?) * unit;
@@ -153,14 +144,7 @@ impl Interval {
 
     /// `None` means that the mode cannot hold the interval.
     pub(super) fn value(&self, mode: IntervalMode) -> Option<Value> {
-        let &Self {
-            years,
-            months,
-            days,
-            micros,
-            is_infinite: false,
-        } = self
-        else {
+        let &Self { years, months, days, micros, is_infinite: false } = self else {
             return None;
         };
         if mode == IntervalMode::Numeric {
@@ -171,11 +155,7 @@ impl Interval {
         }
         let (minutes, rest) = (micros / (60 * SECOND_US), micros % (60 * SECOND_US));
         let sign = if rest < 0 { "-" } else { "" };
-        let seconds = format!(
-            "{sign}{}.{:06}",
-            rest.abs() / SECOND_US,
-            rest.abs() % SECOND_US
-        );
+        let seconds = format!("{sign}{}.{:06}", rest.abs() / SECOND_US, rest.abs() % SECOND_US);
         let seconds = seconds.trim_end_matches('0').trim_end_matches('.');
         let (hours, minutes) = (minutes / 60, minutes % 60);
         Some(format!("P{years}Y{months}M{days}DT{hours}H{minutes}M{seconds}S").into())

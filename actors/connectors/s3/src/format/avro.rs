@@ -30,10 +30,7 @@ impl DatumEncoder {
             scrub_invalid_names: config.scrub_invalid_names,
             ignore_default_for_nullables: true,
         };
-        Self {
-            mapping,
-            writers: SchemaCache::default(),
-        }
+        Self { mapping, writers: SchemaCache::default() }
     }
 
     pub(super) fn encode(&mut self, data: &Data, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -79,13 +76,7 @@ impl FileWriter {
         }
         write_long(&mut output, 0);
         output.extend(marker);
-        Ok(Self {
-            output,
-            codec,
-            marker,
-            block: Vec::new(),
-            records: 0,
-        })
+        Ok(Self { output, codec, marker, block: Vec::new(), records: 0 })
     }
 
     pub(super) fn write(&mut self, record: &[u8]) -> io::Result<()> {

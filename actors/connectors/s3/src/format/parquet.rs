@@ -58,9 +58,7 @@ impl RowEncoder {
             column.shrink_to(1024);
         }
         layout.split(&data.value, &mut self.columns)?;
-        self.columns
-            .iter()
-            .for_each(|column| push_bytes(out, column));
+        self.columns.iter().for_each(|column| push_bytes(out, column));
         Ok(())
     }
 }
@@ -182,10 +180,7 @@ fn copy<T: DataType>(
             values.push(value(&mut entries).ok_or_else(mismatch)?);
         }
         // A batch must end with a record, and a record starts with repetition level 0.
-        if entries
-            .first()
-            .is_none_or(|next| *next == 0 && definitions.len() >= BATCH_ENTRIES)
-        {
+        if entries.first().is_none_or(|next| *next == 0 && definitions.len() >= BATCH_ENTRIES) {
             column.write_batch(&values, Some(&definitions), Some(&repetitions))?;
             repetitions.clear();
             definitions.clear();

@@ -18,10 +18,7 @@ impl Task {
     fn start(committed: i64) -> Self {
         let mut ledger = Ledger::new();
         ledger.advance(committed);
-        Self {
-            ledger,
-            is_rotating: false,
-        }
+        Self { ledger, is_rotating: false }
     }
 
     fn consume(&mut self, log: &Log) {
@@ -30,11 +27,8 @@ impl Task {
             return;
         };
         if let Some(directory) = entry {
-            let (chain, spool) = self
-                .ledger
-                .chains
-                .entry(directory.to_string().into())
-                .or_default();
+            let (chain, spool) =
+                self.ledger.chains.entry(directory.to_string().into()).or_default();
             chain.push(offset, offset as u32);
             spool.push_back(offset);
         }
@@ -46,9 +40,8 @@ impl Task {
     fn rotate(&mut self, bucket: &mut Bucket, choice: usize) {
         let position = self.ledger.position();
         let chains = self.ledger.chains.iter_mut();
-        let mut ready: Vec<_> = chains
-            .filter(|(_, (chain, _))| chain.next(position) != Ok(None))
-            .collect();
+        let mut ready: Vec<_> =
+            chains.filter(|(_, (chain, _))| chain.next(position) != Ok(None)).collect();
         self.is_rotating = !ready.is_empty();
         if ready.is_empty() {
             return self.ledger.rotated();
@@ -78,20 +71,13 @@ impl Task {
 }
 
 fn stored(bucket: &Bucket) -> Vec<i64> {
-    let mut offsets: Vec<_> = bucket
-        .values()
-        .flat_map(|(_, offsets)| offsets)
-        .copied()
-        .collect();
+    let mut offsets: Vec<_> = bucket.values().flat_map(|(_, offsets)| offsets).copied().collect();
     offsets.sort_unstable();
     offsets
 }
 
 fn records(log: &Log) -> Vec<i64> {
-    (0..)
-        .zip(log)
-        .filter_map(|(offset, entry)| entry.map(|_| offset))
-        .collect()
+    (0..).zip(log).filter_map(|(offset, entry)| entry.map(|_| offset)).collect()
 }
 
 proptest! {
@@ -144,48 +130,23 @@ fn nothing_inside_an_existing_object_is_committed() {
     task.consume(&log);
     assert!(task.ledger.has_caught_up());
     task.rotate_fully(&mut bucket);
-    assert_eq!(
-        (task.ledger.safe(), stored(&bucket)),
-        (Some(3), vec![0, 1, 2])
-    );
+    assert_eq!((task.ledger.safe(), stored(&bucket)), (Some(3), vec![0, 1, 2]));
 }
 
 #[test]
 fn an_object_with_other_or_too_few_records_is_a_conflict() {
     let mut chain = Chain::default();
     (0..3).for_each(|offset| chain.push(offset, 7));
-    let object = Extent {
-        first: 0,
-        last: 2,
-        records: 3,
-        checksum: 7,
-        last_checksum: None,
-    };
+    let object = Extent { first: 0, last: 2, records: 3, checksum: 7, last_checksum: None };
     for (found, conflict) in [
-        (
-            Extent {
-                checksum: 8,
-                ..object
-            },
-            Conflict::OtherRecords,
-        ),
+        (Extent { checksum: 8, ..object }, Conflict::OtherRecords),
         (Extent { last: -1, ..object }, Conflict::OtherRecords),
-        (
-            Extent {
-                records: 2,
-                ..object
-            },
-            Conflict::MissingRecords,
-        ),
+        (Extent { records: 2, ..object }, Conflict::MissingRecords),
     ] {
         chain.stored(found);
         assert_eq!(chain.next(3), Err((found, conflict)));
     }
-    let before_compaction = Extent {
-        records: 5,
-        last: 9,
-        ..object
-    };
+    let before_compaction = Extent { records: 5, last: 9, ..object };
     chain.stored(before_compaction);
     assert_eq!(chain.next(10), Ok(Some(Step::Finish(before_compaction, 3))));
 }

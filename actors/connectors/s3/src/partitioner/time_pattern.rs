@@ -60,11 +60,9 @@ impl TimePattern {
         for token in &self.0 {
             let _ = match *token {
                 Token::Literal(character) => out.write_char(character),
-                Token::Field('S', count) => write!(
-                    out,
-                    "{:0<count$.count$}",
-                    format!("{:03}", time.millisecond())
-                ),
+                Token::Field('S', count) => {
+                    write!(out, "{:0<count$.count$}", format!("{:03}", time.millisecond()))
+                }
                 Token::Field(letter, count) => match name(letter, count) {
                     Some(format) => write!(out, "{}", time.strftime(format)),
                     None => write!(out, "{:0count$}", number(letter, count, time)),
@@ -88,11 +86,7 @@ fn name(letter: char, count: usize) -> Option<&'static str> {
 
 fn number(letter: char, count: usize, time: DateTime) -> i16 {
     let year = |year: i16| {
-        if count == 2 {
-            year.rem_euclid(100)
-        } else {
-            year
-        }
+        if count == 2 { year.rem_euclid(100) } else { year }
     };
     let hour = i16::from(time.hour());
     match letter {
@@ -124,18 +118,12 @@ mod tests {
         // Tuesday, 2024-12-31T00:05:09.120Z, is in the first week of 2025.
         let format = |pattern| format_any(pattern, 1_735_603_509_120).unwrap();
         assert_eq!(format("YYYY yy xxxx-'W'ww-e DDD"), "2024 24 2025-W01-2 366");
-        assert_eq!(
-            format("M MMM MMMM E EEEE d"),
-            "12 Dec December Tue Tuesday 31"
-        );
+        assert_eq!(format("M MMM MMMM E EEEE d"), "12 Dec December Tue Tuesday 31");
         assert_eq!(
             format("HH k K h a mm:ss.S SSSS 'o''clock'"),
             "00 24 0 12 AM 05:09.1 1200 o'clock"
         );
-        assert_eq!(
-            (format_any("year=YYYY", 0), format_any("'open", 0)),
-            (None, None)
-        );
+        assert_eq!((format_any("year=YYYY", 0), format_any("'open", 0)), (None, None));
     }
 
     proptest! {

@@ -62,10 +62,7 @@ impl Bucket {
     /// Returns a warning with the remedy for the first write which shows that the bucket keeps deleted objects.
     pub fn versioning_warning(&self, written: &PutResult) -> Option<&'static str> {
         // While versioning is suspended, new objects have the version `null`, and a deletion removes them.
-        let is_versioned = written
-            .version
-            .as_deref()
-            .is_some_and(|id| !["", "null"].contains(&id));
+        let is_versioned = written.version.as_deref().is_some_and(|id| !["", "null"].contains(&id));
         (is_versioned && !self.has_reported_versioning.swap(true, Ordering::Relaxed)).then_some(
             "the bucket of tiered storage has versioning, so deleted segments and replaced manifests stay readable \
              and take space, unless a lifecycle rule expires noncurrent versions (NoncurrentVersionExpiration) and \
@@ -106,18 +103,11 @@ mod tests {
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let access = Access::new(Vec::new(), Vec::new(), Default::default());
         let bucket = Bucket::new(properties.into_iter().collect(), &access, 1_000).unwrap();
-        for (key, warns) in [
-            ("plain", false),
-            ("suspended", false),
-            ("versioned", true),
-            ("versioned", false),
-        ] {
+        for (key, warns) in
+            [("plain", false), ("suspended", false), ("versioned", true), ("versioned", false)]
+        {
             let written = bucket.client.put(&key.into(), "".into()).await.unwrap();
-            assert_eq!(
-                bucket.versioning_warning(&written).is_some(),
-                warns,
-                "{key}"
-            );
+            assert_eq!(bucket.versioning_warning(&written).is_some(), warns, "{key}");
         }
     }
 }

@@ -52,13 +52,8 @@ pub(super) fn bucket_url(config: &S3Config) -> Result<String, ConfigError> {
     let region = ("s3.region", &*config.s3_region);
     let mut url = service_url("s3", region, ("store.url", &config.store_url))?;
     let invalid = || invalid_url("store.url");
-    match url
-        .domain()
-        .filter(|_| !config.s3_path_style_access_enabled)
-    {
-        Some(domain) => url
-            .set_host(Some(&format!("{bucket}.{domain}")))
-            .map_err(|_| invalid())?,
+    match url.domain().filter(|_| !config.s3_path_style_access_enabled) {
+        Some(domain) => url.set_host(Some(&format!("{bucket}.{domain}"))).map_err(|_| invalid())?,
         None => url.set_path(&format!("{}/{bucket}", url.path().trim_end_matches('/'))),
     }
     let url = url.as_str().trim_end_matches('/');
@@ -71,9 +66,7 @@ pub(super) fn bucket_url(config: &S3Config) -> Result<String, ConfigError> {
 fn is_name(name: &str, others: &str) -> bool {
     (1..=255).contains(&name.len())
         && name.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && name
-            .chars()
-            .all(|it| it.is_ascii_alphanumeric() || others.contains(it))
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || others.contains(it))
 }
 
 /// The configured endpoint, or Amazon's for the region. Each setting is given as its key and its value.
@@ -97,23 +90,16 @@ pub(super) fn service_url(
     };
     let is_bare =
         |url: &Url| !url.authority().contains('@') && url.query().or(url.fragment()).is_none();
-    http_url(&endpoint)
-        .filter(is_bare)
-        .ok_or_else(|| invalid_url(key))
+    http_url(&endpoint).filter(is_bare).ok_or_else(|| invalid_url(key))
 }
 
 pub(super) fn http_url(text: &str) -> Option<Url> {
-    Url::parse(text)
-        .ok()
-        .filter(|url| matches!(url.scheme(), "http" | "https"))
+    Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"))
 }
 
 /// The value is not quoted, because it may contain a password.
 fn invalid_url(key: &str) -> ConfigError {
-    ConfigError::new(
-        key,
-        format!("{key} must have the form http[s]://HOST[:PORT][/PATH]"),
-    )
+    ConfigError::new(key, format!("{key} must have the form http[s]://HOST[:PORT][/PATH]"))
 }
 
 /// `s3.proxy.user` takes precedence over a login in the proxy's URL.
@@ -125,13 +111,9 @@ pub(super) fn proxy(config: &S3Config) -> Result<Option<Proxy>, ConfigError> {
     let proxy = proxy.ok_or_else(|| invalid_url("s3.proxy.url"))?;
     Ok(Some(match &*config.s3_proxy_user {
         "" => proxy,
-        user => proxy.basic_auth(
-            user,
-            config
-                .s3_proxy_password
-                .as_ref()
-                .map_or("", Password::expose),
-        ),
+        user => {
+            proxy.basic_auth(user, config.s3_proxy_password.as_ref().map_or("", Password::expose))
+        }
     }))
 }
 
@@ -143,18 +125,12 @@ pub(super) fn tls(
     // Requests never leave this URL, so plain HTTP needs no trust store, which a container may lack.
     let is_plain = url.starts_with("http:")
         && http_url(&config.s3_proxy_url).is_none_or(|proxy| proxy.scheme() == "http");
-    let options = TlsOptions::new(if is_plain {
-        Verification::None
-    } else {
-        Verification::Full
-    });
+    let options = TlsOptions::new(if is_plain { Verification::None } else { Verification::Full });
     match config.s3_ssl_truststore_location.as_str() {
         "" => options.client_config(),
         path => {
             let password = config.s3_ssl_truststore_password.as_ref();
-            options
-                .trust_store(access, TRUST_STORE, path, password)?
-                .client_config()
+            options.trust_store(access, TRUST_STORE, path, password)?.client_config()
         }
     }
 }
@@ -165,19 +141,12 @@ fn configured_keys(
     access: &Access,
 ) -> Result<Option<AwsCredential>, ConfigError> {
     let given = |secret: &Option<Password>| {
-        secret
-            .as_ref()
-            .map(|it| it.expose().to_owned())
-            .filter(|it| !it.is_empty())
+        secret.as_ref().map(|it| it.expose().to_owned()).filter(|it| !it.is_empty())
     };
-    let (key_id, token) = (
-        config.aws_access_key_id.clone(),
-        given(&config.aws_session_token),
-    );
-    for (key, text) in [
-        (KEY_ID, key_id.as_str()),
-        ("aws.session.token", token.as_deref().unwrap_or_default()),
-    ] {
+    let (key_id, token) = (config.aws_access_key_id.clone(), given(&config.aws_session_token));
+    for (key, text) in
+        [(KEY_ID, key_id.as_str()), ("aws.session.token", token.as_deref().unwrap_or_default())]
+    {
         if !text.chars().all(|it| it.is_ascii_graphic()) {
             return Err(ConfigError::new(
                 key,
@@ -186,15 +155,10 @@ fn configured_keys(
         }
     }
     match (key_id.is_empty(), given(&config.aws_secret_access_key)) {
-        (false, Some(secret_key)) => Ok(Some(AwsCredential {
-            key_id,
-            secret_key,
-            token,
-        })),
-        (false, None) => Err(ConfigError::new(
-            SECRET,
-            format!("{SECRET} is required with {KEY_ID}"),
-        )),
+        (false, Some(secret_key)) => Ok(Some(AwsCredential { key_id, secret_key, token })),
+        (false, None) => {
+            Err(ConfigError::new(SECRET, format!("{SECRET} is required with {KEY_ID}")))
+        }
         (true, None) if token.is_none() => access.check_machine_credentials(KEY_ID).map(|()| None),
         (true, _) => Err(ConfigError::new(
             KEY_ID,
@@ -215,11 +179,8 @@ pub(super) fn credentials(
 
 /// The headers of a request that creates an object or starts its upload.
 pub(super) fn object_headers(config: &S3Config) -> Result<HeaderMap, ConfigError> {
-    let (algorithm, kms_key, acl) = (
-        &*config.s3_ssea_name,
-        &*config.s3_sse_kms_key_id,
-        &*config.s3_acl_canned,
-    );
+    let (algorithm, kms_key, acl) =
+        (&*config.s3_ssea_name, &*config.s3_sse_kms_key_id, &*config.s3_acl_canned);
     if !["", "AES256", "aws:kms", "aws:kms:dsse"].contains(&algorithm) {
         return Err(ConfigError::invalid(
             "s3.ssea.name",
@@ -244,11 +205,7 @@ pub(super) fn object_headers(config: &S3Config) -> Result<HeaderMap, ConfigError
     let mut headers = HeaderMap::new();
     for (key, header, text) in [
         ("s3.ssea.name", "x-amz-server-side-encryption", algorithm),
-        (
-            "s3.sse.kms.key.id",
-            "x-amz-server-side-encryption-aws-kms-key-id",
-            kms_key,
-        ),
+        ("s3.sse.kms.key.id", "x-amz-server-side-encryption-aws-kms-key-id", kms_key),
         ("s3.acl.canned", "x-amz-acl", acl),
     ] {
         if !text.is_empty() {
@@ -275,22 +232,12 @@ mod tests {
         for (endpoint, is_in_path, expected) in [
             ("", "true", "https://s3.us-west-2.amazonaws.com/lake"),
             ("", "false", "https://lake.s3.us-west-2.amazonaws.com"),
-            (
-                "store.example:9000/",
-                "false",
-                "https://lake.store.example:9000",
-            ),
-            (
-                "HTTP://store.example/s3/",
-                "true",
-                "http://store.example/s3/lake",
-            ),
+            ("store.example:9000/", "false", "https://lake.store.example:9000"),
+            ("HTTP://store.example/s3/", "true", "http://store.example/s3/lake"),
             ("http://[::1]:9000", "false", "http://[::1]:9000/lake"),
         ] {
-            let config = config(&[
-                ("store.url", endpoint),
-                ("s3.path.style.access.enabled", is_in_path),
-            ]);
+            let config =
+                config(&[("store.url", endpoint), ("s3.path.style.access.enabled", is_in_path)]);
             assert_eq!(bucket_url(&config).unwrap(), expected);
         }
     }

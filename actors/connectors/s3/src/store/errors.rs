@@ -52,12 +52,8 @@ impl Explainer {
             return error.clone();
         }
         if causes(error).any(<dyn Error>::is::<HttpError>) {
-            return self.unreachable(
-                &causes(error)
-                    .last()
-                    .map(ToString::to_string)
-                    .unwrap_or_default(),
-            );
+            return self
+                .unreachable(&causes(error).last().map(ToString::to_string).unwrap_or_default());
         }
         // The library exposes the status and the body of a response only in its message.
         let text = error.to_string();
@@ -70,10 +66,7 @@ impl Explainer {
                 .rejected_credentials(code)
                 .unwrap_or_else(|| self.rejection(action, path, &text)),
         };
-        ConfigError::new(
-            key,
-            format!("S3 at {}: {fix} ({})", self.url, details(&text)),
-        )
+        ConfigError::new(key, format!("S3 at {}: {fix} ({})", self.url, details(&text)))
     }
 
     fn denial(&self, action: &str, path: &Path, message: &str) -> (&'static str, String) {
@@ -96,14 +89,12 @@ impl Explainer {
     fn rejected_credentials(&self, code: &str) -> Option<(&'static str, String)> {
         let (key, cause) = match code {
             "InvalidAccessKeyId" => (KEY_ID, "the store does not know the access key; correct"),
-            "SignatureDoesNotMatch" => (
-                "aws.secret.access.key",
-                "the secret does not match the key; correct",
-            ),
-            "ExpiredToken" | "InvalidToken" | "InvalidTokenId" => (
-                "aws.session.token",
-                "the session token is invalid or has expired; renew",
-            ),
+            "SignatureDoesNotMatch" => {
+                ("aws.secret.access.key", "the secret does not match the key; correct")
+            }
+            "ExpiredToken" | "InvalidToken" | "InvalidTokenId" => {
+                ("aws.session.token", "the session token is invalid or has expired; renew")
+            }
             _ => return None,
         };
         if self.signs_with_keys {
@@ -124,14 +115,12 @@ impl Explainer {
             ),
             "AuthorizationHeaderMalformed"
             | "InvalidRegion"
-            | "IllegalLocationConstraintException" => (
-                "s3.region",
-                "the bucket is in another region than s3.region".into(),
-            ),
-            "" if text.contains("redirect") || text.contains("status code: 30") => (
-                "s3.region",
-                "the store redirects the request to another region or address".into(),
-            ),
+            | "IllegalLocationConstraintException" => {
+                ("s3.region", "the bucket is in another region than s3.region".into())
+            }
+            "" if text.contains("redirect") || text.contains("status code: 30") => {
+                ("s3.region", "the store redirects the request to another region or address".into())
+            }
             code if code.starts_with("KMS") || element(text, "Message").contains("KMS") => (
                 "s3.ssea.name",
                 "the store cannot encrypt or decrypt the object with its KMS key".into(),
@@ -142,10 +131,9 @@ impl Explainer {
             "" if status(text) == Some("407") => {
                 ("s3.proxy.user", "the proxy requires a valid login".into())
             }
-            "RequestTimeTooSkewed" => (
-                "",
-                "this machine's clock differs too much from the store's".into(),
-            ),
+            "RequestTimeTooSkewed" => {
+                ("", "this machine's clock differs too much from the store's".into())
+            }
             "" => (
                 "store.url",
                 format!("the request for {path} failed; check that store.url is an S3 endpoint"),
@@ -160,18 +148,11 @@ impl Explainer {
                 "s3.ssl.truststore.location",
                 "check the host in store.url, and s3.ssl.truststore.location",
             ),
-            false => (
-                "store.url",
-                "check that the store is running, and store.url or s3.region",
-            ),
+            false => ("store.url", "check that the store is running, and store.url or s3.region"),
         };
         ConfigError::new(
             key,
-            format!(
-                "cannot reach S3 at {}: {}; {fix}",
-                self.url,
-                printable(reason)
-            ),
+            format!("cannot reach S3 at {}: {}; {fix}", self.url, printable(reason)),
         )
     }
 }
@@ -188,11 +169,8 @@ pub(super) fn status(text: &str) -> Option<&str> {
 
 /// The status, code and message of the response in the message of an error, or else that whole message.
 pub(super) fn details(text: &str) -> String {
-    let mut parts = vec![
-        status(text).unwrap_or_default(),
-        element(text, "Code"),
-        element(text, "Message"),
-    ];
+    let mut parts =
+        vec![status(text).unwrap_or_default(), element(text, "Code"), element(text, "Message")];
     parts.retain(|part| !part.is_empty());
     if parts.is_empty() {
         return printable(text);
@@ -206,16 +184,12 @@ fn element<'a>(xml: &'a str, name: &'a str) -> &'a str {
 
 /// Shortens text from the server, and removes its control characters.
 pub(super) fn printable(text: &str) -> String {
-    text.chars()
-        .filter(|it| !it.is_control())
-        .take(300)
-        .collect()
+    text.chars().filter(|it| !it.is_control()).take(300).collect()
 }
 
 /// The text of each XML element with this name. It suits elements without children, attributes or entities.
 pub(super) fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
-    xml.split('<')
-        .filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
+    xml.split('<').filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('>'))
 }
 
 #[cfg(test)]
@@ -233,11 +207,7 @@ mod tests {
                 "Server side encryption specified but KMS is not configured",
                 "s3.ssea.name",
             ),
-            (
-                "AuthorizationHeaderMalformed",
-                "the region is wrong",
-                "s3.region",
-            ),
+            ("AuthorizationHeaderMalformed", "the region is wrong", "s3.region"),
             (
                 "IllegalLocationConstraintException",
                 "The eu-central-2 location constraint is incompatible",
@@ -248,10 +218,7 @@ mod tests {
             let source = format!(
                 "status code: 400: <Error><Code>{code}</Code><Message>{message}</Message></Error>"
             );
-            let error = object_store::Error::Generic {
-                store: "S3",
-                source: source.into(),
-            };
+            let error = object_store::Error::Generic { store: "S3", source: source.into() };
             let explained = explainer.explain("s3:PutObject", &Path::from("a"), &error);
             assert_eq!(explained.key, key);
             let text = explained.message;
@@ -281,12 +248,7 @@ mod tests {
             "User: KMS-admin is not authorized to perform: s3:PutObject on resource: lake/a";
         for (keys, action, message, advice) in [
             (&[][..], "s3:PutObject", of_kms, "access to KMS is denied"),
-            (
-                &[],
-                "s3:PutObject",
-                of_s3,
-                "allow s3:PutObject on arn:aws:s3:::lake/a (",
-            ),
+            (&[], "s3:PutObject", of_s3, "allow s3:PutObject on arn:aws:s3:::lake/a ("),
             (
                 &[("s3.ssea.name", "aws:kms")],
                 "s3:PutObject",

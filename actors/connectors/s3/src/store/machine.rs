@@ -131,24 +131,16 @@ impl Source {
             Self::Container(url) => format!("the container's credential service at {}", at(url)),
             Self::Instance(url) => format!("the instance metadata service at {}", at(url)),
         };
-        format!(
-            "cannot get AWS credentials from {source} ({})",
-            printable(reason)
-        )
+        format!("cannot get AWS credentials from {source} ({})", printable(reason))
     }
 }
 
 /// A builder with the variables that tune a source, and none that selects one.
 fn library(variables: &Variables) -> AmazonS3Builder {
     use AmazonS3ConfigKey::{Client, ImdsV1Fallback, RoleSessionName};
-    let retry = RetryConfig {
-        max_retries: 3,
-        retry_timeout: TIMEOUT / 4,
-        ..RetryConfig::default()
-    };
-    let mut builder = AmazonS3Builder::new()
-        .with_bucket_name("unused")
-        .with_retry(retry);
+    let retry =
+        RetryConfig { max_retries: 3, retry_timeout: TIMEOUT / 4, ..RetryConfig::default() };
+    let mut builder = AmazonS3Builder::new().with_bucket_name("unused").with_retry(retry);
     for (name, value) in variables {
         if let Ok(key @ (Client(_) | ImdsV1Fallback | RoleSessionName)) =
             name.to_lowercase().parse()
@@ -165,10 +157,7 @@ pub(super) fn credentials(region: &str) -> Result<AwsCredentialProvider, ConfigE
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty())
         .collect();
-    Ok(Arc::new(Machine::new(
-        Source::of(&variables, region),
-        &variables,
-    )?))
+    Ok(Arc::new(Machine::new(Source::of(&variables, region), &variables)?))
 }
 
 #[derive(Debug)]
@@ -204,10 +193,7 @@ impl Machine {
         let fetched = tokio::time::timeout(TIMEOUT, provider.get_credential()).await;
         let fetched = fetched.map_err(|_| failed("", "it did not respond in time"))?;
         let credential = fetched.map_err(|error| {
-            let cause = causes(&error)
-                .last()
-                .map(ToString::to_string)
-                .unwrap_or_default();
+            let cause = causes(&error).last().map(ToString::to_string).unwrap_or_default();
             let transport =
                 causes(&error).find_map(<dyn std::error::Error>::downcast_ref::<HttpError>);
             let is_outage = transport.is_some_and(|it| it.kind() != HttpErrorKind::Decode)
@@ -231,11 +217,9 @@ impl CredentialProvider for Machine {
     type Credential = AwsCredential;
 
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
-        self.fetch()
-            .await
-            .map_err(|error| object_store::Error::Generic {
-                store: "credentials",
-                source: error.into(),
-            })
+        self.fetch().await.map_err(|error| object_store::Error::Generic {
+            store: "credentials",
+            source: error.into(),
+        })
     }
 }

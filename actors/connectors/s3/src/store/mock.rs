@@ -34,11 +34,7 @@ impl Mock {
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
         });
-        Self {
-            url,
-            heads,
-            _server: server,
-        }
+        Self { url, heads, _server: server }
     }
 
     /// Returns the heads of the requests since the last call.

@@ -60,14 +60,8 @@ impl Role {
             format!("Action=AssumeRole&Version=2011-06-15&DurationSeconds={SESSION_SECONDS}");
         for (name, value) in [
             ("RoleArn", arn),
-            (
-                "RoleSessionName",
-                &config.s3_credentials_provider_sts_role_session_name,
-            ),
-            (
-                "ExternalId",
-                &config.s3_credentials_provider_sts_role_external_id,
-            ),
+            ("RoleSessionName", &config.s3_credentials_provider_sts_role_session_name),
+            ("ExternalId", &config.s3_credentials_provider_sts_role_external_id),
         ] {
             if !value.is_empty() {
                 form += &format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
@@ -91,13 +85,7 @@ pub(super) fn credentials(
         return Ok(keys);
     };
     let transport = Transport::new(config, role.url.as_str(), task)?;
-    Ok(Arc::new(Session {
-        role,
-        keys,
-        transport,
-        task: task.clone(),
-        current: Mutex::default(),
-    }))
+    Ok(Arc::new(Session { role, keys, transport, task: task.clone(), current: Mutex::default() }))
 }
 
 #[derive(Debug)]
@@ -121,18 +109,10 @@ impl Session {
         let (head, body) = self.transport.call(request).await?.into_parts();
         let body = body.bytes().await?;
         let text = String::from_utf8_lossy(&body);
-        let element = |name| {
-            elements(&text, name)
-                .next()
-                .unwrap_or_default()
-                .trim()
-                .to_owned()
-        };
+        let element = |name| elements(&text, name).next().unwrap_or_default().trim().to_owned();
         let parts = ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(element);
         // The signer panics at a character that a header cannot have.
-        if parts
-            .iter()
-            .any(|part| part.is_empty() || !part.chars().all(|it| it.is_ascii_graphic()))
+        if parts.iter().any(|part| part.is_empty() || !part.chars().all(|it| it.is_ascii_graphic()))
         {
             let [code, message] = ["Code", "Message"].map(element);
             return Err(ConnectError::retriable(format!(
@@ -141,11 +121,7 @@ impl Session {
             )));
         }
         let [key_id, secret_key, token] = parts;
-        Ok(AwsCredential {
-            key_id,
-            secret_key,
-            token: Some(token),
-        })
+        Ok(AwsCredential { key_id, secret_key, token: Some(token) })
     }
 }
 

@@ -24,10 +24,8 @@ use crate::config::S3Config;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request makes progress each time that it has sent or received this much. A slower trickle is a stall.
 const STEP_BYTES: usize = 8 << 10;
-const STALL_TIMEOUT: StallTimeout = StallTimeout {
-    base: Duration::from_secs(20),
-    drain_bytes_per_second: 128 << 10,
-};
+const STALL_TIMEOUT: StallTimeout =
+    StallTimeout { base: Duration::from_secs(20), drain_bytes_per_second: 128 << 10 };
 /// How much of a request's body may wait in the sockets' buffers, where its progress is not visible.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
 /// How often the assumed drain rate can be halved.
@@ -89,10 +87,7 @@ impl Transport {
         max_response_bytes: usize,
     ) -> Result<Self, ConfigError> {
         let tls = endpoint::tls(config, access, url)?;
-        Ok(Self {
-            max_response_bytes,
-            ..Self::build(tls, endpoint::proxy(config)?)?
-        })
+        Ok(Self { max_response_bytes, ..Self::build(tls, endpoint::proxy(config)?)? })
     }
 
     /// A client for one of the machine's own services, with the system's certificates and without a proxy.
@@ -134,8 +129,7 @@ impl Transport {
         let (mut head, body) = request.into_parts();
         let mut request = self.client.request(head.method, head.uri.to_string());
         if body.content_length() > 0 {
-            head.headers
-                .insert(CONTENT_LENGTH, body.content_length().into());
+            head.headers.insert(CONTENT_LENGTH, body.content_length().into());
             request = request.body(in_steps(body, Arc::clone(progress)));
         }
         let mut response = request.headers(head.headers).send().await.map_err(failed)?;
@@ -168,21 +162,13 @@ fn in_steps(body: HttpRequestBody, progress: Arc<Notify>) -> reqwest::Body {
             Ok::<_, HttpError>(bytes.slice(start..bytes.len().min(start + STEP_BYTES)))
         }))
     });
-    reqwest::Body::wrap_stream(
-        steps
-            .try_flatten()
-            .inspect_ok(move |_| progress.notify_one()),
-    )
+    reqwest::Body::wrap_stream(steps.try_flatten().inspect_ok(move |_| progress.notify_one()))
 }
 
 /// Makes `object_store` retry after a lost connection, which it does not do for a conditional write. That is safe
 /// because callers handle an object that exists. A replay needs it: MinIO resets connections after such conflicts.
 fn failed(error: reqwest::Error) -> HttpError {
-    let kind = if error.is_timeout() {
-        HttpErrorKind::Timeout
-    } else {
-        HttpErrorKind::Request
-    };
+    let kind = if error.is_timeout() { HttpErrorKind::Timeout } else { HttpErrorKind::Request };
     HttpError::new(kind, error.without_url())
 }
 
@@ -269,10 +255,8 @@ mod tests {
             std::future::pending().await
         };
         let mut transport = Transport::direct(&url.parse().unwrap()).unwrap();
-        transport.stall_timeout = StallTimeout {
-            base: STEP_TIME * STEPS as u32 / 2,
-            drain_bytes_per_second: usize::MAX,
-        };
+        transport.stall_timeout =
+            StallTimeout { base: STEP_TIME * STEPS as u32 / 2, drain_bytes_per_second: usize::MAX };
         let mut request = HttpRequest::new(vec![0; sent].into());
         *request.method_mut() = reqwest::Method::PUT;
         *request.uri_mut() = url.parse().unwrap();
@@ -302,10 +286,8 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
         let mut transport = Transport::direct(&url.parse().unwrap()).unwrap();
-        transport.stall_timeout = StallTimeout {
-            base: Duration::ZERO,
-            drain_bytes_per_second: 1_000,
-        };
+        transport.stall_timeout =
+            StallTimeout { base: Duration::ZERO, drain_bytes_per_second: 1_000 };
         let upload = || {
             let mut request = HttpRequest::new(vec![0; 1_000].into());
             *request.method_mut() = reqwest::Method::PUT;
@@ -317,10 +299,7 @@ mod tests {
         let server = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             tokio::time::sleep(Duration::from_millis(1_500)).await;
-            stream
-                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
-                .await
-                .unwrap();
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
             stream
         };
         let (second, _stream) = tokio::join!(upload(), server);

@@ -121,10 +121,7 @@ impl Session {
         connection.query_drop(SETUP).await.map_err(error)?;
         let is_legacy = task.has_legacy_defaults() && !endpoint.selects_session_zone;
         if is_legacy {
-            connection
-                .query_drop("SET time_zone = '+00:00'")
-                .await
-                .map_err(error)?;
+            connection.query_drop("SET time_zone = '+00:00'").await.map_err(error)?;
         }
         for (name, value) in &endpoint.session {
             let value = match value {
@@ -135,19 +132,11 @@ impl Session {
             connection.query_drop(sql).await.map_err(error)?;
         }
         connection.query_drop(STRICT).await.map_err(error)?;
-        let row = connection
-            .query_first("SELECT @@max_allowed_packet, @@time_zone")
-            .await;
+        let row = connection.query_first("SELECT @@max_allowed_packet, @@time_zone").await;
         let missing =
             || ConnectError::retriable("the server did not return the session's settings");
         let (max_packet_bytes, zone) = row.map_err(error)?.ok_or_else(missing)?;
-        Ok(Self {
-            connection,
-            max_packet_bytes,
-            zone,
-            is_legacy,
-            generation: 0,
-        })
+        Ok(Self { connection, max_packet_bytes, zone, is_legacy, generation: 0 })
     }
 
     /// Other collations ignore case or trailing spaces. MySQL before 8.0.17 has neither of these two.
@@ -162,24 +151,15 @@ impl Session {
 
     /// An insert applies its rows in order, with their triggers and foreign keys. A delete follows an index.
     pub(super) async fn batching(&mut self, table: &Table) -> SqlResult<Batching> {
-        let schema = table
-            .name
-            .schema
-            .as_deref()
-            .map_or(Param::Null, Param::text);
+        let schema = table.name.schema.as_deref().map_or(Param::Null, Param::text);
         let name = Param::text(&*table.name.table);
-        let counts = self
-            .query(BATCHING, &[&schema, &name].repeat(4)[..7])
-            .await?
-            .concat();
-        Ok(
-            match counts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-                [.., "0"] => Batching::Writes,
-                ["0", "0", "1", _] => Batching::Independent,
-                ["0", "0", ..] if !table.is_view => Batching::Deletes,
-                _ => Batching::Writes,
-            },
-        )
+        let counts = self.query(BATCHING, &[&schema, &name].repeat(4)[..7]).await?.concat();
+        Ok(match counts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            [.., "0"] => Batching::Writes,
+            ["0", "0", "1", _] => Batching::Independent,
+            ["0", "0", ..] if !table.is_view => Batching::Deletes,
+            _ => Batching::Writes,
+        })
     }
 
     pub(super) async fn run(&mut self, sql: &str) -> SqlResult<()> {
@@ -219,11 +199,8 @@ impl Session {
     ) -> SqlResult<(Vec<ResultColumn>, super::Rows<'_>)> {
         let rows = self.connection.query_iter(sql.to_owned()).await;
         let rows = rows.map_err(error)?;
-        let columns = rows
-            .columns_ref()
-            .iter()
-            .map(|column| result_column(column, self.is_legacy))
-            .collect();
+        let columns =
+            rows.columns_ref().iter().map(|column| result_column(column, self.is_legacy)).collect();
         Ok((columns, super::Rows::MySql(rows)))
     }
 
@@ -303,14 +280,10 @@ impl Session {
         let (table, column) = (table.quoted(Dialect::MySql), connection::quote(column));
         let (name, sql) = match privilege {
             Privilege::Create => ("CREATE", format!("CREATE TABLE {table} (a int)")),
-            Privilege::Insert => (
-                "INSERT",
-                format!("INSERT INTO {table} ({column}) VALUES (?)"),
-            ),
-            Privilege::Update => (
-                "SELECT, UPDATE",
-                format!("UPDATE {table} SET {column} = ? WHERE {column} = ?"),
-            ),
+            Privilege::Insert => ("INSERT", format!("INSERT INTO {table} ({column}) VALUES (?)")),
+            Privilege::Update => {
+                ("SELECT, UPDATE", format!("UPDATE {table} SET {column} = ? WHERE {column} = ?"))
+            }
             Privilege::Delete => ("DELETE", format!("DELETE FROM {table}")),
         };
         match self.connection.prep(sql).await {

@@ -235,18 +235,12 @@ impl Session {
     pub(super) async fn batching(&mut self, table: &Table) -> SqlResult<Batching> {
         let quoted = Param::text(table.name.quoted(Dialect::Postgres));
         let obstacles = self.query(BATCHING, &[&quoted]).await?.concat();
-        Ok(
-            match obstacles
-                .iter()
-                .take_while(|found| *found == "false")
-                .count()
-            {
-                0 => Batching::SingleRows,
-                1 => Batching::Writes,
-                2 => Batching::Deletes,
-                _ => Batching::Independent,
-            },
-        )
+        Ok(match obstacles.iter().take_while(|found| *found == "false").count() {
+            0 => Batching::SingleRows,
+            1 => Batching::Writes,
+            2 => Batching::Deletes,
+            _ => Batching::Independent,
+        })
     }
 
     pub(super) async fn query(
@@ -288,11 +282,7 @@ impl Session {
                 item == Class::Integer || matches!(&*row[1], "text" | "varchar" | "uuid");
             Column {
                 name: row[0].clone(),
-                class: if is(2) {
-                    Class::Array(item.into())
-                } else {
-                    item
-                },
+                class: if is(2) { Class::Array(item.into()) } else { item },
                 sql_type: row[8].clone(),
                 limit: Limit::of(Dialect::Postgres, &row[1], &row[9]),
                 is_domain: is(10),

@@ -75,11 +75,7 @@ async fn execute(database: &mut Database, sql: &str) -> SqlResult<()> {
 async fn execute_wide(database: &mut Database, sql: &str) -> SqlResult<()> {
     match database.run("SET innodb_strict_mode = OFF").await {
         Err(SqlError::Other(error)) if error.to_string().ends_with("(error 1227)") => {
-            let account = database
-                .query("SELECT CURRENT_USER()", &[])
-                .await?
-                .concat()
-                .concat();
+            let account = database.query("SELECT CURRENT_USER()", &[]).await?.concat().concat();
             return Err(SqlError::Other(ConnectError::fatal(format!(
                 "a table has too many columns for innodb_strict_mode, and the user lacks the privilege to turn it \
                  off: GRANT SESSION_VARIABLES_ADMIN ON *.* TO {}",
@@ -112,48 +108,25 @@ async fn fit_key(
             .iter()
             .find(|change| change.column == *column)
             .and_then(|change| change.wider.clone());
-        let mut part = Part {
-            sql_type: wider.unwrap_or_else(|| column.sql_type.clone()),
-            needed: 0,
-        };
+        let mut part =
+            Part { sql_type: wider.unwrap_or_else(|| column.sql_type.clone()), needed: 0 };
         part.include(&field.value);
         key.push(part);
         columns.push(column);
     }
-    if key_lengths::fits(&key)
-        || !changes
-            .iter()
-            .any(|change| columns.contains(&&change.column))
-    {
+    if key_lengths::fits(&key) || !changes.iter().any(|change| columns.contains(&&change.column)) {
         return Ok(());
     }
     for (column, part) in columns.iter().zip(&mut key) {
-        let (name, table) = (
-            table.dialect.quote(&column.name),
-            table.name.quoted(table.dialect),
-        );
+        let (name, table) = (table.dialect.quote(&column.name), table.name.quoted(table.dialect));
         let sql = format!("SELECT COALESCE(max(CHAR_LENGTH({name})), 0) FROM {table}");
-        let longest = database
-            .query(&sql, &[])
-            .await?
-            .concat()
-            .concat()
-            .parse::<usize>();
-        part.needed = part
-            .needed
-            .max(longest.map_err(|error| SqlError::Other(error.into()))?);
+        let longest = database.query(&sql, &[]).await?.concat().concat().parse::<usize>();
+        part.needed = part.needed.max(longest.map_err(|error| SqlError::Other(error.into()))?);
     }
     key_lengths::divide(&mut key);
-    for (column, part) in columns
-        .into_iter()
-        .zip(key)
-        .filter(|(_, part)| part.length().is_some())
-    {
+    for (column, part) in columns.into_iter().zip(key).filter(|(_, part)| part.length().is_some()) {
         changes.retain(|change| change.column != *column);
-        changes.push(Modification {
-            column: column.clone(),
-            wider: Some(part.sql_type),
-        });
+        changes.push(Modification { column: column.clone(), wider: Some(part.sql_type) });
     }
     Ok(())
 }
@@ -180,29 +153,22 @@ async fn alter_postgres(database: &mut Database, ddl: &Ddl, old: &Table) -> SqlR
         Ok(())
     };
     let result = altering.await;
-    database
-        .run(if result.is_ok() { "COMMIT" } else { "ROLLBACK" })
-        .await?;
+    database.run(if result.is_ok() { "COMMIT" } else { "ROLLBACK" }).await?;
     result
 }
 
 pub(super) fn postgres_clause(Modification { column, wider }: &Modification) -> String {
     let name = Dialect::Postgres.quote(&column.name);
     let Some(wider) = wider else {
-        let dropped = if column.is_nullable {
-            "DEFAULT"
-        } else {
-            "NOT NULL"
-        };
+        let dropped = if column.is_nullable { "DEFAULT" } else { "NOT NULL" };
         return format!("ALTER {name} DROP {dropped}");
     };
     let brackets = if wider.ends_with("[]") { "[]" } else { "" };
     let (before, via) = match column.limit {
         // A boolean converts to no other number, and its default to none.
-        Limit::Boolean if !wider.starts_with("text") => (
-            format!("ALTER {name} DROP DEFAULT, "),
-            format!("::int{brackets}"),
-        ),
+        Limit::Boolean if !wider.starts_with("text") => {
+            (format!("ALTER {name} DROP DEFAULT, "), format!("::int{brackets}"))
+        }
         // The direct conversion keeps only 6 or 15 digits.
         Limit::Float32 | Limit::Float64 if wider.starts_with("numeric") => {
             (String::new(), format!("::text{brackets}"))
@@ -223,9 +189,7 @@ async fn alter_mysql(
     row: &Row<'_>,
 ) -> SqlResult<()> {
     let lock = Param::text(&*old.name.table);
-    let locked = database
-        .query(&format!("SELECT GET_LOCK({LOCK_NAME}, 10)"), &[&lock])
-        .await?;
+    let locked = database.query(&format!("SELECT GET_LOCK({LOCK_NAME}, 10)"), &[&lock]).await?;
     if locked.concat() != ["1"] {
         return Err(SqlError::Contention(format!(
             "another task is altering the table {}",
@@ -240,16 +204,11 @@ async fn alter_mysql(
         let mut changes = changes.to_vec();
         fit_key(database, &mut changes, old, row).await?;
         let name = old.name.quoted(Dialect::MySql);
-        let shown = database
-            .query(&format!("SHOW CREATE TABLE {name}"), &[])
-            .await?
-            .concat();
+        let shown = database.query(&format!("SHOW CREATE TABLE {name}"), &[]).await?.concat();
         let create = shown.get(1).map_or("", String::as_str);
         let statement = |changes: &[Modification]| {
-            let clauses: Option<Vec<_>> = changes
-                .iter()
-                .map(|change| mysql_clause(change, create))
-                .collect();
+            let clauses: Option<Vec<_>> =
+                changes.iter().map(|change| mysql_clause(change, create)).collect();
             let unknown = "SHOW CREATE TABLE does not show the column's definition";
             clauses
                 .map(|clauses| format!("ALTER TABLE {name} {}", clauses.join(", ")))
@@ -258,10 +217,7 @@ async fn alter_mysql(
         match execute(database, &statement(&changes)?).await {
             // The row has no room for longer strings, but the long types are stored outside it.
             Err(SqlError::Data(cause)) if cause.ends_with("(error 1118)") => {
-                for wider in changes
-                    .iter_mut()
-                    .filter_map(|change| change.wider.as_mut())
-                {
+                for wider in changes.iter_mut().filter_map(|change| change.wider.as_mut()) {
                     if wider.starts_with("VARCHAR") {
                         *wider = "LONGTEXT".into();
                     } else if wider.starts_with("VARBINARY") {
@@ -275,9 +231,7 @@ async fn alter_mysql(
     };
     let result = altering.await;
     database.run("SET sql_mode = @odeon_mode").await?;
-    database
-        .query(&format!("SELECT RELEASE_LOCK({LOCK_NAME})"), &[&lock])
-        .await?;
+    database.query(&format!("SELECT RELEASE_LOCK({LOCK_NAME})"), &[&lock]).await?;
     result
 }
 
@@ -295,10 +249,7 @@ pub(super) fn mysql_clause(
         let (head, comment) = rest.rsplit_once(" COMMENT '")?;
         let head = head.split(" DEFAULT ").next()?;
         let comment = comment.replacen(WITH_DEFAULT, "", 1);
-        return Some(format!(
-            "MODIFY {name} {}{head} COMMENT '{comment}",
-            column.sql_type
-        ));
+        return Some(format!("MODIFY {name} {}{head} COMMENT '{comment}", column.sql_type));
     }
     let Some(wider) = wider else {
         return Some(format!(
@@ -309,17 +260,12 @@ pub(super) fn mysql_clause(
     };
     if wider.ends_with("(6)") {
         // The clock must have the precision of the column.
-        let old = column
-            .sql_type
-            .find('(')
-            .map_or("", |start| &column.sql_type[start..]);
+        let old = column.sql_type.find('(').map_or("", |start| &column.sql_type[start..]);
         for event in [" DEFAULT", " ON UPDATE"] {
             // MariaDB prints lower case, and always the parentheses.
             let digits = old.trim_matches(['(', ')']);
-            for clock in [
-                format!("CURRENT_TIMESTAMP{old}"),
-                format!("current_timestamp({digits})"),
-            ] {
+            for clock in [format!("CURRENT_TIMESTAMP{old}"), format!("current_timestamp({digits})")]
+            {
                 rest = rest.replacen(
                     &format!("{event} {clock}"),
                     &format!("{event} CURRENT_TIMESTAMP(6)"),
@@ -328,9 +274,8 @@ pub(super) fn mysql_clause(
             }
         }
     } else if needs_expression(wider)
-        && let Some((head, tail)) = rest
-            .split_once(" DEFAULT '")
-            .filter(|(head, _)| !head.contains('\''))
+        && let Some((head, tail)) =
+            rest.split_once(" DEFAULT '").filter(|(head, _)| !head.contains('\''))
     {
         // A quote in the literal is doubled.
         let end = tail.replace("''", "  ").find('\'')?;

@@ -32,9 +32,7 @@ pub(super) async fn apply(
             let (rows, later) = rest.split_at(plan::statement_rows(rest));
             rest = later;
             if pending.len() == MAX_PENDING || first.operation == Operation::Patch {
-                database
-                    .execute_all(&std::mem::take(&mut pending), task)
-                    .await?;
+                database.execute_all(&std::mem::take(&mut pending), task).await?;
             }
             let sql = Sql::new(rows);
             pending.push(match first.operation {
@@ -88,11 +86,7 @@ async fn update(database: &mut Database, change: &Change, task: &TaskContext) ->
     task.extend_call(STATEMENT_TIMEOUT);
     if !change.table.is_unique(change.key_columns()) {
         let (sql, params) = Sql::new(&[change]).exists();
-        match database
-            .query(&format!("{sql} LIMIT 2"), &params)
-            .await?
-            .len()
-        {
+        match database.query(&format!("{sql} LIMIT 2"), &params).await?.len() {
             0 => return Ok(false),
             1 => {}
             _ => {

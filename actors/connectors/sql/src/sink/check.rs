@@ -26,11 +26,7 @@ pub(super) async fn check(
             Err(reason) => Ok(vec![reason]),
         };
         let problems = problems.map_err(|error| error.for_key(key))?;
-        errors.extend(
-            problems
-                .into_iter()
-                .map(|problem| ConfigError::new(key, problem)),
-        );
+        errors.extend(problems.into_iter().map(|problem| ConfigError::new(key, problem)));
     }
     if let Some(name) = &settings.offsets_table {
         let checking = async {
@@ -38,14 +34,9 @@ pub(super) async fn check(
             let all = [Privilege::Insert, Privilege::Update, Privilege::Delete];
             grants(&mut database, name, table.as_ref(), &all).await
         };
-        let problems = checking
-            .await
-            .map_err(|error| error.for_key("offsets.table"))?;
-        errors.extend(
-            problems
-                .into_iter()
-                .map(|problem| ConfigError::new("offsets.table", problem)),
-        );
+        let problems = checking.await.map_err(|error| error.for_key("offsets.table"))?;
+        errors
+            .extend(problems.into_iter().map(|problem| ConfigError::new("offsets.table", problem)));
     }
     errors.dedup();
     Ok(errors)
@@ -63,9 +54,7 @@ fn known_tables(settings: &Settings, task: &TaskContext) -> Vec<String> {
         }
         true => Vec::new(),
     };
-    let names = topics
-        .iter()
-        .filter_map(|topic| format.apply(topic, None).ok());
+    let names = topics.iter().filter_map(|topic| format.apply(topic, None).ok());
     names.take(MAX_TABLES).collect()
 }
 
@@ -86,24 +75,14 @@ async fn check_table(
     }
     let mut problems = grants(database, name, table.as_ref(), &needed).await?;
     if let Some(table) = table.filter(|_| settings.insert_mode == InsertMode::Upsert) {
-        let key = settings
-            .key_fields
-            .iter()
-            .map(|name| table.find(&settings.fold(name)));
-        match key
-            .collect::<Option<Vec<_>>>()
-            .filter(|key| !key.is_empty())
-        {
+        let key = settings.key_fields.iter().map(|name| table.find(&settings.fold(name)));
+        match key.collect::<Option<Vec<_>>>().filter(|key| !key.is_empty()) {
             Some(key) if !table.allows_upsert(&key) => {
-                let names: Vec<_> = key
-                    .iter()
-                    .map(|index| &*table.columns[*index].name)
-                    .collect();
+                let names: Vec<_> = key.iter().map(|index| &*table.columns[*index].name).collect();
                 problems.push(missing_key(&table, &names));
             }
-            None if table.unique_keys.is_empty() && !table.is_view => problems.push(format!(
-                "an upsert needs a unique index on the key, and {name} has none"
-            )),
+            None if table.unique_keys.is_empty() && !table.is_view => problems
+                .push(format!("an upsert needs a unique index on the key, and {name} has none")),
             _ => {}
         }
     }

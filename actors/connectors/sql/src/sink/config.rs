@@ -219,18 +219,9 @@ const DEBEZIUM: Vendor = Vendor {
     unsupported: &[
         ("hibernate.connection.*", ""),
         ("collection.table.format", "${table}"),
-        (
-            "collection.naming.strategy",
-            "io.debezium.sink.naming.DefaultCollectionNamingStrategy",
-        ),
-        (
-            "table.naming.strategy",
-            "io.debezium.connector.jdbc.naming.DefaultTableNamingStrategy",
-        ),
-        (
-            "column.naming.strategy",
-            "io.debezium.connector.jdbc.naming.DefaultColumnNamingStrategy",
-        ),
+        ("collection.naming.strategy", "io.debezium.sink.naming.DefaultCollectionNamingStrategy"),
+        ("table.naming.strategy", "io.debezium.connector.jdbc.naming.DefaultTableNamingStrategy"),
+        ("column.naming.strategy", "io.debezium.connector.jdbc.naming.DefaultColumnNamingStrategy"),
         ("cloud.events.schema.name.pattern", ""),
     ],
 };
@@ -340,11 +331,7 @@ impl SinkConfig for DebeziumConfig {
 impl Settings {
     /// Adds the offsets table, and checks the settings against each other.
     fn complete(mut self, offsets_table: Option<&str>) -> Result<Self, ConfigError> {
-        let Vendor {
-            key_mode,
-            key_fields,
-            ..
-        } = *self.vendor;
+        let Vendor { key_mode, key_fields, .. } = *self.vendor;
         let has_key = matches!(self.key_mode, KeyMode::RecordKey | KeyMode::RecordValue);
         if self.insert_mode != InsertMode::Insert && self.key_mode == KeyMode::None {
             let message = format!(

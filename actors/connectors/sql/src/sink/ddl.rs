@@ -71,11 +71,7 @@ pub(super) fn blocking_constraints<'a>(
     settings: &'a Settings,
 ) -> impl Iterator<Item = &'a Column> {
     let writes = !matches!(row.operation, Operation::Delete | Operation::Truncate);
-    let columns = if settings.evolves && writes {
-        &table.columns[..]
-    } else {
-        &[]
-    };
+    let columns = if settings.evolves && writes { &table.columns[..] } else { &[] };
     let is_blocking = move |(index, column): &(usize, &Column)| {
         let is_marked =
             column.comment.starts_with(COMMENT_PREFIX) && column.comment.ends_with(NOT_NULL);
@@ -91,15 +87,9 @@ pub(super) fn blocking_constraints<'a>(
             return false;
         }
         // Fields usually have the order and the case of their columns.
-        let field = row
-            .fields
-            .get(*index)
-            .filter(|field| field.name == column.name);
-        let field = field.or_else(|| {
-            row.fields
-                .iter()
-                .find(|field| table.find(&field.name) == Some(*index))
-        });
+        let field = row.fields.get(*index).filter(|field| field.name == column.name);
+        let field = field
+            .or_else(|| row.fields.iter().find(|field| table.find(&field.name) == Some(*index)));
         if has_own_default {
             return field.is_none() && row.operation != Operation::Update;
         }
@@ -109,11 +99,7 @@ pub(super) fn blocking_constraints<'a>(
         };
         lacks_value && !table.is_key(column) && (is_marked || is_older_table(row, table))
     };
-    columns
-        .iter()
-        .enumerate()
-        .filter(is_blocking)
-        .map(|(_, column)| column)
+    columns.iter().enumerate().filter(is_blocking).map(|(_, column)| column)
 }
 
 /// Releases before 0.1.2 wrote no comments, so their tables are known only by having nothing that they did not create.
@@ -165,12 +151,9 @@ impl<'a> NewColumn<'a> {
                 format!("{schema}.geography")
             }
             (Some(schema), Kind::Geometry) => format!("{schema}.geometry"),
-            _ => column_type(
-                dialect,
-                field.schema,
-                &field.value,
-                is_key.then_some(&types.text_key),
-            ),
+            _ => {
+                column_type(dialect, field.schema, &field.value, is_key.then_some(&types.text_key))
+            }
         };
         let is_wide = dialect == Dialect::MySql && row.fields.len() > WIDE_ROW_FIELDS;
         let narrower = field.schema.filter(|_| is_wide).and_then(declared_decimal);
@@ -188,21 +171,16 @@ impl<'a> NewColumn<'a> {
         is_key: bool,
         settings: &Settings,
     ) -> Result<Self, String> {
-        let encoder = Encoder {
-            dialect: settings.endpoint.dialect,
-            zone: &settings.zone,
-        };
+        let encoder = Encoder { dialect: settings.endpoint.dialect, zone: &settings.zone };
         let is_required =
             field.schema.is_some_and(|schema| !schema.optional) && !field.is_unavailable;
         match field.schema.and_then(|schema| schema.default.as_ref()) {
             Some(default) if !is_key => {
                 let class = Class::of_new(&self.definition);
                 let invalid = |what| format!("the default of the field {:?} is {what}", self.name);
-                let literal = encoder.dialect.literal(
-                    &encoder
-                        .encode(&class, field.schema, default)
-                        .map_err(invalid)?,
-                )?;
+                let literal = encoder
+                    .dialect
+                    .literal(&encoder.encode(&class, field.schema, default).map_err(invalid)?)?;
                 self.default = if needs_expression(&self.definition) {
                     format!(" DEFAULT ({literal})")
                 } else {
@@ -229,12 +207,7 @@ fn add(
     statement: impl FnOnce(Vec<String>) -> String,
 ) -> Result<Ddl, String> {
     let (mut parts, mut comments) = (Vec::new(), String::new());
-    for NewColumn {
-        name,
-        definition,
-        default,
-    } in columns
-    {
+    for NewColumn { name, definition, default } in columns {
         let name = dialect.quote(name);
         let mark = if default.is_empty() { "" } else { WITH_DEFAULT };
         let comment = format!("{COMMENT_PREFIX}{definition}{mark}");
@@ -275,10 +248,7 @@ pub(super) fn create_table(
     let mut columns = columns.collect::<Result<Vec<_>, _>>()?;
     let mut key = Vec::new();
     for (column, field) in columns.iter().zip(&row.fields[..row.key_length]) {
-        let mut part = Part {
-            sql_type: column.definition.clone(),
-            needed: 0,
-        };
+        let mut part = Part { sql_type: column.definition.clone(), needed: 0 };
         part.include(&field.value);
         key.push(part);
     }
@@ -312,20 +282,13 @@ pub(super) fn evolve(
     if !missing.is_empty() && row.operation != Operation::Delete {
         let name = table.name.quoted(table.dialect);
         let statement = |parts: Vec<String>| {
-            format!(
-                "ALTER TABLE {name} ADD COLUMN {}",
-                parts.join(", ADD COLUMN ")
-            )
+            format!("ALTER TABLE {name} ADD COLUMN {}", parts.join(", ADD COLUMN "))
         };
         return add(&missing, &name, table.dialect, statement).map(Some);
     }
     let lifted = blocking_constraints(row, table, settings);
-    let mut changes: Vec<_> = lifted
-        .map(|column| Modification {
-            column: column.clone(),
-            wider: None,
-        })
-        .collect();
+    let mut changes: Vec<_> =
+        lifted.map(|column| Modification { column: column.clone(), wider: None }).collect();
     for (_, field) in typed_fields(row).filter(|(_, field)| !field.is_unavailable) {
         let column = table.find(&field.name).map(|index| &table.columns[index]);
         let Some(column) = column.filter(|column| !column.is_generated) else {
@@ -333,22 +296,16 @@ pub(super) fn evolve(
         };
         let wider = match fit(field, table, column, settings) {
             // The row will be rejected, so no column changes for it.
-            Fitted::Rejected {
-                reason,
-                wider: None,
-            } => return Err(reason),
-            Fitted::Rejected {
-                wider: Some(wider), ..
-            } if wider == LONG_TEXT && table.is_key(column) => types.text_key.clone(),
-            Fitted::Rejected {
-                wider: Some(wider), ..
-            } => wider,
+            Fitted::Rejected { reason, wider: None } => return Err(reason),
+            Fitted::Rejected { wider: Some(wider), .. }
+                if wider == LONG_TEXT && table.is_key(column) =>
+            {
+                types.text_key.clone()
+            }
+            Fitted::Rejected { wider: Some(wider), .. } => wider,
             Fitted::Exact(_) | Fitted::Rounded(_) => continue,
         };
-        changes.push(Modification {
-            column: column.clone(),
-            wider: Some(wider),
-        });
+        changes.push(Modification { column: column.clone(), wider: Some(wider) });
     }
     Ok((!changes.is_empty()).then_some(Ddl::Modify(changes)))
 }

@@ -63,17 +63,11 @@ impl Encoder<'_> {
             (Kind::LocalTimestamp(_) | Kind::Timestamp, Some(count), _)
                 if count <= INFINITIES.0 || count >= INFINITIES.1 =>
             {
-                Ok(Param::text(if count < 0 {
-                    "-infinity"
-                } else {
-                    "infinity"
-                }))
+                Ok(Param::text(if count < 0 { "-infinity" } else { "infinity" }))
             }
-            (Kind::LocalTimestamp(per_second), Some(count), _) => self.timestamp(
-                class,
-                time::from_epoch(count, per_second),
-                is_instant(schema),
-            ),
+            (Kind::LocalTimestamp(per_second), Some(count), _) => {
+                self.timestamp(class, time::from_epoch(count, per_second), is_instant(schema))
+            }
             (Kind::Timestamp, Some(ms), _) => {
                 self.timestamp(class, time::from_epoch(ms, 1_000), true)
             }
@@ -116,11 +110,7 @@ impl Encoder<'_> {
         let Some((local, zone)) = time::split_zone(text) else {
             return Ok(Param::text(text));
         };
-        let offset = if matches!(zone, "UTC" | "GMT") {
-            "Z"
-        } else {
-            zone
-        };
+        let offset = if matches!(zone, "UTC" | "GMT") { "Z" } else { zone };
         let unreadable = "a time with a zone, but not valid ISO 8601 with an offset";
         match (time::parse(&format!("{local}{offset}")), class) {
             (Some(utc), Class::SessionTimestamp) => Ok(Param::Utc(time::format(utc, true).into())),
@@ -278,10 +268,7 @@ fn integer(text: &str) -> Encoded {
 fn duration(count: i64, per_second: i64) -> String {
     let sign = if count < 0 { "-" } else { "" };
     let (count, per_second) = (count.unsigned_abs(), per_second.unsigned_abs());
-    let (seconds, micros) = (
-        count / per_second,
-        count % per_second * 1_000_000 / per_second,
-    );
+    let (seconds, micros) = (count / per_second, count % per_second * 1_000_000 / per_second);
     let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     format!("{sign}{hours:02}:{minutes:02}:{seconds:02}.{micros:06}")
 }

@@ -41,18 +41,12 @@ struct Misfit {
 
 fn rounded(wider: Option<impl Into<String>>) -> Option<Misfit> {
     let wider = wider.map(Into::into);
-    Some(Misfit {
-        is_rounded: true,
-        wider,
-    })
+    Some(Misfit { is_rounded: true, wider })
 }
 
 fn overflow(wider: Option<impl Into<String>>) -> Option<Misfit> {
     let wider = wider.map(Into::into);
-    Some(Misfit {
-        is_rounded: false,
-        wider,
-    })
+    Some(Misfit { is_rounded: false, wider })
 }
 
 const NONE_WIDER: Option<&str> = None;
@@ -63,10 +57,7 @@ pub(super) fn fit(
     column: &Column,
     settings: &Settings,
 ) -> Fitted {
-    let encoder = Encoder {
-        dialect: table.dialect,
-        zone: &settings.zone,
-    };
+    let encoder = Encoder { dialect: table.dialect, zone: &settings.zone };
     // The column's older rows were converted in the same way when it was widened, and a restart repeats such rows.
     let widened;
     let value = match *field.value {
@@ -89,11 +80,7 @@ pub(super) fn fit(
     let is_duration_text = column.class == Class::Text
         && created_as(column).is_some()
         && Kind::of(field.schema, value) == Kind::MicroDuration;
-    let class = if is_duration_text {
-        &Class::Interval
-    } else {
-        &column.class
-    };
+    let class = if is_duration_text { &Class::Interval } else { &column.class };
     let encoded = encoder.encode(class, field.schema, value);
     let check = Check {
         encoder,
@@ -124,9 +111,7 @@ pub(super) fn fit(
         (Ok(Param::Text(text)), None)
             if table.dialect == Dialect::MySql && column.limit == Limit::Float32 =>
         {
-            let stored = text
-                .parse::<f32>()
-                .map(|number| format!("{:?}", f64::from(number)));
+            let stored = text.parse::<f32>().map(|number| format!("{:?}", f64::from(number)));
             Fitted::Exact(stored.map_or(Param::Text(text), Param::text))
         }
         (Ok(param), None) => Fitted::Exact(param),
@@ -135,10 +120,9 @@ pub(super) fn fit(
         }
         (Ok(param), Some(misfit)) if is_left_to_database(&misfit) => Fitted::Exact(param),
         (Ok(_), Some(misfit)) => reject(misfit.describe(settings), misfit.wider),
-        (Err(what), Some(misfit @ Misfit { wider: Some(_), .. })) => reject(
-            format!("it is {what}{}", misfit.remedy(settings)),
-            misfit.wider,
-        ),
+        (Err(what), Some(misfit @ Misfit { wider: Some(_), .. })) => {
+            reject(format!("it is {what}{}", misfit.remedy(settings)), misfit.wider)
+        }
         (Err(what), _) => reject(format!("it is {what}"), None),
     }
 }
@@ -146,10 +130,9 @@ pub(super) fn fit(
 impl Misfit {
     fn remedy(&self, settings: &Settings) -> String {
         match &self.wider {
-            Some(wider) => format!(
-                "; change the column to {wider}, or set {}",
-                settings.vendor.evolution
-            ),
+            Some(wider) => {
+                format!("; change the column to {wider}, or set {}", settings.vendor.evolution)
+            }
             None => String::new(),
         }
     }
@@ -236,12 +219,7 @@ impl Check<'_> {
         let item = |value: &Value| {
             let schema = item_schema(self.schema);
             let param = self.encoder.encode(class, schema, value).ok();
-            let check = Check {
-                schema,
-                value,
-                param: param.as_ref(),
-                ..*self
-            };
+            let check = Check { schema, value, param: param.as_ref(), ..*self };
             match value {
                 Value::Array(_) => check.items(class),
                 _ => check.misfit(class),
@@ -251,9 +229,8 @@ impl Check<'_> {
             Value::Array(items) => items.iter().find_map(item),
             // PostgreSQL's own text, as the polling source has it.
             Value::String(text) if *class != Class::Text => {
-                let items = text
-                    .split(['{', '}', ',', '"'])
-                    .filter(|text| !matches!(*text, "" | "NULL"));
+                let items =
+                    text.split(['{', '}', ',', '"']).filter(|text| !matches!(*text, "" | "NULL"));
                 items.map(Value::from).find_map(|value| item(&value))
             }
             _ => None,
@@ -274,9 +251,7 @@ impl Check<'_> {
             (Class::Integer | Class::Number, _, Some(text)) if Number::parse(text).is_some() => {
                 let digits = text.strip_prefix('-').unwrap_or(text).as_bytes();
                 !matches!(digits, [b'0'] | [b'0', b'.', ..] | [b'1'..=b'9', ..])
-                    || !digits
-                        .iter()
-                        .all(|byte| byte.is_ascii_digit() || *byte == b'.')
+                    || !digits.iter().all(|byte| byte.is_ascii_digit() || *byte == b'.')
             }
             _ if self.schema.is_none() => false,
             (_, _, Some(_)) => true,
@@ -341,11 +316,7 @@ impl Check<'_> {
         // PostgreSQL's `name` and `"char"` drop any excess, and the other types drop spaces.
         let drops_any = self.encoder.dialect == Dialect::Postgres
             && matches!(self.column.limit, Limit::Bytes(_));
-        if least <= limit || drops_any {
-            rounded(wider)
-        } else {
-            overflow(wider)
-        }
+        if least <= limit || drops_any { rounded(wider) } else { overflow(wider) }
     }
 
     fn bits(&self, limit: usize) -> Option<Misfit> {
@@ -358,9 +329,7 @@ impl Check<'_> {
             Param::Int(number) => 64 - number.leading_zeros() as usize,
             _ => return None,
         };
-        let size = parameter(self.schema, "length")
-            .map_or(64, |size| size as usize)
-            .max(length);
+        let size = parameter(self.schema, "length").map_or(64, |size| size as usize).max(length);
         match self.encoder.dialect {
             _ if length <= limit => None,
             Dialect::Postgres => overflow(Some("varbit")),
@@ -370,10 +339,7 @@ impl Check<'_> {
 
     /// The value as a timestamp column would get it.
     fn as_timestamp(&self) -> Option<String> {
-        match self
-            .encoder
-            .encode(&Class::LocalTimestamp, self.schema, self.value)
-        {
+        match self.encoder.encode(&Class::LocalTimestamp, self.schema, self.value) {
             Ok(Param::Text(text)) => Some(text.to_string()),
             _ => None,
         }
@@ -385,14 +351,9 @@ impl Check<'_> {
             return None;
         }
         let is_instant = kind == Kind::ZonedTimestamp && self.is_utc();
-        rounded(Some(self.pick(
-            if is_instant {
-                "timestamptz"
-            } else {
-                "timestamp"
-            },
-            "DATETIME(6)",
-        )))
+        rounded(Some(
+            self.pick(if is_instant { "timestamptz" } else { "timestamp" }, "DATETIME(6)"),
+        ))
     }
 
     fn time(&self, class: &Class, text: &str, limit: usize) -> Option<Misfit> {

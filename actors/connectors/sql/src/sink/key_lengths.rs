@@ -49,10 +49,8 @@ pub(super) fn fits(key: &[Part]) -> bool {
 
 /// If the key is too long, gives each string what it needs and an equal share of the rest, provided that this fits.
 pub(super) fn divide(key: &mut [Part]) {
-    let least = |part: &Part| {
-        part.length()
-            .map_or(part.bytes(), |(_, unit)| part.needed.max(1) * unit)
-    };
+    let least =
+        |part: &Part| part.length().map_or(part.bytes(), |(_, unit)| part.needed.max(1) * unit);
     let spare = MAX_INDEX_BYTES.checked_sub(key.iter().map(least).sum());
     let Some(spare) = spare.filter(|_| !fits(key)) else {
         return;
@@ -61,9 +59,7 @@ pub(super) fn divide(key: &mut [Part]) {
     for part in key {
         if let Some((old, unit)) = part.length() {
             let new = part.needed.max(1) + spare / strings / unit;
-            part.sql_type = part
-                .sql_type
-                .replacen(&format!("({old})"), &format!("({new})"), 1);
+            part.sql_type = part.sql_type.replacen(&format!("({old})"), &format!("({new})"), 1);
         }
     }
 }
@@ -75,12 +71,7 @@ mod tests {
 
     use super::*;
 
-    const TYPES: &[&str] = &[
-        "VARCHAR(255) CHARSET utf8mb4",
-        "varbinary(1024)",
-        "CHAR(36)",
-        "INT",
-    ];
+    const TYPES: &[&str] = &["VARCHAR(255) CHARSET utf8mb4", "varbinary(1024)", "CHAR(36)", "INT"];
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]

@@ -39,10 +39,7 @@ impl NameFormat {
             rest = after;
         }
         parts.push(Part::Text(rest.into()));
-        Ok(Self {
-            parts,
-            replaces_dots: vendor.is_debezium,
-        })
+        Ok(Self { parts, replaces_dots: vendor.is_debezium })
     }
 
     pub(super) fn uses_topic(&self) -> bool {

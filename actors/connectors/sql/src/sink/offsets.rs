@@ -54,10 +54,7 @@ impl OffsetsTable {
 
     /// Fills in the table's name, which may contain a question mark.
     fn sql(&self, start: &str, rest: &str) -> String {
-        let (name, rest) = (
-            self.name.quoted(self.dialect),
-            self.dialect.placeholders(rest),
-        );
+        let (name, rest) = (self.name.quoted(self.dialect), self.dialect.placeholders(rest));
         format!("{start} {name} {rest}")
     }
 
@@ -70,19 +67,14 @@ impl OffsetsTable {
         if database.describe(&self.name).await?.is_none() {
             let (name, list) = match self.dialect {
                 Dialect::Postgres => ("text", "text"),
-                Dialect::MySql => (
-                    "VARCHAR(255) CHARSET utf8mb4 COLLATE utf8mb4_bin",
-                    "LONGTEXT",
-                ),
+                Dialect::MySql => ("VARCHAR(255) CHARSET utf8mb4 COLLATE utf8mb4_bin", "LONGTEXT"),
             };
             let columns = format!(
                 "(connector {name}, topic {name}, kafka_partition int, next_offset bigint NOT NULL, \
                  resume_offset bigint NOT NULL, rejected {list} NOT NULL, \
                  PRIMARY KEY (connector, topic, kafka_partition))"
             );
-            let created = database
-                .run(&self.sql("CREATE TABLE IF NOT EXISTS", &columns))
-                .await;
+            let created = database.run(&self.sql("CREATE TABLE IF NOT EXISTS", &columns)).await;
             // Another task may have created it at the same time.
             if let Err(error) = created
                 && database.describe(&self.name).await?.is_none()
@@ -208,9 +200,7 @@ impl OffsetsTable {
         new.next = offsets.end;
         new.last = last.or(new.last);
         new.topic_id = new.topic_id.or_else(|| self.topic_id.clone());
-        new.resume = old
-            .map_or(offsets.start, |old| old.resume)
-            .max(flushed.unwrap_or(0));
+        new.resume = old.map_or(offsets.start, |old| old.resume).max(flushed.unwrap_or(0));
         new.rejected.retain(|offset| *offset >= new.resume);
         new.rejected.extend(rejected);
         new.rejected.sort_unstable();
@@ -226,34 +216,22 @@ impl OffsetsTable {
         old: Option<&Stored>,
         new: &Stored,
     ) -> SqlResult<()> {
-        let mut params = vec![
-            Param::Int(new.next),
-            Param::Int(new.resume),
-            Param::text(new.list()),
-        ];
+        let mut params =
+            vec![Param::Int(new.next), Param::Int(new.resume), Param::text(new.list())];
         params.extend(self.key(partition));
         params.extend(old.map(|old| Param::Int(old.next)));
         let sql = match old {
             Some(_) => {
                 let set = "SET next_offset = ?, resume_offset = ?, rejected = ?";
-                self.sql(
-                    "UPDATE",
-                    &format!("{set} WHERE {THIS_PARTITION} AND next_offset = ?"),
-                )
+                self.sql("UPDATE", &format!("{set} WHERE {THIS_PARTITION} AND next_offset = ?"))
             }
             None => {
                 let columns =
                     "next_offset, resume_offset, rejected, connector, topic, kafka_partition";
-                self.sql(
-                    "INSERT INTO",
-                    &format!("({columns}) VALUES (?, ?, ?, ?, ?, ?)"),
-                )
+                self.sql("INSERT INTO", &format!("({columns}) VALUES (?, ?, ?, ?, ?, ?)"))
             }
         };
-        let problem = match database
-            .execute(&sql, &params.iter().collect::<Vec<_>>())
-            .await
-        {
+        let problem = match database.execute(&sql, &params.iter().collect::<Vec<_>>()).await {
             Ok(1) => return Ok(()),
             Ok(_) => "another task has changed it".into(),
             Err(SqlError::Data(message) | SqlError::Schema(message)) => message,
@@ -304,9 +282,7 @@ impl OffsetsTable {
         };
         let sql = self.sql("DELETE FROM", &format!("WHERE {THIS_PARTITION}"));
         for partition in partitions {
-            database
-                .execute(&sql, &self.key(partition).each_ref())
-                .await?;
+            database.execute(&sql, &self.key(partition).each_ref()).await?;
         }
         Ok(())
     }

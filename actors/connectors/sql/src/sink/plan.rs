@@ -38,17 +38,11 @@ pub(super) fn group<'a>(changes: &[&'a Change], batching: Batching) -> Vec<Group
         // PostgreSQL rejects an upsert that has a key twice.
         let must_follow =
             change.operation == Operation::Upsert && table.dialect == Dialect::Postgres;
-        let earliest = last_of_key
-            .get(&key)
-            .map_or(0, |last| last + usize::from(must_follow));
+        let earliest = last_of_key.get(&key).map_or(0, |last| last + usize::from(must_follow));
         let is_open = |group: &usize| {
             batching >= needed && *group >= earliest && (reorders || group + 1 == groups.len())
         };
-        let target = last_of_shape
-            .get(&shape)
-            .copied()
-            .filter(is_open)
-            .unwrap_or(groups.len());
+        let target = last_of_shape.get(&shape).copied().filter(is_open).unwrap_or(groups.len());
         if target == groups.len() {
             groups.push(Vec::new());
             last_of_shape.insert(shape, target);

@@ -85,7 +85,7 @@ impl<'a> Row<'a> {
                 settings.key_mode == KeyMode::RecordValue || settings.name_format.uses_source();
             if !settings.deletes && !settings.vendor.is_debezium {
                 return Err(
-                    "the record is a delete or a tombstone, and delete.enabled is false".into(),
+                    "the record is a delete or a tombstone, and delete.enabled is false".into()
                 );
             } else if !settings.deletes || (needs_event && !is_event) {
                 return Ok(None);
@@ -121,9 +121,7 @@ impl<'a> Row<'a> {
             let marked = marked_fields(record);
             for mut field in fields_of(row, "value", settings)? {
                 field.is_unavailable |= marked.iter().any(|name| *name == field.name);
-                let is_key = fields[..self.key_length]
-                    .iter()
-                    .any(|key| key.name == field.name);
+                let is_key = fields[..self.key_length].iter().any(|key| key.name == field.name);
                 if !is_key && (!is_filtered || settings.includes(&record.topic, &field.name)) {
                     fields.push(field);
                 }
@@ -168,10 +166,7 @@ fn key<'a>(
                 original.offset.into(),
             ];
             let field = |(index, value)| RowField {
-                name: names
-                    .get(index)
-                    .map_or(KAFKA_KEY[index], String::as_str)
-                    .into(),
+                name: names.get(index).map_or(KAFKA_KEY[index], String::as_str).into(),
                 schema: None,
                 value: Cow::Owned(value),
                 is_unavailable: false,
@@ -197,12 +192,7 @@ fn key<'a>(
                     "the key is not a struct, so {key_fields} must name its one column"
                 ));
             };
-            return Ok(vec![field(
-                name,
-                record.key.schema.as_deref(),
-                key,
-                settings,
-            )]);
+            return Ok(vec![field(name, record.key.schema.as_deref(), key, settings)]);
         }
     };
     if all.is_empty() {
@@ -211,12 +201,7 @@ fn key<'a>(
         return Ok(all);
     }
     let named = |name: &String| {
-        let missing = || {
-            format!(
-                "the record lacks the field {name:?} of {}",
-                vendor.key_fields
-            )
-        };
+        let missing = || format!("the record lacks the field {name:?} of {}", vendor.key_fields);
         let found = all.iter().find(|field| field.name == **name);
         found.cloned().ok_or_else(missing)
     };
@@ -249,9 +234,7 @@ fn fields_of<'a>(
     match fields {
         Some(fields) if fields.len() <= MAX_FIELDS => Ok(fields),
         Some(_) => Err(format!("the {part} has more than {MAX_FIELDS} fields")),
-        None => Err(format!(
-            "the {part} must be a struct or a JSON object, but is {found}"
-        )),
+        None => Err(format!("the {part} must be a struct or a JSON object, but is {found}")),
     }
 }
 

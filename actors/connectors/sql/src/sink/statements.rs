@@ -35,19 +35,14 @@ impl<'a> Writer<'a> {
     fn names(&self) -> (Vec<String>, Vec<String>) {
         let quote = |index: &usize| self.dialect.quote(&self.change.table.columns[*index].name);
         let (key, values) = self.change.columns.split_at(self.change.key_length);
-        (
-            key.iter().map(quote).collect(),
-            values.iter().map(quote).collect(),
-        )
+        (key.iter().map(quote).collect(), values.iter().map(quote).collect())
     }
 
     fn param(&mut self) {
         self.placeholders += 1;
         match self.params[self.placeholders - 1] {
             Param::Utc(_) => self.sql += "CONVERT_TZ(?, '+00:00', @@time_zone)",
-            _ => self
-                .dialect
-                .push_placeholder(&mut self.sql, self.placeholders),
+            _ => self.dialect.push_placeholder(&mut self.sql, self.placeholders),
         }
     }
 
@@ -93,12 +88,7 @@ impl<'a> Writer<'a> {
         values: &mut Vec<String>,
         value: fn(usize, &str) -> String,
     ) -> Option<String> {
-        let Change {
-            table,
-            columns,
-            key_length,
-            ..
-        } = self.change;
+        let Change { table, columns, key_length, .. } = self.change;
         let start = (*key_length..columns.len())
             .find(|position| table.columns[columns[*position]].is_insert_only)?;
         let check = |(position, name): (usize, String)| {
@@ -107,10 +97,7 @@ impl<'a> Writer<'a> {
                 "(CASE WHEN {table}.{name} = {value} THEN 't' ELSE '{OTHER_IDENTITY}{position}' END)::boolean"
             )
         };
-        let checks: Vec<_> = (start..)
-            .zip(values.drain(start - key_length..))
-            .map(check)
-            .collect();
+        let checks: Vec<_> = (start..).zip(values.drain(start - key_length..)).map(check).collect();
         Some(checks.join(" AND "))
     }
 
@@ -133,9 +120,7 @@ impl<'a> Writer<'a> {
             }
             (Dialect::Postgres, false) => {
                 let set = set(|name| format!("{name} = EXCLUDED.{name}"));
-                let check = check
-                    .map(|check| format!(" WHERE {check}"))
-                    .unwrap_or_default();
+                let check = check.map(|check| format!(" WHERE {check}")).unwrap_or_default();
                 format!("CONFLICT ({}) DO UPDATE SET {set}{check}", key.join(", "))
             }
             (Dialect::MySql, is_empty) => {
@@ -183,8 +168,7 @@ impl<'a> Writer<'a> {
         self.sql += " WHERE ";
         self.placeholders = 0;
         self.assignments(&key, " AND ");
-        self.sql
-            .extend(check.map(|check| format!(" RETURNING {check}")));
+        self.sql.extend(check.map(|check| format!(" RETURNING {check}")));
         // PostgreSQL's parameters keep the order of the columns, so that the number in an error identifies one.
         if self.dialect == Dialect::MySql {
             self.params.rotate_left(key.len());

@@ -51,10 +51,7 @@ fn column(dialect: Dialect, name: &str, type_name: &str, sql_type: &str) -> Colu
 }
 
 fn types() -> ServerTypes {
-    ServerTypes {
-        text_key: "text".into(),
-        postgis_schema: None,
-    }
+    ServerTypes { text_key: "text".into(), postgis_schema: None }
 }
 
 fn added(ddl: Option<Ddl>) -> String {
@@ -114,10 +111,7 @@ fn a_table_is_created_with_its_key_first_and_its_defaults_as_data() {
     let schema = Schema::structure([
         ("Note", Schema::string().default_value(r"it's \")),
         ("id", Schema::string()),
-        (
-            "at",
-            Schema::int64().named("io.debezium.time.MicroTimestamp"),
-        ),
+        ("at", Schema::int64().named("io.debezium.time.MicroTimestamp")),
     ]);
     let value = Struct::new(schema.into(), vec![Value::Null, "k".into(), 1i64.into()]).unwrap();
     let record = SinkRecord::new(Record::to("shop.Orders").value(value));
@@ -154,27 +148,15 @@ fn a_topics_dots_select_a_schema_only_in_confluents_sink() {
 fn settings_that_contradict_each_other_name_their_key() {
     let key = |properties| settings::<ConfluentConfig>("mysql", properties).unwrap_err();
     assert_eq!(key(json!({"insert.mode": "upsert"})), "pk.mode");
-    assert_eq!(
-        key(json!({"delete.enabled": "true", "pk.mode": "record_value"})),
-        "delete.enabled"
-    );
-    assert_eq!(
-        key(json!({"pk.mode": "kafka", "pk.fields": "a"})),
-        "pk.fields"
-    );
-    assert_eq!(
-        key(json!({"table.name.format": "${partition}"})),
-        "table.name.format"
-    );
+    assert_eq!(key(json!({"delete.enabled": "true", "pk.mode": "record_value"})), "delete.enabled");
+    assert_eq!(key(json!({"pk.mode": "kafka", "pk.fields": "a"})), "pk.fields");
+    assert_eq!(key(json!({"table.name.format": "${partition}"})), "table.name.format");
 }
 
 #[test]
 fn values_take_the_form_that_their_column_needs() {
     let zone = time::zone("zone", "+02:00").unwrap();
-    let encoder = Encoder {
-        dialect: Dialect::Postgres,
-        zone: &zone,
-    };
+    let encoder = Encoder { dialect: Dialect::Postgres, zone: &zone };
     let encode = |class: Class, name: &str, value: Value| {
         let schema = Schema::int64().named(format!("io.debezium.{name}"));
         match encoder.encode(&class, Some(&schema), &value) {
@@ -191,78 +173,33 @@ fn values_take_the_form_that_their_column_needs() {
             (-1i64).into(),
             "1969-12-31 23:59:59.999999",
         ),
-        (
-            Class::Instant,
-            "time.Timestamp",
-            0i64.into(),
-            "1969-12-31 22:00:00",
-        ),
-        (
-            Class::Instant,
-            "time.ZonedTimestamp",
-            zoned(),
-            "2024-02-28 23:30:00.5",
-        ),
+        (Class::Instant, "time.Timestamp", 0i64.into(), "1969-12-31 22:00:00"),
+        (Class::Instant, "time.ZonedTimestamp", zoned(), "2024-02-28 23:30:00.5"),
         (Class::Date, "time.ZonedTimestamp", zoned(), "2024-02-29"),
         (Class::Integer, "time.Date", 3.into(), "Ok(Int(3))"),
-        (
-            Class::Time,
-            "time.MicroTime",
-            (-3_020_399_000_000i64).into(),
-            "-838:59:59.000000",
-        ),
-        (
-            Class::Instant,
-            "time.Timestamp",
-            9_223_372_036_825_200_000i64.into(),
-            "infinity",
-        ),
-        (
-            Class::Date,
-            "",
-            20_240_101.into(),
-            "Err(\"a number without a time type\")",
-        ),
+        (Class::Time, "time.MicroTime", (-3_020_399_000_000i64).into(), "-838:59:59.000000"),
+        (Class::Instant, "time.Timestamp", 9_223_372_036_825_200_000i64.into(), "infinity"),
+        (Class::Date, "", 20_240_101.into(), "Err(\"a number without a time type\")"),
         (Class::Text, "", 0.into(), "0"),
-        (
-            Class::Integer,
-            "",
-            "abc".into(),
-            "Err(\"not a 64-bit integer\")",
-        ),
+        (Class::Integer, "", "abc".into(), "Err(\"not a 64-bit integer\")"),
         (Class::Integer, "", 7.0.into(), "Ok(Int(7))"),
-        (
-            Class::Integer,
-            "",
-            7.5.into(),
-            "Err(\"not a 64-bit integer\")",
-        ),
+        (Class::Integer, "", 7.5.into(), "Err(\"not a 64-bit integer\")"),
         (Class::Bits, "data.Bits", vec![3u8].into(), "00000011"),
-        (
-            Class::Array(Class::Text.into()),
-            "",
-            array,
-            r#"{"a,\"\\",NULL}"#,
-        ),
+        (Class::Array(Class::Text.into()), "", array, r#"{"a,\"\\",NULL}"#),
     ] {
         assert_eq!(encode(class, name, value), expected);
     }
 }
 
 fn encode_text(class: &Class, text: &str) -> Result<Param, &'static str> {
-    let (dialect, zone) = (
-        Dialect::Postgres,
-        &time::zone("zone", "Europe/Berlin").unwrap(),
-    );
+    let (dialect, zone) = (Dialect::Postgres, &time::zone("zone", "Europe/Berlin").unwrap());
     Encoder { dialect, zone }.encode(class, None, &text.into())
 }
 
 #[test]
 fn an_avro_instant_is_converted_to_the_columns_zone_and_a_local_timestamp_is_not() {
-    let encoder = Encoder {
-        dialect: Dialect::Postgres,
-        zone: &time::zone("zone", "Europe/Berlin").unwrap(),
-    };
+    let encoder =
+        Encoder { dialect: Dialect::Postgres, zone: &time::zone("zone", "Europe/Berlin").unwrap() };
     for (logical_type, expected) in [
         ("timestamp-micros", "2024-06-01 14:30:01.123456"),
         ("local-timestamp-micros", "2024-06-01 12:30:01.123456"),
@@ -290,18 +227,11 @@ fn the_offset_of_a_time_is_applied_or_the_time_is_rejected() {
         "2024-06-01T19:00+09:00[Asia/Seoul]",
         "2024-06-01 12:00:00",
     ] {
-        assert_eq!(
-            local(text),
-            Ok(Param::text("2024-06-01 12:00:00")),
-            "{text}"
-        );
+        assert_eq!(local(text), Ok(Param::text("2024-06-01 12:00:00")), "{text}");
     }
     assert!(local("2024-06-01 06:00 EDT").is_err());
     assert!(local("6/1/2024 6:00 PM").is_ok());
-    assert_eq!(
-        encode_text(&Class::Time, "23:00-04:00"),
-        Ok(Param::text("03:00:00"))
-    );
+    assert_eq!(encode_text(&Class::Time, "23:00-04:00"), Ok(Param::text("03:00:00")));
 }
 
 #[test]
@@ -309,20 +239,12 @@ fn a_field_in_another_case_uses_the_existing_column() {
     let settings = settings::<ConfluentConfig>("postgresql", json!({})).unwrap();
     let table = table(Dialect::Postgres, &["id", "ab", "AB"]);
     let bind = |names: &[&str]| {
-        let value = Value::Map(
-            names
-                .iter()
-                .map(|name| ((*name).into(), 1.into()))
-                .collect(),
-        );
+        let value = Value::Map(names.iter().map(|name| ((*name).into(), 1.into())).collect());
         let record = SinkRecord::new(Record::to("t").value(value));
         let row = Row::read(&record, &settings).unwrap().unwrap();
         let ddl = added(evolve(&row, &table, &types(), &settings).unwrap());
         let change = Change::bind(&row, &table, &settings).ok();
-        (
-            change.map(|change| change.columns),
-            ddl.matches("ADD").count(),
-        )
+        (change.map(|change| change.columns), ddl.matches("ADD").count())
     };
     assert_eq!(bind(&["ID", "AB", "ab"]), (Some(vec![0, 2, 1]), 0));
     assert_eq!(bind(&["Ab"]), (None, 0));
@@ -336,18 +258,11 @@ fn interleaved_changes_of_a_plain_table_need_few_statements() {
     let round = |n: i64| {
         let (hot, removed) = (change(&table, Operation::Upsert, &[0, 1], 0, n), n + 1);
         let upsert = change(&table, Operation::Upsert, &[0, 1], removed, n);
-        [
-            hot,
-            change(&table, Operation::Delete, &[0], removed, 0),
-            upsert,
-        ]
+        [hot, change(&table, Operation::Delete, &[0], removed, 0), upsert]
     };
     let changes: Vec<_> = (0..300).flat_map(round).collect();
     let groups = plan::group(&changes.iter().collect::<Vec<_>>(), Batching::Independent);
-    assert_eq!(
-        groups.iter().map(Vec::len).collect::<Vec<_>>(),
-        [1, 300, 599]
-    );
+    assert_eq!(groups.iter().map(Vec::len).collect::<Vec<_>>(), [1, 300, 599]);
     assert_eq!(plan::statement_rows(&groups[2]), 256);
     assert_eq!(plan::statement_rows(&groups[2][512..]), 64);
 }
@@ -361,10 +276,7 @@ fn apply(changes: &[&Change]) -> BTreeMap<String, BTreeMap<usize, String>> {
         match change.operation {
             Operation::Truncate => rows.clear(),
             Operation::Delete => drop(rows.remove(&key)),
-            _ => rows
-                .entry(key)
-                .or_default()
-                .extend(change.columns.iter().copied().zip(values)),
+            _ => rows.entry(key).or_default().extend(change.columns.iter().copied().zip(values)),
         }
     }
     rows

@@ -14,23 +14,13 @@ const DEFAULT_UUID: &str = "b68a35a7-17ad-35b3-af2a-ae46edb4545a";
 
 /// The fields that the record's headers mark as unavailable. A header converter may have parsed a name as a number.
 pub(super) fn marked_fields(record: &Record) -> Vec<String> {
-    let headers = record
-        .headers
-        .iter()
-        .filter(|header| header.key == FIELD_HEADER);
-    let name = |value: &Value| {
-        value
-            .as_str()
-            .map_or_else(|| value.to_string(), String::from)
-    };
+    let headers = record.headers.iter().filter(|header| header.key == FIELD_HEADER);
+    let name = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
     headers.map(|header| name(&header.data.value)).collect()
 }
 
 pub(super) fn will_be_reread(record: &Record) -> bool {
-    record
-        .headers
-        .iter()
-        .any(|header| header.key == REREAD_HEADER)
+    record.headers.iter().any(|header| header.key == REREAD_HEADER)
 }
 
 /// The value of `unavailable.value.placeholder`. An empty one matches nothing.

@@ -40,10 +40,7 @@ fn item_class(column: &Column) -> &Class {
 }
 
 fn is_numeric(column: &Column) -> bool {
-    matches!(
-        item_class(column),
-        Class::Integer | Class::Number | Class::Boolean
-    )
+    matches!(item_class(column), Class::Integer | Class::Number | Class::Boolean)
 }
 
 /// Why a value does not have the unit of its column, as far as the column's definition shows that.
@@ -103,10 +100,7 @@ impl Units {
         if self.0.len() > MAX_TOPICS {
             self.0.clear();
         }
-        let known = self
-            .0
-            .entry((Arc::clone(topic), row.table.clone()))
-            .or_default();
+        let known = self.0.entry((Arc::clone(topic), row.table.clone())).or_default();
         for field in &row.fields {
             if field.schema.is_none() || field.value.is_null() || field.is_unavailable {
                 continue;

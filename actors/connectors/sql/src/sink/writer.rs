@@ -57,14 +57,10 @@ impl Writer {
     pub(super) async fn open(settings: Settings, task: &TaskContext) -> Result<Self> {
         let mut database = Database::connect(&settings.endpoint, task).await?;
         let zone = (settings.vendor.zone, &settings.zone);
-        database
-            .warn_about_settings(&settings.endpoint, zone, task)
-            .await?;
+        database.warn_about_settings(&settings.endpoint, zone, task).await?;
         if settings.endpoint.dialect == Dialect::Postgres {
             // A task that hangs in a transaction must not keep its locks from its successor.
-            database
-                .run("SET idle_in_transaction_session_timeout = '60s'")
-                .await?;
+            database.run("SET idle_in_transaction_session_timeout = '60s'").await?;
         }
         let offsets = settings.offsets_table.clone();
         let offsets = offsets.map(|name| OffsetsTable::new(name, database.dialect(), task));
@@ -89,9 +85,7 @@ impl Writer {
         self.tables.age();
         if self.settings.key_mode == KeyMode::Kafka {
             for record in records {
-                self.offset_keys
-                    .check(record.original(), &self.task)
-                    .await?;
+                self.offset_keys.check(record.original(), &self.task).await?;
             }
         }
         let same_partition =
@@ -149,8 +143,7 @@ impl Writer {
                         }
                         Ok(Binding::Change(change)) => {
                             let changed =
-                                self.units
-                                    .changed(&record.topic, &row, &change.table, &self.task);
+                                self.units.changed(&record.topic, &row, &change.table, &self.task);
                             changed.await?.map_or(Step::Write(change), Step::Reject)
                         }
                         Ok(Binding::Nothing) => Step::Skip,
@@ -190,17 +183,11 @@ impl Writer {
                 |step: &Step| matches!(step, Step::Write(change) if !change.table.is_transactional);
             let permanent = steps.iter().take(size).position(is_permanent);
             let allowed = steps.iter().take(permanent.unwrap_or(size).max(1));
-            let count = allowed
-                .take_while(|step| self.tolerates || !is_bad(step))
-                .count();
+            let count = allowed.take_while(|step| self.tolerates || !is_bad(step)).count();
             match self.commit(&records[..count], &steps[..count]).await {
                 Ok(()) => {
                     // After a bad record the next one may be bad too.
-                    size = if is_bad(first) {
-                        size
-                    } else {
-                        size.saturating_mul(2)
-                    };
+                    size = if is_bad(first) { size } else { size.saturating_mul(2) };
                     for (record, step) in records.iter().zip(steps.drain(..count)) {
                         match step {
                             Step::Reject(reason) => record.reject(reason),
@@ -283,13 +270,9 @@ impl Writer {
         if offsets.is_none() && changes.len() <= 1 {
             return apply(&mut self.database, &changes, &self.task).await;
         }
-        let rejected = records
-            .iter()
-            .zip(steps)
-            .filter(|(_, step)| matches!(step, Step::Reject(_)));
-        let rejected: Vec<_> = rejected
-            .map(|(record, _)| record.original().offset)
-            .collect();
+        let rejected =
+            records.iter().zip(steps).filter(|(_, step)| matches!(step, Step::Reject(_)));
+        let rejected: Vec<_> = rejected.map(|(record, _)| record.original().offset).collect();
         let database = &mut self.database;
         let transaction = async {
             // With a deferred constraint, the end of the batch would decide whether a record is accepted.

@@ -183,11 +183,10 @@ impl Config {
     }
 
     pub(super) fn numeric_mapping(&self) -> NumericMapping {
-        self.numeric_mapping
-            .unwrap_or(match self.numeric_precision_mapping {
-                true => NumericMapping::PrecisionOnly,
-                false => NumericMapping::None,
-            })
+        self.numeric_mapping.unwrap_or(match self.numeric_precision_mapping {
+            true => NumericMapping::PrecisionOnly,
+            false => NumericMapping::None,
+        })
     }
 
     /// Checks the keys against each other, and parses the URL, the time zone and the two lists of expressions.
@@ -202,10 +201,7 @@ impl Config {
         let (key, problem) = if has_query && lists.iter().any(|list| !list.is_empty()) {
             ("query", "query cannot be combined with a list of tables")
         } else if has_query && self.topic_prefix.is_empty() {
-            (
-                "topic.prefix",
-                "with query, topic.prefix is the topic, and is required",
-            )
+            ("topic.prefix", "with query, topic.prefix is the topic, and is required")
         } else if has_query
             && self.mode.has_incrementing()
             && self.incrementing_column_name.is_empty()
@@ -215,19 +211,12 @@ impl Config {
                 "incrementing.column.name is required with query in this mode",
             )
         } else if self.mode.has_timestamp() && self.timestamp_column_name.is_empty() {
-            (
-                "timestamp.column.name",
-                "timestamp.column.name is required in this mode",
-            )
+            ("timestamp.column.name", "timestamp.column.name is required in this mode")
         } else {
-            let (user, password) = (
-                self.connection_user.as_deref(),
-                self.connection_password.as_ref(),
-            );
+            let (user, password) =
+                (self.connection_user.as_deref(), self.connection_password.as_ref());
             let compile = |key, list: &[String]| -> Result<Vec<_>, _> {
-                list.iter()
-                    .map(|pattern| JavaRegex::new(key, pattern))
-                    .collect()
+                list.iter().map(|pattern| JavaRegex::new(key, pattern)).collect()
             };
             return Ok((
                 Endpoint::parse(&self.connection_url, user, password)?,
@@ -245,13 +234,7 @@ impl Config {
 impl Settings {
     pub(super) fn new(config: Config) -> Result<Self, ConfigError> {
         let (endpoint, zone, [include, exclude]) = config.parse()?;
-        Ok(Self {
-            config,
-            endpoint,
-            zone,
-            include,
-            exclude,
-        })
+        Ok(Self { config, endpoint, zone, include, exclude })
     }
 
     /// The pattern for the schemas, or for MySQL's databases.
@@ -269,10 +252,7 @@ impl Settings {
         let mut names = vec![name.to_string()];
         if self.endpoint.dialect == Dialect::Postgres {
             names.extend(
-                self.endpoint
-                    .database
-                    .as_ref()
-                    .map(|database| format!("{database}.{name}")),
+                self.endpoint.database.as_ref().map(|database| format!("{database}.{name}")),
             );
         }
         names.extend([name.quoted(self.endpoint.dialect), name.table.clone()]);
@@ -283,13 +263,9 @@ impl Settings {
         let (config, names) = (&self.config, self.names(table));
         let lists = |list: &[String]| list.iter().any(|entry| names.contains(entry));
         let matches = |list: &[JavaRegex]| {
-            list.iter()
-                .any(|regex| names.iter().any(|name| regex.matches(name)))
+            list.iter().any(|regex| names.iter().any(|name| regex.matches(name)))
         };
-        config
-            .table_types
-            .iter()
-            .any(|kind| kind.eq_ignore_ascii_case(&table.kind))
+        config.table_types.iter().any(|kind| kind.eq_ignore_ascii_case(&table.kind))
             && (config.table_whitelist.is_empty() || lists(&config.table_whitelist))
             && (self.include.is_empty() || matches(&self.include))
             && !lists(&config.table_blacklist)

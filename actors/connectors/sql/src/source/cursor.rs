@@ -49,22 +49,14 @@ impl Order {
         session_zone: Option<&str>,
     ) -> Result<Self, (&'static str, String)> {
         let (config, dialect) = (&settings.config, settings.endpoint.dialect);
-        let place = table.map_or("the query".into(), |table| {
-            format!("the table {}", table.name)
-        });
+        let place = table.map_or("the query".into(), |table| format!("the table {}", table.name));
         let find = |key, name: &str| {
             let name = config.quote_sql_identifiers.fold(dialect, name);
             let exact = columns.iter().find(|column| column.name == name);
-            let mut similar = columns
-                .iter()
-                .filter(|column| column.name.eq_ignore_ascii_case(&name));
+            let mut similar =
+                columns.iter().filter(|column| column.name.eq_ignore_ascii_case(&name));
             let only = similar.next().filter(|_| similar.next().is_none());
-            let missing = || {
-                (
-                    key,
-                    format!("{place} has no column {name:?}, which {key} names"),
-                )
-            };
+            let missing = || (key, format!("{place} has no column {name:?}, which {key} names"));
             exact.or(only).ok_or_else(missing)
         };
         let check_nulls = |key, found: &[&ResultColumn]| {
@@ -77,29 +69,17 @@ impl Order {
                     if config.validate_non_null && found.iter().all(is_nullable) =>
                 {
                     let fix = "make it NOT NULL, or set validate.non.null=false to skip such rows";
-                    Err((
-                        key,
-                        format!("the column {name:?} of {place} is nullable; {fix}"),
-                    ))
+                    Err((key, format!("the column {name:?} of {place} is nullable; {fix}")))
                 }
                 _ => Ok(()),
             }
         };
 
         let key = "timestamp.column.name";
-        let names = config
-            .timestamp_column_name
-            .iter()
-            .filter(|_| config.mode.has_timestamp());
-        let timestamps = names
-            .map(|name| find(key, name))
-            .collect::<Result<Vec<_>, _>>()?;
+        let names = config.timestamp_column_name.iter().filter(|_| config.mode.has_timestamp());
+        let timestamps = names.map(|name| find(key, name)).collect::<Result<Vec<_>, _>>()?;
         let all_are = |kind| timestamps.iter().all(|column| column.kind == kind);
-        let kinds = [
-            ResultType::Instant,
-            ResultType::LocalTimestamp,
-            ResultType::SessionTimestamp,
-        ];
+        let kinds = [ResultType::Instant, ResultType::LocalTimestamp, ResultType::SessionTimestamp];
         let Some(kind) = kinds.into_iter().find(|kind| all_are(*kind)) else {
             return Err((
                 key,
@@ -117,34 +97,21 @@ impl Order {
                 let column = column
                     .and_then(|found| columns.iter().find(|column| column.name == found.name));
                 Some(column.ok_or_else(|| {
-                    (
-                        key,
-                        format!("{place} has no auto-increment column; set {key}"),
-                    )
+                    (key, format!("{place} has no auto-increment column; set {key}"))
                 })?)
             }
             name => Some(find(key, name)?),
         };
-        let is_integer = |kind| {
-            matches!(
-                kind,
-                ResultType::Integer(_) | ResultType::Decimal(Some((_, 0)), _)
-            )
-        };
+        let is_integer =
+            |kind| matches!(kind, ResultType::Integer(_) | ResultType::Decimal(Some((_, 0)), _));
         if let Some(ResultColumn { name, .. }) =
             incrementing.filter(|column| !is_integer(column.kind))
         {
-            return Err((
-                key,
-                format!("the column {name:?} of {place} is not an integer"),
-            ));
+            return Err((key, format!("the column {name:?} of {place} is not an integer")));
         }
         check_nulls(key, incrementing.as_slice())?;
         Ok(Self {
-            timestamps: timestamps
-                .iter()
-                .map(|column| column.name.clone())
-                .collect(),
+            timestamps: timestamps.iter().map(|column| column.name.clone()).collect(),
             incrementing: incrementing.map(|column| column.name.clone()),
             kind,
             zone: match kind {
@@ -163,10 +130,7 @@ impl Order {
     /// stays before an hour that the clocks repeat, until that hour has passed twice.
     pub(super) fn end(&self, now: Now, delay_ms: u32) -> Option<DateTime> {
         let delayed = |now| {
-            time::from_epoch(
-                (time::epoch_ms(now) - i64::from(delay_ms)).div_euclid(1_000),
-                1,
-            )
+            time::from_epoch((time::epoch_ms(now) - i64::from(delay_ms)).div_euclid(1_000), 1)
         };
         // If `db.timezone` has its default, a `DATETIME` is compared with `NOW()`, as in Confluent's source.
         let follows_session =
@@ -185,11 +149,7 @@ impl Order {
     /// The `WHERE` and `ORDER BY` clauses for the rows after `cursor` and before `end`.
     pub(super) fn clauses(&self, dialect: Dialect, cursor: Cursor, end: DateTime) -> String {
         let literal = |time| format!("'{}'", time::format(time, true));
-        let names: Vec<_> = self
-            .timestamps
-            .iter()
-            .map(|name| dialect.quote(name))
-            .collect();
+        let names: Vec<_> = self.timestamps.iter().map(|name| dialect.quote(name)).collect();
         let timestamp = match &names[..] {
             [] => None,
             [name] => Some(name.clone()),
@@ -200,10 +160,8 @@ impl Order {
             .as_ref()
             .zip(cursor.incrementing)
             .map(|(name, last)| format!("{name} > {last}"));
-        let mut conditions: Vec<_> = incrementing
-            .iter()
-            .map(|name| format!("{name} IS NOT NULL"))
-            .collect();
+        let mut conditions: Vec<_> =
+            incrementing.iter().map(|name| format!("{name} IS NOT NULL")).collect();
         if let Some(name) = &timestamp {
             conditions.push(format!("{name} < {}", literal(end)));
             conditions.push(match (cursor.timestamp.map(literal), after) {
@@ -220,11 +178,7 @@ impl Order {
         let order: Vec<_> = timestamp.into_iter().chain(incrementing).collect();
         match order.is_empty() {
             true => String::new(),
-            false => format!(
-                " WHERE {} ORDER BY {}",
-                conditions.join(" AND "),
-                order.join(", ")
-            ),
+            false => format!(" WHERE {} ORDER BY {}", conditions.join(" AND "), order.join(", ")),
         }
     }
 
@@ -245,20 +199,13 @@ impl Order {
         let timestamp = |ms| {
             let mut utc = time::from_epoch(ms, 1_000)?;
             if let Some(nanos) = nanos {
-                utc = utc
-                    .with()
-                    .subsec_nanosecond(nanos.try_into().ok()?)
-                    .build()
-                    .ok()?;
+                utc = utc.with().subsec_nanosecond(nanos.try_into().ok()?).build().ok()?;
             }
             time::to_local(utc, &zone)
         };
         let timestamp =
             number("timestamp")?.map(|ms| timestamp(ms).ok_or_else(|| invalid("timestamp")));
-        Ok(Cursor {
-            timestamp: timestamp.transpose()?,
-            incrementing: number("incrementing")?,
-        })
+        Ok(Cursor { timestamp: timestamp.transpose()?, incrementing: number("incrementing")? })
     }
 
     /// Only PostgreSQL's `timestamptz` has a position that is independent of all settings.
@@ -268,10 +215,7 @@ impl Order {
 
     pub(super) fn offset(&self, cursor: Cursor) -> Json {
         let mut offset = json!({});
-        if let Some(utc) = cursor
-            .timestamp
-            .and_then(|time| time::to_utc(time, &self.zone))
-        {
+        if let Some(utc) = cursor.timestamp.and_then(|time| time::to_utc(time, &self.zone)) {
             offset["timestamp"] = time::epoch_ms(utc).into();
             offset["timestamp_nanos"] = utc.subsec_nanosecond().into();
             if self.depends_on_zone() {

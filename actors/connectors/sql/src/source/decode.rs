@@ -49,10 +49,8 @@ impl Decoder {
         (mapping, granularity): (NumericMapping, Granularity),
         zone: &TimeZone,
     ) -> Self {
-        let kinds: Vec<_> = columns
-            .iter()
-            .map(|(column, _)| mapped(column.kind, mapping))
-            .collect();
+        let kinds: Vec<_> =
+            columns.iter().map(|(column, _)| mapped(column.kind, mapping)).collect();
         let field = |((column, is_optional), kind): (&(&ResultColumn, bool), &ResultType)| {
             let mut schema = match *kind {
                 ResultType::Boolean => Schema::boolean(),
@@ -119,9 +117,8 @@ impl Decoder {
         cell: impl Fn(usize) -> Option<&'a [u8]>,
     ) -> Result<Struct, String> {
         let value = |(index, field): (usize, &Field)| {
-            let value = cell(index).map_or(Some(Value::Null), |bytes| {
-                self.value(self.kinds[index], bytes)
-            });
+            let value =
+                cell(index).map_or(Some(Value::Null), |bytes| self.value(self.kinds[index], bytes));
             let name = &*field.name;
             value.ok_or_else(|| {
                 format!("the column {name:?} has a value that its Connect type cannot hold")

@@ -66,15 +66,11 @@ impl History {
         let (quoted, id) = (table.quoted(dialect), dialect.quote(column));
         let rows = match dialect {
             Dialect::Postgres => {
-                database
-                    .query(POSTGRES_INCARNATION, &[&Param::text(&*quoted)])
-                    .await?
+                database.query(POSTGRES_INCARNATION, &[&Param::text(&*quoted)]).await?
             }
             Dialect::MySql => {
                 let schema = table.schema.as_deref().map_or(Param::Null, Param::text);
-                database
-                    .query(MYSQL_INCARNATION, &[&schema, &Param::text(&*table.table)])
-                    .await?
+                database.query(MYSQL_INCARNATION, &[&schema, &Param::text(&*table.table)]).await?
             }
         };
         let Some(incarnation) = rows.concat().pop() else {
@@ -92,10 +88,7 @@ impl History {
 
     /// A gap is kept even for a position at which no rows were sampled.
     pub(super) fn with_gap(history: Option<Self>, gap: Option<i64>) -> Option<Self> {
-        (history.is_some() || gap.is_some()).then(|| Self {
-            gap,
-            ..history.unwrap_or_default()
-        })
+        (history.is_some() || gap.is_some()).then(|| Self { gap, ..history.unwrap_or_default() })
     }
 
     /// Whether the numbers up to the same position have been used again, or will be.

@@ -44,15 +44,10 @@ pub(super) async fn list(database: &mut Database, settings: &Settings) -> SqlRes
         }
         let topic = topic(prefix, &listed.name.table);
         let names = settings.names(&listed).into_iter();
-        let mut partitions: Vec<_> = names
-            .map(|name| json!({"protocol": "1", "table": name}))
-            .collect();
+        let mut partitions: Vec<_> =
+            names.map(|name| json!({"protocol": "1", "table": name})).collect();
         partitions.push(json!({"table": listed.name.table}));
-        inputs.push(Input {
-            table: Some(listed.name),
-            topic: topic.into(),
-            partitions,
-        });
+        inputs.push(Input { table: Some(listed.name), topic: topic.into(), partitions });
     }
     Ok(inputs)
 }
@@ -70,9 +65,7 @@ pub(super) fn remove_conflicts(
     }
     topics.retain(|_, (tables, _)| tables.len() > 1);
     inputs.retain(|input| {
-        topics
-            .get(&input.topic)
-            .is_none_or(|(_, started)| *started == 1 && is_started(input))
+        topics.get(&input.topic).is_none_or(|(_, started)| *started == 1 && is_started(input))
     });
     let conflicts = topics.iter().map(|(topic, (tables, _))| {
         let (first, second) = (&tables[0], &tables[1]);
@@ -102,11 +95,7 @@ impl Input {
             |column: &ResultColumn| dialect == Dialect::MySql && column.kind == ResultType::Float32;
         let item = |column: &ResultColumn| {
             let name = dialect.quote(&column.name);
-            if is_float(column) {
-                format!("{name} * 1e0 AS {name}")
-            } else {
-                name
-            }
+            if is_float(column) { format!("{name} * 1e0 AS {name}") } else { name }
         };
         let list = if columns.iter().any(is_float) {
             columns.iter().map(item).collect::<Vec<_>>().join(", ")
@@ -139,12 +128,7 @@ impl Input {
             }
             None => None,
         };
-        Ok(Shape::new(
-            columns,
-            table.as_ref(),
-            settings,
-            database.session_zone(),
-        ))
+        Ok(Shape::new(columns, table.as_ref(), settings, database.session_zone()))
     }
 }
 
@@ -157,10 +141,8 @@ impl Shape {
     ) -> Result<Self, ConfigError> {
         let mut names = HashSet::new();
         if let Some(twice) = columns.iter().find(|column| !names.insert(&column.name)) {
-            let message = format!(
-                "the query has two columns named {:?}; rename one with AS",
-                twice.name
-            );
+            let message =
+                format!("the query has two columns named {:?}; rename one with AS", twice.name);
             return Err(ConfigError::new("query", message));
         }
         let order = Order::new(&columns, table, settings, session_zone);
@@ -169,10 +151,8 @@ impl Shape {
             table.and_then(|table| Some(table.columns[table.find(name)?].is_nullable))
                 != Some(false)
         };
-        let fields: Vec<_> = columns
-            .iter()
-            .map(|column| (column, is_optional(&column.name)))
-            .collect();
+        let fields: Vec<_> =
+            columns.iter().map(|column| (column, is_optional(&column.name))).collect();
         let (config, name) = (&settings.config, table.map(|table| &*table.name.table));
         let mappings = (config.numeric_mapping(), config.timestamp_granularity);
         Ok(Self {

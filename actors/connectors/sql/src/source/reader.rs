@@ -59,9 +59,10 @@ pub(super) async fn connect(settings: &Settings, task: &TaskContext) -> Result<D
 
 /// Whether this task reads an input. The result does not depend on which other tables exist.
 fn is_assigned(input: &Input, task: &TaskContext) -> bool {
-    let hash = input.topic.bytes().fold(0u32, |hash, byte| {
-        hash.wrapping_mul(31).wrapping_add(byte.into())
-    });
+    let hash = input
+        .topic
+        .bytes()
+        .fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
     hash % task.count().max(1) == task.index()
 }
 
@@ -73,9 +74,7 @@ impl Reader {
     ) -> Result<Self> {
         let mut database = connect(&settings, task).await?;
         let zone = ("db.timezone", &settings.zone);
-        database
-            .warn_about_settings(&settings.endpoint, zone, task)
-            .await?;
+        database.warn_about_settings(&settings.endpoint, zone, task).await?;
         Ok(Self {
             database,
             settings,
@@ -100,9 +99,8 @@ impl Reader {
             for input in &inputs {
                 Box::pin(self.poll(input)).await?;
             }
-            while let Some(wait) = next_poll
-                .checked_sub(clock.monotonic())
-                .filter(|wait| !wait.is_zero())
+            while let Some(wait) =
+                next_poll.checked_sub(clock.monotonic()).filter(|wait| !wait.is_zero())
             {
                 clock.sleep(wait.min(IDLE_SIGNAL)).await;
                 self.batches.send(SourceBatch::new()).await?;
@@ -118,8 +116,7 @@ impl Reader {
             self.progress.contains_key(&partition.to_string())
                 || self.task.position(partition).is_some()
         });
-        self.problems
-            .retain(|topic, _| inputs.iter().any(|input| input.topic == *topic));
+        self.problems.retain(|topic, _| inputs.iter().any(|input| input.topic == *topic));
         self.show_problems();
         Ok(inputs)
     }
@@ -136,13 +133,7 @@ impl Reader {
         let (Some(table), Ok(())) = (&input.table, self.database.run("ROLLBACK").await) else {
             return Err(error);
         };
-        self.report(
-            input,
-            Some(format!(
-                "the table {:?} is not read: {error}",
-                table.to_string()
-            )),
-        );
+        self.report(input, Some(format!("the table {:?} is not read: {error}", table.to_string())));
         // The waits for several locks must not add up to `query.timeout.ms`.
         self.batches.send(SourceBatch::new()).await?;
         Ok(None)
@@ -150,19 +141,13 @@ impl Reader {
 
     /// Where an input starts: at its committed position, or at `timestamp.initial`.
     async fn start(&mut self, input: &Input, order: &Order, end: DateTime) -> Result<Cursor> {
-        let stored = |partition: &_| {
-            self.task
-                .position(partition)
-                .filter(|offset| !offset.is_null())
-        };
+        let stored =
+            |partition: &_| self.task.position(partition).filter(|offset| !offset.is_null());
         if let Some(offset) = input.partitions.iter().find_map(stored) {
             return resume(&mut self.database, order, offset, &input.topic, &self.task).await;
         }
-        let initial = self
-            .settings
-            .config
-            .timestamp_initial
-            .filter(|_| !order.timestamps.is_empty());
+        let initial =
+            self.settings.config.timestamp_initial.filter(|_| !order.timestamps.is_empty());
         let cursor = match initial {
             // The rows at `end` itself are still to be read.
             Some(..0) => Cursor {
@@ -188,9 +173,7 @@ impl Reader {
         let Some(mut shape) = self.begin(input).await? else {
             return Ok(());
         };
-        let end = shape
-            .order
-            .end(now, self.settings.config.timestamp_delay_interval_ms);
+        let end = shape.order.end(now, self.settings.config.timestamp_delay_interval_ms);
         let end = end.ok_or_else(|| ConnectError::fatal("the server's time is out of range"))?;
         let key = input.partitions[0].to_string();
         let (start, stored) = match self.progress.get(&key) {
@@ -200,22 +183,15 @@ impl Reader {
                 }
                 (progress.cursor, progress.history.clone())
             }
-            None => (
-                self.start(input, &shape.order, end).await?,
-                self.stored_history(input)?,
-            ),
+            None => (self.start(input, &shape.order, end).await?, self.stored_history(input)?),
         };
         let mut history = self.history(input, &shape, start).await?;
         let gap = stored.as_ref().and_then(|old| {
-            let is_rewritten = history
-                .as_ref()
-                .is_some_and(|now| old.is_rewritten(now, self.database.dialect()));
+            let is_rewritten =
+                history.as_ref().is_some_and(|now| old.is_rewritten(now, self.database.dialect()));
             start.incrementing.filter(|_| is_rewritten).or(old.gap)
         });
-        self.report(
-            input,
-            input.table.as_ref().zip(gap).map(history::describe_gap),
-        );
+        self.report(input, input.table.as_ref().zip(gap).map(history::describe_gap));
         let (cursor, mut batch) = self.read(input, &shape, start, end, gap).await?;
         if cursor != start {
             history = self.history(input, &shape, cursor).await?;
@@ -230,14 +206,7 @@ impl Reader {
         self.batches.send(batch).await?;
         self.database.run("COMMIT").await?;
         let schema = shape.decoder.schema;
-        self.progress.insert(
-            key,
-            Progress {
-                cursor,
-                history,
-                schema,
-            },
-        );
+        self.progress.insert(key, Progress { cursor, history, schema });
         Ok(())
     }
 
@@ -245,10 +214,7 @@ impl Reader {
         let offset = self.task.position(&input.partitions[0]);
         let text = offset.and_then(|offset| offset[Position::CONTENT_KEY].as_str());
         let invalid = |error| {
-            ConnectError::fatal(format!(
-                "the position of {} is not valid: {error}",
-                input.topic
-            ))
+            ConnectError::fatal(format!("the position of {} is not valid: {error}", input.topic))
         };
         text.map(serde_json::from_str).transpose().map_err(invalid)
     }
@@ -260,14 +226,8 @@ impl Reader {
         shape: &Shape,
         cursor: Cursor,
     ) -> Result<Option<History>> {
-        let column = input
-            .table
-            .as_ref()
-            .zip(shape.order.incrementing.as_deref());
-        match column
-            .zip(cursor.incrementing)
-            .filter(|_| shape.order.timestamps.is_empty())
-        {
+        let column = input.table.as_ref().zip(shape.order.incrementing.as_deref());
+        match column.zip(cursor.incrementing).filter(|_| shape.order.timestamps.is_empty()) {
             Some((column, position)) => {
                 Ok(History::read(&mut self.database, column, position).await?)
             }
@@ -311,10 +271,8 @@ impl Reader {
         let config = &self.settings.config;
         let clauses = shape.order.clauses(self.database.dialect(), cursor, end);
         let select = input.select(&self.settings, &shape.columns, !clauses.is_empty());
-        let (columns, mut rows) = self
-            .database
-            .read(&format!("{select}{clauses} {}", config.query_suffix))
-            .await?;
+        let (columns, mut rows) =
+            self.database.read(&format!("{select}{clauses} {}", config.query_suffix)).await?;
         let names = columns.iter().map(|column| &column.name);
         if !names.eq(shape.columns.iter().map(|column| &column.name)) {
             return Err(ConnectError::retriable(format!(
@@ -355,10 +313,8 @@ impl Reader {
             if count > 0 && ((is_full && is_boundary) || bytes >= MAX_TIED_BYTES) {
                 let full = finish(std::mem::take(&mut batch), is_boundary.then_some(cursor));
                 self.batches.send(full).await?;
-                self.task.set_progress(format!(
-                    "reading for the topic {}: {total} rows",
-                    input.topic
-                ));
+                self.task
+                    .set_progress(format!("reading for the topic {}: {total} rows", input.topic));
                 (count, bytes) = (0, 0);
             }
             let record = Record::to(Arc::clone(&input.topic));
@@ -413,14 +369,9 @@ fn cursor_of(row: &Row, timestamps: &[usize], incrementing: Option<usize>) -> Op
 
 /// A row with the text of each column, for the dead letter queue.
 fn raw(row: &Row, shape: &Shape) -> Value {
-    let text = |index| {
-        row.get(index)
-            .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
-    };
+    let text = |index| row.get(index).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
     let columns = shape.columns.iter().enumerate();
     Value::Map(
-        columns
-            .map(|(index, column)| (column.name.as_str().into(), text(index).into()))
-            .collect(),
+        columns.map(|(index, column)| (column.name.as_str().into(), text(index).into())).collect(),
     )
 }

@@ -36,19 +36,14 @@ pub(super) async fn resume(
         from_odeon_0_1_0 = ?as_instant.timestamp,
         "the time zone of the SQL source's position is ambiguous; it resumes at the earlier time, and may repeat rows"
     );
-    Ok(std::cmp::min_by_key(as_text, as_instant, |cursor| {
-        cursor.timestamp
-    }))
+    Ok(std::cmp::min_by_key(as_text, as_instant, |cursor| cursor.timestamp))
 }
 
 /// Converts a cursor from a session in `zone`. The server does it, because only the server knows its `SYSTEM` zone.
 async fn to_session(database: &mut Database, mut cursor: Cursor, zone: &str) -> Result<Cursor> {
     if let Some(timestamp) = &mut cursor.timestamp {
         let sql = "SELECT concat(CONVERT_TZ(?, ?, @@time_zone))";
-        let params = [
-            &Param::text(time::format(*timestamp, true)),
-            &Param::text(zone),
-        ];
+        let params = [&Param::text(time::format(*timestamp, true)), &Param::text(zone)];
         let text = database.query(sql, &params).await?.concat().concat();
         *timestamp = time::parse(&text).ok_or_else(|| {
             ConnectError::fatal(format!(

@@ -22,10 +22,7 @@ fn order(timestamps: &[&str], incrementing: Option<&str>, zone: &str) -> Order {
 }
 
 fn decode(kind: ResultType, mapping: NumericMapping, text: &[u8]) -> Result<Value, String> {
-    let column = ResultColumn {
-        name: "c".into(),
-        kind,
-    };
+    let column = ResultColumn { name: "c".into(), kind };
     let mappings = (mapping, Granularity::ConnectLogical);
     let decoder = Decoder::new(None, &[(&column, true)], mappings, &TimeZone::UTC);
     let row = decoder.decode(|_| Some(text))?;
@@ -36,10 +33,8 @@ fn decode(kind: ResultType, mapping: NumericMapping, text: &[u8]) -> Result<Valu
 #[test]
 fn a_position_has_confluents_keys_and_records_its_zones() {
     let mut order = order(&["at"], Some("id"), "+02:00");
-    let cursor = Cursor {
-        timestamp: time::parse("1970-01-01 02:00:01.234567"),
-        incrementing: Some(7),
-    };
+    let cursor =
+        Cursor { timestamp: time::parse("1970-01-01 02:00:01.234567"), incrementing: Some(7) };
     let mut offset = json!({"timestamp": 1234, "timestamp_nanos": 234_567_000, "incrementing": 7});
     assert_eq!(order.cursor(&offset, &order.zone), Ok(cursor));
     offset["timestamp_zone"] = "+02:00".into();
@@ -60,43 +55,28 @@ fn a_position_has_confluents_keys_and_records_its_zones() {
 #[test]
 fn a_poll_ends_at_the_current_time_of_its_column() {
     let at = |time| time::parse(&format!("2024-10-27 {time}"));
-    let now = Now {
-        utc: at("00:30:01.5").unwrap(),
-        session: at("05:30:01.5"),
-    };
+    let now = Now { utc: at("00:30:01.5").unwrap(), session: at("05:30:01.5") };
     for (zone, kind, expected) in [
         ("UTC", ResultType::LocalTimestamp, "05:30"),
         ("Africa/Nairobi", ResultType::LocalTimestamp, "03:30"),
         ("Africa/Nairobi", ResultType::SessionTimestamp, "05:30"),
         ("Europe/Berlin", ResultType::LocalTimestamp, "02:00"),
     ] {
-        let order = Order {
-            kind,
-            ..order(&["at"], None, zone)
-        };
+        let order = Order { kind, ..order(&["at"], None, zone) };
         assert_eq!(order.end(now, 1_000), at(expected), "{zone} {kind:?}");
     }
 }
 
 #[test]
 fn the_query_continues_among_rows_with_the_cursors_timestamp() {
-    let (last, end) = (
-        time::parse("2024-01-01 10:00:00.5"),
-        time::parse("2024-01-02").unwrap(),
-    );
-    let cursor = Cursor {
-        timestamp: last,
-        incrementing: Some(7),
-    };
+    let (last, end) = (time::parse("2024-01-01 10:00:00.5"), time::parse("2024-01-02").unwrap());
+    let cursor = Cursor { timestamp: last, incrementing: Some(7) };
     assert_eq!(
         order(&["a`t"], Some("id"), "+02:00").clauses(Dialect::MySql, cursor, end),
         " WHERE `id` IS NOT NULL AND `a``t` < '2024-01-02 00:00:00' AND `a``t` >= '2024-01-01 10:00:00.5' \
          AND (`a``t` > '2024-01-01 10:00:00.5' OR `id` > 7) ORDER BY `a``t`, `id`"
     );
-    assert_eq!(
-        order(&[], None, "UTC").clauses(Dialect::Postgres, cursor, end),
-        ""
-    );
+    assert_eq!(order(&[], None, "UTC").clauses(Dialect::Postgres, cursor, end), "");
 }
 
 #[test]
@@ -134,10 +114,7 @@ fn keys_that_contradict_each_other_are_rejected() {
     for (mut properties, key) in [
         (json!({"mode": "timestamp"}), "timestamp.column.name"),
         (json!({"mode": "bulk", "query": "SELECT 1"}), "topic.prefix"),
-        (
-            json!({"mode": "bulk", "query": "SELECT 1", "table.whitelist": "t"}),
-            "query",
-        ),
+        (json!({"mode": "bulk", "query": "SELECT 1", "table.whitelist": "t"}), "query"),
     ] {
         properties["connection.url"] = "jdbc:mysql://h/d?user=u".into();
         let config: Config = parse(&serde_json::from_value(properties).unwrap()).unwrap();

@@ -83,16 +83,11 @@ pub(super) fn variables(dialect: Dialect, text: &str) -> Result<Vec<(String, Par
     for part in parts.filter(|part| !matches!(*part, "" | "-c")) {
         let (name, value) = part.split_once('=').ok_or(invalid)?;
         let prefixes = ["-c", "--", "@@", "session."];
-        let name = prefixes
-            .into_iter()
-            .fold(name.trim(), |name, prefix| name.trim_start_matches(prefix));
+        let name =
+            prefixes.into_iter().fold(name.trim(), |name, prefix| name.trim_start_matches(prefix));
         let (name, value) = (name.to_ascii_lowercase().replace('-', "_"), value.trim());
-        let unquoted = value
-            .strip_prefix('\'')
-            .and_then(|rest| rest.strip_suffix('\''));
-        let text = unquoted
-            .filter(|_| dialect == Dialect::MySql)
-            .unwrap_or(value);
+        let unquoted = value.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+        let text = unquoted.filter(|_| dialect == Dialect::MySql).unwrap_or(value);
         let fixed = FIXED_VARIABLES.iter().find(|(known, _)| *known == name);
         if name.is_empty() || text.contains(['\'', '\\', '(', '@']) {
             return Err(invalid.into());
@@ -101,10 +96,7 @@ pub(super) fn variables(dialect: Dialect, text: &str) -> Result<Vec<(String, Par
         {
             return Err(format!("can set {name} only to {fixed}"));
         }
-        variables.push((
-            name,
-            value.parse().map_or_else(|_| Param::text(text), Param::Int),
-        ));
+        variables.push((name, value.parse().map_or_else(|_| Param::text(text), Param::Int)));
     }
     Ok(variables)
 }

@@ -32,39 +32,20 @@ fn the_drivers_tls_parameters_select_their_mode() {
         ("postgresql://h/", Preferred),
         ("postgresql://h/?ssl=true", VerifyFull),
         ("postgresql://h/?ssl=true&sslmode=require", Required),
-        (
-            "postgresql://h/?sslmode=require&sslrootcert=/ca",
-            VerifyAuthority,
-        ),
+        ("postgresql://h/?sslmode=require&sslrootcert=/ca", VerifyAuthority),
         (trusting, Required),
         ("mysql://h/?useSSL=false", Disabled),
         ("mysql://h/?requireSSL=true", Required),
-        (
-            "mysql://h/?useSSL=true&verifyServerCertificate=true",
-            VerifyAuthority,
-        ),
-        (
-            "mysql://h/?sslMode=VERIFY_IDENTITY&useSSL=false",
-            VerifyFull,
-        ),
+        ("mysql://h/?useSSL=true&verifyServerCertificate=true", VerifyAuthority),
+        ("mysql://h/?sslMode=VERIFY_IDENTITY&useSSL=false", VerifyFull),
         ("mariadb://h/?sslMode=trust", Required),
         ("mariadb://h/?useSsl=true", VerifyFull),
-        (
-            "mariadb://h/?useSsl=true&trustServerCertificate=true",
-            Required,
-        ),
+        ("mariadb://h/?useSsl=true&trustServerCertificate=true", Required),
     ] {
-        assert_eq!(
-            parse(&format!("jdbc:{url}")).unwrap().tls_mode,
-            mode,
-            "{url}"
-        );
+        assert_eq!(parse(&format!("jdbc:{url}")).unwrap().tls_mode, mode, "{url}");
     }
     let url = "jdbc:mysql://h/?trustCertificateKeyStoreUrl=file:///etc/ca.jks";
-    assert_eq!(
-        parse(url).unwrap().stores.trust_store.unwrap(),
-        "/etc/ca.jks"
-    );
+    assert_eq!(parse(url).unwrap().stores.trust_store.unwrap(), "/etc/ca.jks");
 }
 
 #[test]
@@ -81,23 +62,14 @@ fn an_error_names_what_is_not_supported_and_quotes_no_password() {
         ("jdbc:mysql://h/d?socketFactory=secret", "is not supported"),
         ("jdbc:mysql://h/d?tlsVersions=TLSv1.3", "TLSv1.2"),
         ("jdbc:mysql://h/d?sessionVariables=a=f(secret)", "constant"),
-        (
-            "jdbc:postgresql://h/d?options=-c+TimeZone=CET",
-            "only to UTC",
-        ),
-        (
-            "jdbc:postgresql://h/d?useSSL=true",
-            "\"useSSL\" is supported only as false",
-        ),
+        ("jdbc:postgresql://h/d?options=-c+TimeZone=CET", "only to UTC"),
+        ("jdbc:postgresql://h/d?useSSL=true", "\"useSSL\" is supported only as false"),
         ("jdbc:postgresql://h/d?sslmode=secret", "verify-full"),
         ("jdbc:postgresql://h/d?sslcert=/c", "needs sslkey"),
         ("jdbc:postgresql://%2Ftmp/d", "HOST:PORT"),
     ] {
         let message = parse(url).unwrap_err();
-        assert!(
-            message.contains(expected) && !message.contains("secret"),
-            "{message}"
-        );
+        assert!(message.contains(expected) && !message.contains("secret"), "{message}");
     }
 }
 
@@ -112,17 +84,12 @@ fn tuning_parameters_are_accepted_and_listed_as_ignored() {
 #[test]
 fn parameters_set_session_variables() {
     let session = |url: &str| parse(&format!("jdbc:{url}")).unwrap().session;
-    let both = [
-        ("a".into(), Param::Int(0)),
-        ("b".into(), Param::text("x,y")),
-    ];
+    let both = [("a".into(), Param::Int(0)), ("b".into(), Param::text("x,y"))];
     assert_eq!(session("mysql://h/?sessionVariables=@@A=0,b='x,y'"), both);
     assert_eq!(session("postgresql://h/?options=-c%20a=0+--b=x,y"), both);
-    for (zone, expected) in [
-        ("GMT%2B8", "+08:00"),
-        ("UTC", "+00:00"),
-        ("Europe/Rome", "Europe/Rome"),
-    ] {
+    for (zone, expected) in
+        [("GMT%2B8", "+08:00"), ("UTC", "+00:00"), ("Europe/Rome", "Europe/Rome")]
+    {
         let url = format!("mysql://h/?forceConnectionTimeZoneToSession=true&serverTimezone={zone}");
         assert_eq!(session(&url), [("time_zone".into(), Param::text(expected))]);
     }

@@ -43,23 +43,14 @@ impl Decisions {
                 delete(draft, &filters.collect::<Result<Vec<_>, _>>()?)?
             }
         };
-        Ok(AclOutcome {
-            deleted,
-            committed_index,
-        })
+        Ok(AclOutcome { deleted, committed_index })
     }
 }
 
 /// Stores an ACL unless it exists. Its id is a hash of its content, so a duplicate is found without a search.
 fn create(draft: &mut Draft, acl: Acl) {
     let lengths = (acl.name.len(), acl.principal.len());
-    let content = format!(
-        "{:?}{lengths:?}{}{}{}",
-        acl.codes(),
-        acl.name,
-        acl.principal,
-        acl.host
-    );
+    let content = format!("{:?}{lengths:?}{}{}{}", acl.codes(), acl.name, acl.principal, acl.host);
     let hash = |seed| u128::from(XxHash3_64::oneshot_with_seed(seed, content.as_bytes()));
     for seed in (0..).step_by(2) {
         let id = Uuid::from_random((hash(seed) << 64 | hash(seed + 1)).to_be_bytes());
@@ -102,10 +93,7 @@ fn delete(draft: &mut Draft, filters: &[AclFilter]) -> Result<Vec<Vec<PackedAcl>
         }
     }
     for id in ids {
-        draft.push(RemoveAccessControlEntryRecord {
-            id,
-            ..Default::default()
-        });
+        draft.push(RemoveAccessControlEntryRecord { id, ..Default::default() });
     }
     Ok(deleted)
 }

@@ -27,9 +27,7 @@ pub(super) fn manual(image: &MetadataImage, topic: &NewTopic) -> Result<Vec<Vec<
     let mut factor = None;
     for (index, replicas) in &topic.assignments {
         if by_index.insert(*index, replicas).is_some() {
-            return Err(invalid(format!(
-                "Replicas are assigned twice to partition {index}"
-            )));
+            return Err(invalid(format!("Replicas are assigned twice to partition {index}")));
         }
         check_assignment(image, replicas, factor)?;
         factor = Some(replicas.len());
@@ -78,11 +76,7 @@ pub(super) fn new_partitions(
     assignments: &[Vec<NodeId>],
 ) -> Result<Vec<PartitionImage>, Refusal> {
     let new = |(index, replicas): (usize, &Vec<NodeId>)| {
-        let isr: Vec<NodeId> = replicas
-            .iter()
-            .copied()
-            .filter(|id| image.is_active(*id))
-            .collect();
+        let isr: Vec<NodeId> = replicas.iter().copied().filter(|id| image.is_active(*id)).collect();
         let Some(leader) = isr.first().copied() else {
             let message =
                 format!("All brokers assigned to partition {index} are fenced or shutting down.");
@@ -90,10 +84,7 @@ pub(super) fn new_partitions(
         };
         Ok(PartitionImage {
             replicas: replicas.clone(),
-            directories: replicas
-                .iter()
-                .map(|id| default_directory(image, *id))
-                .collect(),
+            directories: replicas.iter().map(|id| default_directory(image, *id)).collect(),
             isr,
             leader,
             leader_recovery_state: LeaderRecoveryState::Recovered,

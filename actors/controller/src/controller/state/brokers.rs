@@ -44,10 +44,7 @@ impl Decisions {
                 return Ok(before.epoch);
             }
             let timeout = self.settings.broker_session_timeout;
-            if self
-                .sessions
-                .is_live(id, before.epoch, now.monotonic, timeout)
-            {
+            if self.sessions.is_live(id, before.epoch, now.monotonic, timeout) {
                 return Err(Refusal::new(
                     ErrorCode::DuplicateBrokerRegistration,
                     "Another process is registered with this broker id and is still sending \
@@ -56,9 +53,7 @@ impl Decisions {
             }
         }
         let epoch = next_epoch(image, now.committed_index);
-        let unclean = before
-            .as_ref()
-            .is_some_and(|b| b.epoch != request.previous_broker_epoch);
+        let unclean = before.as_ref().is_some_and(|b| b.epoch != request.previous_broker_epoch);
         // The clean shutdown of an earlier registration shows that the directories are an older copy.
         let is_rolled_back =
             unclean && request.previous_broker_epoch >= 0 && !is_planted(Bug::UncomparedLogs);
@@ -79,10 +74,7 @@ impl Decisions {
             cordoned_log_dirs: None,
         };
         draft.push(broker.to_record());
-        let loss = Loss {
-            unsynced: unclean,
-            all_but: Some(&directories),
-        };
+        let loss = Loss { unsynced: unclean, all_but: Some(&directories) };
         if !is_planted(Bug::KeptEpoch) {
             self.follow_broker(draft, BrokerChange::Leaves { id, loss });
         }
@@ -108,14 +100,8 @@ impl Decisions {
             return invalid(format!("{} is not a valid broker id", request.broker_id));
         }
         let names = request.endpoints.iter().flat_map(|e| [&e.name, &e.host]);
-        let names = names
-            .chain(request.features.iter().map(|f| &f.name))
-            .chain(&request.rack);
-        let lists = [
-            request.endpoints.len(),
-            request.features.len(),
-            request.log_dirs.len(),
-        ];
+        let names = names.chain(request.features.iter().map(|f| &f.name)).chain(&request.rack);
+        let lists = [request.endpoints.len(), request.features.len(), request.log_dirs.len()];
         let lengths: Vec<usize> = names.map(String::len).collect();
         if lists.iter().any(|len| *len > MAX_LIST)
             || lengths.iter().any(|len| *len > MAX_NAME_BYTES)
@@ -126,15 +112,8 @@ impl Decisions {
         if request.log_dirs.is_empty() {
             return invalid("The registration names no log directory".to_owned());
         }
-        for other in image
-            .brokers()
-            .filter(|other| other.id != request.broker_id)
-        {
-            if let Some(shared) = request
-                .log_dirs
-                .iter()
-                .find(|dir| other.log_dirs.contains(dir))
-            {
+        for other in image.brokers().filter(|other| other.id != request.broker_id) {
+            if let Some(shared) = request.log_dirs.iter().find(|dir| other.log_dirs.contains(dir)) {
                 return invalid(format!("Directory {shared} belongs to broker {}", other.id));
             }
         }
@@ -177,11 +156,8 @@ impl Decisions {
             Some(broker) => broker.clone(),
             None => return Err(ErrorCode::StaleBrokerEpoch.into()),
         };
-        let mut reply = HeartbeatReply {
-            is_caught_up,
-            is_fenced: broker.fenced,
-            ..Default::default()
-        };
+        let mut reply =
+            HeartbeatReply { is_caught_up, is_fenced: broker.fenced, ..Default::default() };
         if request.want_shutdown {
             reply.should_shut_down = self.shut_down(draft, &broker, now);
             if reply.should_shut_down && !broker.fenced {
@@ -209,27 +185,12 @@ impl Decisions {
         }
         if !broker.in_controlled_shutdown {
             draft.push(registration_change(broker, 0, 1));
-            self.follow_broker(
-                draft,
-                BrokerChange::Leaves {
-                    id,
-                    loss: Loss::default(),
-                },
-            );
+            self.follow_broker(draft, BrokerChange::Leaves { id, loss: Loss::default() });
             // The last active broker stops immediately.
-            return !draft
-                .image
-                .brokers()
-                .any(|other| other.id != id && other.is_active());
+            return !draft.image.brokers().any(|other| other.id != id && other.is_active());
         }
-        let partitions = draft
-            .image
-            .topics()
-            .flat_map(|topic| topic.partitions.values());
-        if partitions
-            .into_iter()
-            .any(|partition| partition.leader == id)
-        {
+        let partitions = draft.image.topics().flat_map(|topic| topic.partitions.values());
+        if partitions.into_iter().any(|partition| partition.leader == id) {
             return false;
         }
         // The other brokers must learn the new leaders first. The change was committed before the response to this
@@ -238,10 +199,7 @@ impl Decisions {
             return false;
         };
         let wanted = *session.shutdown_index.get_or_insert(now.committed_index);
-        let mut others = draft
-            .image
-            .brokers()
-            .filter(|other| other.id != id && other.is_active());
+        let mut others = draft.image.brokers().filter(|other| other.id != id && other.is_active());
         others.all(|other| self.sessions.metadata_index(other.id) >= wanted)
     }
 
@@ -249,45 +207,26 @@ impl Decisions {
         let Some(broker) = draft.image.broker(id).cloned() else {
             return;
         };
-        let lost: Vec<Uuid> = broker
-            .log_dirs
-            .iter()
-            .copied()
-            .filter(|dir| offline.contains(dir))
-            .collect();
+        let lost: Vec<Uuid> =
+            broker.log_dirs.iter().copied().filter(|dir| offline.contains(dir)).collect();
         // With no directory left the broker stops by itself.
         if lost.is_empty() || lost.len() == broker.log_dirs.len() {
             return;
         }
         let mut change = registration_change(&broker, 0, 0);
-        change.log_dirs = broker
-            .log_dirs
-            .iter()
-            .copied()
-            .filter(|dir| !lost.contains(dir))
-            .collect();
+        change.log_dirs =
+            broker.log_dirs.iter().copied().filter(|dir| !lost.contains(dir)).collect();
         draft.push(change);
         self.follow_broker(draft, BrokerChange::LosesDirectories(id, &lost));
     }
 
     /// Fences a broker, which loses its leaderships and leaves the ISRs.
     pub(super) fn fence(&self, draft: &mut Draft, id: NodeId) {
-        let Some(broker) = draft
-            .image
-            .broker(id)
-            .filter(|broker| !broker.fenced)
-            .cloned()
-        else {
+        let Some(broker) = draft.image.broker(id).filter(|broker| !broker.fenced).cloned() else {
             return;
         };
         draft.push(registration_change(&broker, 1, 0));
-        self.follow_broker(
-            draft,
-            BrokerChange::Leaves {
-                id,
-                loss: Loss::default(),
-            },
-        );
+        self.follow_broker(draft, BrokerChange::Leaves { id, loss: Loss::default() });
     }
 
     /// Extends all sessions by the time for which the controller itself was stalled.
@@ -351,10 +290,7 @@ impl Decisions {
             broker_epoch: broker.epoch,
             ..Default::default()
         });
-        let loss = Loss {
-            unsynced: true,
-            all_but: Some(&[]),
-        };
+        let loss = Loss { unsynced: true, all_but: Some(&[]) };
         self.follow_broker(draft, BrokerChange::Leaves { id, loss });
         self.sessions.forget(id);
         Ok(())
@@ -382,11 +318,7 @@ fn registration_change(
 /// An epoch above those of all registered brokers, and above the log's last index, so that it is
 /// also above those of brokers that were unregistered.
 fn next_epoch(image: &MetadataImage, committed_index: u64) -> BrokerEpoch {
-    let highest = image
-        .brokers()
-        .map(|broker| broker.epoch)
-        .max()
-        .unwrap_or(0);
+    let highest = image.brokers().map(|broker| broker.epoch).max().unwrap_or(0);
     let index = BrokerEpoch::try_from(committed_index).unwrap_or(BrokerEpoch::MAX - 1);
     highest.max(index).saturating_add(1)
 }

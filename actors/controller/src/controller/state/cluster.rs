@@ -49,10 +49,7 @@ impl Decisions {
             next_producer_id,
             ..Default::default()
         });
-        Ok(ProducerIdBlock {
-            first,
-            len: PRODUCER_ID_BLOCK,
-        })
+        Ok(ProducerIdBlock { first, len: PRODUCER_ID_BLOCK })
     }
 
     /// Returns the first entry of a controller's term, which is committed before any response. It aborts a metadata
@@ -64,10 +61,7 @@ impl Decisions {
         let mut draft = Draft::new(image);
         if image.has_open_transaction() {
             let reason = Some("the controller that began it was replaced".to_owned());
-            draft.push(AbortTransactionRecord {
-                reason,
-                ..Default::default()
-            });
+            draft.push(AbortTransactionRecord { reason, ..Default::default() });
         } else {
             draft.push(NoOpRecord::default());
         }

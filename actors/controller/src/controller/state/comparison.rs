@@ -47,12 +47,7 @@ pub(super) fn choose(partition: &PartitionImage, candidates: &[Candidate<'_>]) -
     let choice = |leader, is_unclean, wait| {
         let lost = all().filter(|(_, log)| log.is_corrupt || is_short(log));
         let lost = lost.map(|(id, _)| id).collect();
-        Some(Choice {
-            leader,
-            is_unclean,
-            wait,
-            lost,
-        })
+        Some(Choice { leader, is_unclean, wait, lost })
     };
     let eligible = || all().filter(|(id, log)| partition.is_eligible(*id) && !is_short(log));
     let intact = || eligible().filter(|(_, log)| log.is_whole());
@@ -77,11 +72,7 @@ fn best<'a>(candidates: impl Iterator<Item = Candidate<'a>>) -> Option<Candidate
     let quality = |log: &LogReport| (log.is_whole(), log.start);
     candidates.reduce(|best, next| {
         let wins_tie = !best.1.is_ahead_of(next.1) && quality(next.1) > quality(best.1);
-        if next.1.is_ahead_of(best.1) || wins_tie {
-            next
-        } else {
-            best
-        }
+        if next.1.is_ahead_of(best.1) || wins_tie { next } else { best }
     })
 }
 
@@ -93,20 +84,12 @@ mod tests {
 
     fn log(epochs: &[(i32, i64)], high_watermark: i64) -> LogReport {
         let end = epochs.first().map_or(0, |(_, end)| *end);
-        LogReport {
-            epochs: epochs.to_vec(),
-            high_watermark,
-            end,
-            ..Default::default()
-        }
+        LogReport { epochs: epochs.to_vec(), high_watermark, end, ..Default::default() }
     }
 
     /// The logs belong to brokers 0, 1 and so on.
     fn elect(elr: &[NodeId], logs: &[LogReport]) -> (NodeId, bool, Wait) {
-        let partition = PartitionImage {
-            elr: elr.to_vec(),
-            ..Default::default()
-        };
+        let partition = PartitionImage { elr: elr.to_vec(), ..Default::default() };
         let choice = choose(&partition, &Vec::from_iter((0..).zip(logs))).unwrap();
         (choice.leader, choice.is_unclean, choice.wait)
     }
@@ -115,35 +98,20 @@ mod tests {
     fn an_ineligible_log_wins_only_if_it_contains_the_eligible_one() {
         let eligible = log(&[(1, 5)], 4);
         let (divergent, longer) = (log(&[(2, 9), (1, 4)], 4), log(&[(2, 9), (1, 5)], 4));
-        assert_eq!(
-            elect(&[1], &[divergent, eligible.clone()]),
-            (1, false, Wait::UntilTimeout)
-        );
-        assert_eq!(
-            elect(&[1], &[longer, eligible]),
-            (0, false, Wait::UntilTimeout)
-        );
+        assert_eq!(elect(&[1], &[divergent, eligible.clone()]), (1, false, Wait::UntilTimeout));
+        assert_eq!(elect(&[1], &[longer, eligible]), (0, false, Wait::UntilTimeout));
     }
 
     #[test]
     fn a_replica_that_kept_running_leads_immediately_unless_it_is_corrupt() {
-        let running = LogReport {
-            is_verified: true,
-            ..log(&[(1, 5)], 5)
-        };
-        let corrupt = LogReport {
-            is_corrupt: true,
-            ..running.clone()
-        };
+        let running = LogReport { is_verified: true, ..log(&[(1, 5)], 5) };
+        let corrupt = LogReport { is_corrupt: true, ..running.clone() };
         assert_eq!(elect(&[0], &[running]), (0, false, Wait::No));
         assert_eq!(
             elect(&[0], &[corrupt.clone(), log(&[(1, 4)], 4)]),
             (0, false, Wait::Indefinitely)
         );
-        assert_eq!(
-            elect(&[0], &[corrupt, log(&[(1, 5)], 4)]),
-            (1, false, Wait::UntilTimeout)
-        );
+        assert_eq!(elect(&[0], &[corrupt, log(&[(1, 5)], 4)]), (1, false, Wait::UntilTimeout));
     }
 
     #[test]

@@ -60,11 +60,7 @@ impl Decisions {
                 }
                 Err(refusal) => (refusal.code, refusal.message),
             };
-            results.push(ConfigResult {
-                resource: alteration.resource,
-                error,
-                message,
-            });
+            results.push(ConfigResult { resource: alteration.resource, error, message });
         }
         results
     }
@@ -86,11 +82,7 @@ impl Decisions {
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
         let mut names = HashSet::new();
-        if !alteration
-            .operations
-            .iter()
-            .all(|operation| names.insert(&operation.name))
-        {
+        if !alteration.operations.iter().all(|operation| names.insert(&operation.name)) {
             let message = "A config is named more than once";
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
@@ -124,12 +116,7 @@ impl Decisions {
         if resource.kind == ConfigResourceType::Topic {
             crate::internal_topics::check_configs(&resource.name, Some(&existing), &proposed)?;
             let topic_id = image.topic(&resource.name).map(|topic| topic.id);
-            self.assign_owner(
-                image,
-                topic_id,
-                existing.get(REMOTE_OWNER).cloned(),
-                &mut proposed,
-            )?;
+            self.assign_owner(image, topic_id, existing.get(REMOTE_OWNER).cloned(), &mut proposed)?;
         }
         min_insync::check(image, resource, &proposed)?;
         if let Some(policy) = &self.settings.alter_config_policy {
@@ -222,13 +209,8 @@ pub(super) fn check_size(configs: &ConfigMap) -> Result<(), Refusal> {
     if configs.len() > MAX_KEYS {
         return invalid(format!("A resource can have at most {MAX_KEYS} configs"));
     }
-    if let Some((name, _)) = configs
-        .iter()
-        .find(|(_, value)| value.len() > MAX_VALUE_BYTES)
-    {
-        return invalid(format!(
-            "The value of {name} exceeds {MAX_VALUE_BYTES} bytes"
-        ));
+    if let Some((name, _)) = configs.iter().find(|(_, value)| value.len() > MAX_VALUE_BYTES) {
+        return invalid(format!("The value of {name} exceeds {MAX_VALUE_BYTES} bytes"));
     }
     Ok(())
 }
@@ -249,9 +231,7 @@ fn write(draft: &mut Draft, resource: &ConfigResource, proposed: &ConfigMap) {
     for name in existing.keys().filter(|name| !proposed.contains_key(*name)) {
         draft.push(record(name, None));
     }
-    for (name, value) in proposed
-        .iter()
-        .filter(|(name, value)| existing.get(*name) != Some(*value))
+    for (name, value) in proposed.iter().filter(|(name, value)| existing.get(*name) != Some(*value))
     {
         draft.push(record(name, Some(value)));
     }

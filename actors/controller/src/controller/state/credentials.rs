@@ -29,10 +29,7 @@ impl Decisions {
         draft: &mut Draft,
         change: ScramChange,
     ) -> Result<(), Refusal> {
-        let exists = draft
-            .image
-            .scram_credential(change.mechanism, &change.user)
-            .is_some();
+        let exists = draft.image.scram_credential(change.mechanism, &change.user).is_some();
         let salt_bytes = change.credential.as_ref().map_or(0, |one| one.salt.len());
         if exists && salt_bytes <= GUARANTEED_SALT_BYTES {
             return Self::write_scram(draft, change);
@@ -72,12 +69,9 @@ impl Decisions {
     ) -> Result<i64, Refusal> {
         let (id, principal, now_ms, expiry_ms) = match command {
             TokenCommand::Create(token) => return create_token(draft, token),
-            TokenCommand::SetExpiry {
-                id,
-                principal,
-                now_ms,
-                expiry_ms,
-            } => (id, principal, now_ms, expiry_ms),
+            TokenCommand::SetExpiry { id, principal, now_ms, expiry_ms } => {
+                (id, principal, now_ms, expiry_ms)
+            }
         };
         let token = draft.image.delegation_token(&id);
         let mut token =
@@ -108,21 +102,14 @@ impl Decisions {
         if now.monotonic < self.next_token_check {
             return;
         }
-        let expired = draft
-            .image
-            .delegation_tokens()
-            .filter(|token| token.expiration_timestamp < now_ms);
-        let ids: Vec<String> = expired
-            .take(MAX_REMOVALS)
-            .map(|token| token.token_id.clone())
-            .collect();
+        let expired =
+            draft.image.delegation_tokens().filter(|token| token.expiration_timestamp < now_ms);
+        let ids: Vec<String> =
+            expired.take(MAX_REMOVALS).map(|token| token.token_id.clone()).collect();
         if ids.len() < MAX_REMOVALS {
             let layers = BrokerLayers::of_statics(&self.settings.properties);
-            let interval_ms = number(
-                &layers,
-                "delegation.token.expiry.check.interval.ms",
-                3_600_000,
-            );
+            let interval_ms =
+                number(&layers, "delegation.token.expiry.check.interval.ms", 3_600_000);
             self.next_token_check =
                 now.monotonic + Duration::from_millis(interval_ms.unsigned_abs());
         }
@@ -153,8 +140,5 @@ fn create_token(draft: &mut Draft, token: NewToken) -> Result<i64, Refusal> {
 }
 
 fn remove_token(draft: &mut Draft, token_id: String) {
-    draft.push(RemoveDelegationTokenRecord {
-        token_id,
-        ..Default::default()
-    });
+    draft.push(RemoveDelegationTokenRecord { token_id, ..Default::default() });
 }

@@ -59,12 +59,7 @@ impl Decisions {
         let wanted = partitions.unwrap_or_else(|| {
             let topics = draft.image.topics();
             topics
-                .flat_map(|topic| {
-                    topic
-                        .partitions
-                        .keys()
-                        .map(|p| (topic.name.to_string(), *p))
-                })
+                .flat_map(|topic| topic.partitions.keys().map(|p| (topic.name.to_string(), *p)))
                 .collect()
         });
         let mut results = Vec::with_capacity(if all { 0 } else { wanted.len() });
@@ -75,12 +70,7 @@ impl Decisions {
                 Err(refusal) => (refusal.code, refusal.message),
             };
             if !all || error != ErrorCode::ElectionNotNeeded {
-                results.push(ElectionResult {
-                    topic,
-                    partition,
-                    error,
-                    message,
-                });
+                results.push(ElectionResult { topic, partition, error, message });
             }
         }
         results
@@ -95,9 +85,8 @@ impl Decisions {
     ) -> Result<(), Refusal> {
         let image = &draft.image;
         let unknown = |what: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, what);
-        let topic = image
-            .topic(name)
-            .ok_or_else(|| unknown(format!("Topic {name} does not exist")))?;
+        let topic =
+            image.topic(name).ok_or_else(|| unknown(format!("Topic {name} does not exist")))?;
         let current = topic
             .partition(partition)
             .ok_or_else(|| unknown(format!("Partition {name}-{partition} does not exist")))?;
@@ -123,18 +112,13 @@ impl Decisions {
         let change = || self.change_of(image, topic, partition, current);
         let best = self.compare_logs(image, topic, partition, Trigger::Operator);
         let record = match (election, best) {
-            (Election::Preferred, _) => PartitionChange {
-                reach: Reach::Preferred,
-                ..change()
+            (Election::Preferred, _) => {
+                PartitionChange { reach: Reach::Preferred, ..change() }.build()
             }
-            .build(),
             (Election::Unclean, Some(best)) => self.elect_choice(image, topic, partition, &best),
-            (Election::Unclean, None) => PartitionChange {
-                reach: Reach::Unclean,
-                compares_logs: false,
-                ..change()
+            (Election::Unclean, None) => {
+                PartitionChange { reach: Reach::Unclean, compares_logs: false, ..change() }.build()
             }
-            .build(),
         };
         match (election, record) {
             (Election::Preferred, Some(record))
@@ -149,10 +133,7 @@ impl Decisions {
             }
             (Election::Preferred, _) => Err(ErrorCode::PreferredLeaderNotAvailable.into()),
             (Election::Unclean, _)
-                if current
-                    .adding_replicas
-                    .iter()
-                    .any(|id| image.is_active(*id)) =>
+                if current.adding_replicas.iter().any(|id| image.is_active(*id)) =>
             {
                 Err(Refusal::new(
                     ErrorCode::EligibleLeadersNotAvailable,
@@ -241,12 +222,7 @@ impl Decisions {
             topic_id: topic.id,
             partition,
             assignment: Assignment::of(current),
-            target_isr: current
-                .isr
-                .iter()
-                .copied()
-                .filter(|id| *id != removed)
-                .collect(),
+            target_isr: current.isr.iter().copied().filter(|id| *id != removed).collect(),
             reach: self.reach(image, &topic.name),
             may_lead: |id| id != removed && may_lead(image, current, id),
             without_store: without_store(image, &topic.name, current),
@@ -315,11 +291,7 @@ impl Decisions {
             return None;
         }
         let min = self.topic_value(image, topic, "min.insync.replicas");
-        Some(
-            min.and_then(|v| v.as_i64())
-                .and_then(|v| usize::try_from(v).ok())
-                .unwrap_or(1),
-        )
+        Some(min.and_then(|v| v.as_i64()).and_then(|v| usize::try_from(v).ok()).unwrap_or(1))
     }
 }
 

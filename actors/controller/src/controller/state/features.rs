@@ -42,25 +42,15 @@ fn voter_levels(
 ) -> Option<(String, RangeInclusive<i16>)> {
     let registered = image.controllers().find(|controller| controller.id == id);
     image.broker(id).is_none().then(|| match registered {
-        Some(controller) => (
-            format!("Controller {id}"),
-            levels_of(&controller.features, name),
-        ),
-        None => (
-            format!("The unregistered controller {id}"),
-            first_release_levels(name),
-        ),
+        Some(controller) => (format!("Controller {id}"), levels_of(&controller.features, name)),
+        None => (format!("The unregistered controller {id}"), first_release_levels(name)),
     })
 }
 
 /// Returns what may depend on the current level of a feature.
 fn dependents(image: &MetadataImage, name: &str) -> Option<&'static str> {
-    let has_known_users = [
-        QUEUE_VERSION_FEATURE,
-        TIERING_VERSION_FEATURE,
-        mirror::FEATURE,
-    ]
-    .contains(&name);
+    let has_known_users =
+        [QUEUE_VERSION_FEATURE, TIERING_VERSION_FEATURE, mirror::FEATURE].contains(&name);
     if !has_known_users && !first_release_levels(name).contains(&image.feature(name)) {
         return Some("stored data");
     }
@@ -134,10 +124,7 @@ impl Decisions {
         let ids = draft.image.controllers().map(|controller| controller.id);
         let former: Vec<NodeId> = ids.filter(|id| !voters.contains(id)).collect();
         for controller_id in former {
-            draft.push(UnregisterControllerRecord {
-                controller_id,
-                ..Default::default()
-            });
+            draft.push(UnregisterControllerRecord { controller_id, ..Default::default() });
         }
     }
 
@@ -170,11 +157,7 @@ impl Decisions {
         update: &FeatureUpdate,
         voters: &[NodeId],
     ) -> Result<(), Refusal> {
-        let FeatureUpdate {
-            name,
-            level,
-            update,
-        } = update;
+        let FeatureUpdate { name, level, update } = update;
         let refuse = |reason: &str| {
             let message =
                 format!("No feature was changed: {name} cannot be set to level {level}. {reason}");
@@ -184,9 +167,7 @@ impl Decisions {
         let own = own.map_or(0..=0, |own| own.min..=own.max);
         let brokers = draft.image.brokers();
         let brokers = brokers.map(|b| (format!("Broker {}", b.id), levels_of(&b.features, name)));
-        let voters = voters
-            .iter()
-            .filter_map(|id| voter_levels(&draft.image, *id, name));
+        let voters = voters.iter().filter_map(|id| voter_levels(&draft.image, *id, name));
         let active = std::iter::once(("The controller".to_owned(), own));
         for (node, levels) in active.chain(brokers).chain(voters) {
             if *levels.end() == 0 && *level != 0 {

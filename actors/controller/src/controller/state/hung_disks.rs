@@ -12,18 +12,10 @@ impl Decisions {
     pub(super) fn leave_shared_isrs(&self, draft: &mut Draft, id: NodeId) -> bool {
         let (image, mut still_leads) = (draft.image.clone(), false);
         for topic in image.topics() {
-            for (index, current) in topic
-                .partitions
-                .iter()
-                .filter(|(_, one)| one.isr.contains(&id))
+            for (index, current) in topic.partitions.iter().filter(|(_, one)| one.isr.contains(&id))
             {
                 let change = PartitionChange {
-                    target_isr: current
-                        .isr
-                        .iter()
-                        .copied()
-                        .filter(|other| *other != id)
-                        .collect(),
+                    target_isr: current.isr.iter().copied().filter(|other| *other != id).collect(),
                     ..self.change_of(&image, topic, *index, current)
                 };
                 if !change

@@ -24,9 +24,7 @@ impl Decisions {
         changed.retain(|key, text| existing.get(key) != Some(text));
         let each = |find: fn(&str) -> _| -> Vec<IgnoredSetting> {
             let changed = changed.iter();
-            changed
-                .filter_map(|(key, text)| review_setting(find(key)?, text))
-                .collect()
+            changed.filter_map(|(key, text)| review_setting(find(key)?, text)).collect()
         };
         let ignored = match resource.kind {
             ConfigResourceType::Topic => each(find_topic),

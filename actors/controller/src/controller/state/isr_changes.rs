@@ -34,12 +34,9 @@ impl Decisions {
         alteration: &PartitionAlteration,
     ) -> Result<AlteredPartition, ErrorCode> {
         let image = &draft.image;
-        let topic = image
-            .topic_by_id(alteration.topic_id)
-            .ok_or(ErrorCode::UnknownTopicId)?;
-        let current = topic
-            .partition(alteration.partition)
-            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let topic = image.topic_by_id(alteration.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let current =
+            topic.partition(alteration.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         check_alteration(image, current, leader, alteration)?;
         let recovery = if alteration.recovering {
             LeaderRecoveryState::Recovering
@@ -57,13 +54,7 @@ impl Decisions {
         let (epoch, min_isr) = (current.leader_epoch, change.elr_min_isr);
         // The partition epoch rises even without a change, which invalidates this leader's requests in flight.
         let mut record = change.build().unwrap_or_else(|| unchanged(alteration));
-        if alteration.resigns
-            && record
-                .isr
-                .as_ref()
-                .unwrap_or(&current.isr)
-                .contains(&leader)
-        {
+        if alteration.resigns && record.isr.as_ref().unwrap_or(&current.isr).contains(&leader) {
             record.leader = leader;
         }
         draft.push(record);
@@ -122,10 +113,7 @@ fn check_alteration(
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     let isr = &alteration.new_isr;
-    let is_set = isr
-        .iter()
-        .enumerate()
-        .all(|(n, (id, _))| !isr[..n].iter().any(|(i, _)| i == id));
+    let is_set = isr.iter().enumerate().all(|(n, (id, _))| !isr[..n].iter().any(|(i, _)| i == id));
     let steps_down = alteration.resigns || alteration.lost.contains(&leader);
     let resigns = steps_down && !isr.is_empty();
     let has_leader = leader == NO_LEADER || resigns || isr.iter().any(|(id, _)| *id == leader);

@@ -104,15 +104,9 @@ impl Decisions {
 fn overfilled(image: &MetadataImage, placement: &[Vec<NodeId>]) -> Vec<NodeId> {
     let mut counts = BTreeMap::new();
     for id in placement.iter().flatten() {
-        *counts
-            .entry(*id)
-            .or_insert_with(|| image.replica_count(*id)) += 1;
+        *counts.entry(*id).or_insert_with(|| image.replica_count(*id)) += 1;
     }
-    counts.retain(|id, count| {
-        REPLICAS
-            .max_of_broker(image, *id)
-            .is_some_and(|max| *count > max)
-    });
+    counts.retain(|id, count| REPLICAS.max_of_broker(image, *id).is_some_and(|max| *count > max));
     counts.into_keys().collect()
 }
 
@@ -121,10 +115,7 @@ fn spread(image: &MetadataImage, placement: &[Vec<NodeId>]) -> Option<(usize, us
     let of_partition = |replicas: &Vec<NodeId>| {
         let brokers = replicas.iter().filter_map(|id| image.broker(*id));
         let live = brokers.filter(|broker| broker.is_active());
-        let racks: BTreeSet<_> = live
-            .clone()
-            .filter_map(|broker| broker.rack.as_ref())
-            .collect();
+        let racks: BTreeSet<_> = live.clone().filter_map(|broker| broker.rack.as_ref()).collect();
         (racks.len().max(1), live.count())
     };
     placement.iter().map(of_partition).min()

@@ -90,9 +90,7 @@ impl Decisions {
             reports.logs.clear();
         }
         if reports.logs.len() > image.partition_count() {
-            reports
-                .logs
-                .retain(|key, _| image.partition_by_id(key.0, key.1).is_some());
+            reports.logs.retain(|key, _| image.partition_by_id(key.0, key.1).is_some());
         }
         let earlier = reports.logs.get(&(topic.id, index));
         let earlier = earlier.filter(|(earlier, _)| earlier.leader_epoch == report.leader_epoch);
@@ -104,11 +102,7 @@ impl Decisions {
         let absent = replicas.filter(|id| self.log_of(image, topic, index, **id).is_none());
         // A broker that was unregistered will not return.
         let mut absent: Vec<_> = absent.filter_map(|id| image.broker(*id)).collect();
-        let (_, since) = self
-            .log_reports
-            .get(&choice.leader)?
-            .logs
-            .get(&(topic.id, index))?;
+        let (_, since) = self.log_reports.get(&choice.leader)?.logs.get(&(topic.id, index))?;
         let timed_out = now.monotonic.saturating_sub(*since) >= self.settings.election_wait;
         // An unfinished copy delays the election only if it is about to report, and may have what the choice lacks.
         let may_help = choice.wait == Wait::Indefinitely && !timed_out;
@@ -125,8 +119,7 @@ impl Decisions {
             // After a crash, no replica of a `page-cache` topic is eligible. As in Kafka, the last leader suffices.
             Wait::Indefinitely => {
                 let is_back = |last: &NodeId| {
-                    self.log_of(image, topic, index, *last)
-                        .is_some_and(LogReport::is_whole)
+                    self.log_of(image, topic, index, *last).is_some_and(LogReport::is_whole)
                 };
                 timed_out
                     && self.uses_page_cache(image, &topic.name)
@@ -151,24 +144,14 @@ impl Decisions {
         }
         if report.has_conflict && report.is_whole() {
             // Nothing has been committed since this replica left the ISR, so it can replace a rolled-back leader.
-            let choice = Choice {
-                leader: id,
-                is_unclean: false,
-                wait: Wait::No,
-                lost: current.isr.clone(),
-            };
+            let choice =
+                Choice { leader: id, is_unclean: false, wait: Wait::No, lost: current.isr.clone() };
             return self.elect_choice(image, topic, report.partition, &choice);
         }
         // It starts its repair once it is no longer eligible.
         let change = self.change_of(image, topic, report.partition, current);
         let lost = [id];
-        (!report.is_whole()).then(|| {
-            PartitionChange {
-                lost: &lost,
-                ..change
-            }
-            .build()
-        })?
+        (!report.is_whole()).then(|| PartitionChange { lost: &lost, ..change }.build())?
     }
 
     /// A replica's report, if it is still valid.
@@ -204,17 +187,11 @@ impl Decisions {
                 trigger == Trigger::Report || !broker.is_active() || broker.is_online(home)
             })
         };
-        let (copies, mut replicas): (Vec<NodeId>, Vec<NodeId>) = current
-            .replicas
-            .iter()
-            .copied()
-            .partition(|id| current.is_unfinished_copy(*id));
+        let (copies, mut replicas): (Vec<NodeId>, Vec<NodeId>) =
+            current.replicas.iter().copied().partition(|id| current.is_unfinished_copy(*id));
         let last_choices = without_store(image, &topic.name, current);
         replicas.sort_by_key(|id| last_choices.contains(id));
-        if replicas
-            .iter()
-            .all(|id| candidate(id).is_some() || !can_return(id))
-        {
+        if replicas.iter().all(|id| candidate(id).is_some() || !can_return(id)) {
             replicas.extend(copies);
         }
         let candidates: Vec<_> = replicas.iter().filter_map(candidate).collect();
@@ -228,9 +205,7 @@ impl Decisions {
         index: PartitionId,
         choice: &Choice,
     ) -> Option<PartitionChangeRecord> {
-        let Choice {
-            leader, is_unclean, ..
-        } = *choice;
+        let Choice { leader, is_unclean, .. } = *choice;
         let change = PartitionChange {
             target_isr: Vec::new(),
             reach: Reach::Chosen { leader, is_unclean },

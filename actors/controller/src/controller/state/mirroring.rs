@@ -44,11 +44,7 @@ pub(super) fn check(
     if !is_topic && resource.kind != ConfigResourceType::Group {
         return Ok(());
     }
-    let level = proposed
-        .keys()
-        .map(|name| level_of(name))
-        .max()
-        .unwrap_or(0);
+    let level = proposed.keys().map(|name| level_of(name)).max().unwrap_or(0);
     if image.feature(FEATURE) < level {
         return invalid(format!(
             "Mirroring needs {FEATURE}={level}: upgrade all nodes, and then run `odeon cluster upgrade`"
@@ -78,20 +74,13 @@ pub(super) fn check(
         ));
     }
     if from.is_some_and(MirrorState::is_read_only) && changes(SOURCE) {
-        return invalid(format!(
-            "{SOURCE} cannot change before the copy is promoted"
-        ));
+        return invalid(format!("{SOURCE} cannot change before the copy is promoted"));
     }
     if changes(ERROR) && proposed.contains_key(ERROR) && !to.is_some_and(MirrorState::is_read_only)
     {
-        return invalid(format!(
-            "{ERROR} can be set only on a topic that is being copied"
-        ));
+        return invalid(format!("{ERROR} can be set only on a topic that is being copied"));
     }
-    if proposed
-        .get(ORIGIN)
-        .is_some_and(|id| id.trim().parse::<TopicId>().is_err())
-    {
+    if proposed.get(ORIGIN).is_some_and(|id| id.trim().parse::<TopicId>().is_err()) {
         return invalid(format!("{ORIGIN} is not a valid topic id"));
     }
     if to.is_some() && is_topic && is_internal(&resource.name) {

@@ -23,9 +23,8 @@ pub(super) fn check_name(image: &MetadataImage, name: &str) -> Result<(), Refusa
         let message = format!("Topic '{name}' already exists.");
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
     }
-    if let Some(internal) = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC]
-        .into_iter()
-        .find(|internal| collide(internal, name))
+    if let Some(internal) =
+        [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter().find(|internal| collide(internal, name))
     {
         let message = format!(
             "Topic '{name}' differs only in '.' and '_' from the internal topic {internal}, and would prevent its \

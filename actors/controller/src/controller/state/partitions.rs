@@ -158,10 +158,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
     /// The eligible replicas outside the target ISR.
     fn eligible(&self) -> Eligible {
         let current = self.current;
-        let kept = Eligible {
-            elr: Vec::new(),
-            last_known: current.last_known_elr.clone(),
-        };
+        let kept = Eligible { elr: Vec::new(), last_known: current.last_known_elr.clone() };
         if !self.is_small(&self.target_isr) {
             return kept;
         }
@@ -219,11 +216,7 @@ impl<F: Fn(NodeId) -> bool> PartitionChange<'_, F> {
             .filter(|id| isr.contains(id) && (self.may_lead)(*id))
             .min_by_key(|id| self.without_store.contains(id))
             // A leader that leaves the ISR is the last choice.
-            .or_else(|| {
-                in_order()
-                    .filter(|id| valid(*id))
-                    .min_by_key(|id| *id == current.leader)
-            });
+            .or_else(|| in_order().filter(|id| valid(*id)).min_by_key(|id| *id == current.leader));
         if let Some(leader) = online {
             return (leader, false);
         }

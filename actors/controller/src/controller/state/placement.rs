@@ -71,10 +71,8 @@ pub(super) fn place(
     start: u64,
 ) -> Result<Vec<Vec<NodeId>>, String> {
     let wanted = usize::try_from(replication_factor).unwrap_or(0);
-    let (leaving, mut usable): (Vec<Candidate<'_>>, Vec<_>) = brokers
-        .iter()
-        .copied()
-        .partition(|one| one.fitness == Fitness::Decommissioned);
+    let (leaving, mut usable): (Vec<Candidate<'_>>, Vec<_>) =
+        brokers.iter().copied().partition(|one| one.fitness == Fitness::Decommissioned);
     if !usable.is_empty() && usable.iter().all(|one| one.fitness == Fitness::Fenced) {
         return Err("All brokers are fenced or shutting down.".to_owned());
     }
@@ -103,16 +101,10 @@ pub(super) fn place(
         }
     }
     usable.sort_by_key(|one| one.fitness);
-    let rings = Vec::from_iter(
-        usable
-            .chunk_by(|one, next| one.fitness == next.fitness)
-            .map(ring),
-    );
+    let rings = Vec::from_iter(usable.chunk_by(|one, next| one.fitness == next.fitness).map(ring));
     let start = usize::try_from(start % rings[0].len() as u64).unwrap_or(0);
     let count = usize::try_from(count).unwrap_or(0);
-    Ok((0..count)
-        .map(|index| replicas(&rings, start + index, wanted))
-        .collect())
+    Ok((0..count).map(|index| replicas(&rings, start + index, wanted)).collect())
 }
 
 /// The brokers, round robin over their racks.
@@ -145,9 +137,8 @@ fn replicas(rings: &[Vec<Candidate<'_>>], turn: usize, wanted: usize) -> Vec<Nod
     let mut racks = BTreeSet::from([None, best[leader].rack]);
     while chosen.len() < wanted {
         let worst = rest[0].fitness.max(Fitness::Drained);
-        let in_new_rack = rest
-            .iter()
-            .position(|one| one.fitness <= worst && !racks.contains(&one.rack));
+        let in_new_rack =
+            rest.iter().position(|one| one.fitness <= worst && !racks.contains(&one.rack));
         let next = rest.remove(in_new_rack.unwrap_or(0));
         racks.insert(next.rack);
         chosen.push(next);
@@ -168,12 +159,7 @@ mod tests {
         factor: i16,
         start: u64,
     ) -> Result<Vec<Vec<NodeId>>, String> {
-        super::place(
-            &candidates(image, &ConfigMap::new(), false),
-            count,
-            factor,
-            start,
-        )
+        super::place(&candidates(image, &ConfigMap::new(), false), count, factor, start)
     }
 
     fn cluster(brokers: &[(i32, &str, bool)]) -> MetadataImage {
@@ -195,18 +181,8 @@ mod tests {
         let brokers: Vec<_> = (0..5).map(|id| (id, "", false)).collect();
         let placed = place(&cluster(&brokers), 20, 3, 7).unwrap();
         for id in 0..5 {
-            assert_eq!(
-                placed.iter().filter(|replicas| replicas[0] == id).count(),
-                4
-            );
-            assert_eq!(
-                placed
-                    .iter()
-                    .flatten()
-                    .filter(|replica| **replica == id)
-                    .count(),
-                12
-            );
+            assert_eq!(placed.iter().filter(|replicas| replicas[0] == id).count(), 4);
+            assert_eq!(placed.iter().flatten().filter(|replica| **replica == id).count(), 12);
         }
         for replicas in placed {
             let distinct: std::collections::BTreeSet<_> = replicas.iter().collect();
@@ -216,13 +192,8 @@ mod tests {
 
     #[test]
     fn replicas_stand_in_different_racks_where_that_can_be() {
-        let brokers = [
-            (0, "a", false),
-            (1, "a", false),
-            (2, "b", false),
-            (3, "b", false),
-            (4, "c", false),
-        ];
+        let brokers =
+            [(0, "a", false), (1, "a", false), (2, "b", false), (3, "b", false), (4, "c", false)];
         for start in 0..5 {
             for replicas in place(&cluster(&brokers), 15, 3, start).unwrap() {
                 let racks: std::collections::BTreeSet<_> =
@@ -234,12 +205,7 @@ mod tests {
 
     #[test]
     fn a_broker_without_a_rack_gets_only_replicas_that_cost_no_rack() {
-        let image = cluster(&[
-            (0, "a", false),
-            (1, "a", false),
-            (2, "b", false),
-            (3, "", false),
-        ]);
+        let image = cluster(&[(0, "a", false), (1, "a", false), (2, "b", false), (3, "", false)]);
         for (factor, is_used) in [(1, true), (2, false), (3, true)] {
             let placed = place(&image, 12, factor, 0).unwrap();
             assert_eq!(placed.concat().contains(&3), is_used);
@@ -261,21 +227,13 @@ mod tests {
 
     #[test]
     fn too_few_brokers_are_refused() {
-        assert!(
-            place(&cluster(&[]), 1, 1, 0)
-                .unwrap_err()
-                .contains("only 0 broker(s)")
-        );
+        assert!(place(&cluster(&[]), 1, 1, 0).unwrap_err().contains("only 0 broker(s)"));
         let fenced = cluster(&[(0, "", true)]);
         assert_eq!(
             place(&fenced, 1, 1, 0).unwrap_err(),
             "All brokers are fenced or shutting down."
         );
         let one = cluster(&[(0, "", false)]);
-        assert!(
-            place(&one, 1, 2, 0)
-                .unwrap_err()
-                .contains("2 brokers are required")
-        );
+        assert!(place(&one, 1, 2, 0).unwrap_err().contains("2 brokers are required"));
     }
 }

@@ -83,10 +83,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<bool, Refusal> {
         if name.as_deref() == Some("") {
             return invalid(format!("The name of the {kind} is empty"));
         }
-        if name
-            .as_ref()
-            .is_some_and(|name| name.len() > MAX_VALUE_BYTES)
-        {
+        if name.as_ref().is_some_and(|name| name.len() > MAX_VALUE_BYTES) {
             return invalid(format!("The name of the {kind} is too long"));
         }
     }

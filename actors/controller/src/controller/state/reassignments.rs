@@ -44,20 +44,9 @@ impl Assignment {
         let leaving: Vec<(NodeId, Uuid)> = leaving.copied().collect();
         let removing = leaving.iter().map(|(id, _)| *id).collect();
         replicas.extend(leaving);
-        let is_added = |id: &NodeId| {
-            !partition
-                .original_replicas()
-                .any(|original| original == *id)
-        };
-        let adding = replicas
-            .iter()
-            .map(|(id, _)| *id)
-            .filter(is_added)
-            .collect();
-        Self {
-            replicas,
-            changes: ReplicaChanges { adding, removing },
-        }
+        let is_added = |id: &NodeId| !partition.original_replicas().any(|original| original == *id);
+        let adding = replicas.iter().map(|(id, _)| *id).filter(is_added).collect();
+        Self { replicas, changes: ReplicaChanges { adding, removing } }
     }
 
     /// The ids of the replicas.
@@ -102,9 +91,8 @@ impl Decisions {
         let image = &draft.image;
         let (name, index) = (&*request.topic, request.partition);
         let unknown = |message: String| Refusal::new(ErrorCode::UnknownTopicOrPartition, message);
-        let topic = image
-            .topic(name)
-            .ok_or_else(|| unknown(format!("Topic {name} does not exist.")))?;
+        let topic =
+            image.topic(name).ok_or_else(|| unknown(format!("Topic {name} does not exist.")))?;
         let current = topic
             .partition(index)
             .ok_or_else(|| unknown(format!("Partition {name}-{index} does not exist.")))?;

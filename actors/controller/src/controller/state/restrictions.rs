@@ -21,9 +21,7 @@ impl Draft {
     /// Lifts the restrictions of a broker that is unregistered, so that a new one can take its id.
     pub(super) fn lift_restrictions(&mut self, broker: NodeId) {
         self.set_condition(broker, Condition::default());
-        let list = self
-            .image
-            .config_value(&ConfigResource::default_broker(), DECOMMISSIONED_NODES);
+        let list = self.image.config_value(&ConfigResource::default_broker(), DECOMMISSIONED_NODES);
         if let Some(list) = list.cloned() {
             let others = Vec::from_iter(entries(&list).filter(|entry| entry.parse() != Ok(broker)));
             self.push(ConfigRecord {
@@ -74,11 +72,7 @@ impl Decisions {
         if !matches!(operation.op, AlterOp::Append | AlterOp::Subtract) {
             return Ok(after);
         }
-        let file = self
-            .settings
-            .properties
-            .get(name)
-            .map_or("", String::as_str);
+        let file = self.settings.properties.get(name).map_or("", String::as_str);
         let in_file: BTreeSet<&str> = entries(file).collect();
         let in_force = entries(before.map_or(file, String::as_str));
         nodes.extend(in_force.filter(|id| in_file.contains(id)));

@@ -65,11 +65,7 @@ impl Sessions {
         now: Duration,
         committed_index: u64,
     ) -> bool {
-        if self
-            .by_broker
-            .get(&id)
-            .is_none_or(|session| session.epoch != epoch)
-        {
+        if self.by_broker.get(&id).is_none_or(|session| session.epoch != epoch) {
             self.expect(id, epoch, now);
         }
         let Some(session) = self.by_broker.get_mut(&id) else {
@@ -116,9 +112,7 @@ impl Sessions {
 
     /// What a broker said it had applied.
     pub(super) fn metadata_index(&self, id: NodeId) -> u64 {
-        self.by_broker
-            .get(&id)
-            .map_or(0, |session| session.metadata_index)
+        self.by_broker.get(&id).map_or(0, |session| session.metadata_index)
     }
 
     /// Ends a session: what is silent from now on is not missed, and a successor is welcome.

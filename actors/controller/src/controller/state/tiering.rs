@@ -86,10 +86,7 @@ pub(super) fn change_owner(draft: &mut Draft, topic: &str, proposed: &ConfigMap)
         return;
     };
     let read_only = || Some(READ_ONLY.to_owned());
-    match proposed
-        .get(REMOTE_OWNER)
-        .and_then(|owner| owner.parse().ok())
-    {
+    match proposed.get(REMOTE_OWNER).and_then(|owner| owner.parse().ok()) {
         Some(owner) if writer_of(&draft.image, topic_id).is_none() => {
             draft.push(entry(WRITERS, topic_id, None));
             draft.push(entry(WRITERS, owner, read_only()));
@@ -110,9 +107,7 @@ pub(super) fn change_owner(draft: &mut Draft, topic: &str, proposed: &ConfigMap)
 /// Returns whether a topic is tiered, or objects are still to be deleted.
 pub(super) fn is_in_use(image: &MetadataImage) -> bool {
     !remote_deletions(image).is_empty()
-        || image
-            .topics()
-            .any(|topic| owner_of(image, &topic.name).is_some())
+        || image.topics().any(|topic| owner_of(image, &topic.name).is_some())
 }
 
 impl Decisions {
@@ -136,10 +131,7 @@ impl Decisions {
                  run `odeon cluster upgrade`",
             );
         }
-        if remote_deletions(image)
-            .iter()
-            .any(|(id, _)| Some(*id) == topic_id)
-        {
+        if remote_deletions(image).iter().any(|(id, _)| Some(*id) == topic_id) {
             return invalid(
                 "The topic's earlier objects in remote storage are still being deleted; try again later",
             );

@@ -37,10 +37,7 @@ impl Decisions {
         let mut results = Vec::with_capacity(topics.len());
         for topic in &topics {
             let outcome = if duplicates.contains(topic.name.as_str()) {
-                Err(Refusal::new(
-                    ErrorCode::InvalidRequest,
-                    "The topic is named more than once.",
-                ))
+                Err(Refusal::new(ErrorCode::InvalidRequest, "The topic is named more than once."))
             } else if excess {
                 let message =
                     "Too many partitions in one request: at most 10000 can be created at once.";
@@ -117,11 +114,7 @@ impl Decisions {
             None => self.new_topic_id(&draft.image, topic.topic_id),
         };
         super::mirroring::names::claim(draft, &topic.name, &overrides)?;
-        draft.push(TopicRecord {
-            name: topic.name.clone(),
-            topic_id,
-            ..Default::default()
-        });
+        draft.push(TopicRecord { name: topic.name.clone(), topic_id, ..Default::default() });
         for (name, value) in &overrides {
             draft.push(ConfigRecord {
                 resource_type: odeon_metadata::ConfigResourceType::Topic.code(),
@@ -172,14 +165,10 @@ impl Decisions {
             let message = format!("A topic config cannot be null: {}", nulls.join(","));
             return Err(Refusal::new(ErrorCode::InvalidConfig, message));
         }
-        let mut overrides: ConfigMap = topic
-            .configs
-            .iter()
-            .filter_map(|(k, v)| Some((k.clone(), v.clone()?)))
-            .collect();
-        let checked = self.with_layers(image, |layers| {
-            validate_topic(&ConfigMap::new(), &overrides, layers)
-        });
+        let mut overrides: ConfigMap =
+            topic.configs.iter().filter_map(|(k, v)| Some((k.clone(), v.clone()?))).collect();
+        let checked =
+            self.with_layers(image, |layers| validate_topic(&ConfigMap::new(), &overrides, layers));
         checked.map_err(|error| Refusal::new(error.code, error.message))?;
         super::configs::check_size(&overrides)?;
         let resource = odeon_metadata::ConfigResource::topic(topic.name.as_str());
@@ -211,16 +200,8 @@ impl Decisions {
             let message = "The number of partitions must be positive, or -1 for the default.";
             return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
         }
-        let count = if count == -1 {
-            self.default_partitions(image)
-        } else {
-            count
-        };
-        let factor = if factor == -1 {
-            self.default_replication_factor(image)
-        } else {
-            factor
-        };
+        let count = if count == -1 { self.default_partitions(image) } else { count };
+        let factor = if factor == -1 { self.default_replication_factor(image) } else { factor };
         self.place(image, count, factor, is_tiered)
     }
 
@@ -259,22 +240,14 @@ impl Decisions {
                         let event = format!("deleted topic {topic_id}");
                         draft.push(schemas_topic::forget_ids(event));
                     }
-                    draft.push(RemoveTopicRecord {
-                        topic_id: *topic_id,
-                        ..Default::default()
-                    });
+                    draft.push(RemoveTopicRecord { topic_id: *topic_id, ..Default::default() });
                 }
                 let (name, topic_id) = match (found, topic) {
                     (Some((name, id)), _) => (Some(name), id),
                     (None, TopicRef::Name(name)) => (Some(name), Uuid::ZERO),
                     (None, TopicRef::Id(id)) => (None, id),
                 };
-                TopicResult {
-                    name,
-                    topic_id,
-                    error,
-                    message,
-                }
+                TopicResult { name, topic_id, error, message }
             })
             .collect()
     }
@@ -303,16 +276,8 @@ impl Decisions {
                     Ok(()) => (ErrorCode::None, None),
                     Err(refusal) => (refusal.code, refusal.message),
                 };
-                let topic_id = draft
-                    .image
-                    .topic(&topic.name)
-                    .map_or(Uuid::ZERO, |found| found.id);
-                TopicResult {
-                    name: Some(topic.name.clone()),
-                    topic_id,
-                    error,
-                    message,
-                }
+                let topic_id = draft.image.topic(&topic.name).map_or(Uuid::ZERO, |found| found.id);
+                TopicResult { name: Some(topic.name.clone()), topic_id, error, message }
             })
             .collect();
         if !validate_only {
@@ -350,9 +315,8 @@ impl Decisions {
                 "Too many partitions in one request: at most 10000 can be created at once.";
             return Err(Refusal::new(ErrorCode::PolicyViolation, message));
         }
-        let factor = topic
-            .partition(0)
-            .map_or(1, |one| one.replicas.len() - one.removing_replicas.len());
+        let factor =
+            topic.partition(0).map_or(1, |one| one.replicas.len() - one.removing_replicas.len());
         let replicas = match &wanted.assignments {
             Some(assignments) if assignments.len() != additional => {
                 let message = format!(
@@ -412,19 +376,16 @@ fn already_created(image: &MetadataImage, topic: &NewTopic) -> Option<TopicCreat
         error: ErrorCode::None,
         message: None,
         num_partitions: existing.partition_count(),
-        replication_factor: existing.partition(0).map_or(0, |first| {
-            i16::try_from(first.replicas.len()).unwrap_or(i16::MAX)
-        }),
+        replication_factor: existing
+            .partition(0)
+            .map_or(0, |first| i16::try_from(first.replicas.len()).unwrap_or(i16::MAX)),
         configs: image.config_map(&ConfigResource::topic(topic.name.as_str())),
     })
 }
 
 fn duplicates<'a>(names: impl Iterator<Item = &'a str>) -> HashSet<String> {
     let mut seen = HashSet::new();
-    names
-        .filter(|name| !seen.insert(*name))
-        .map(str::to_owned)
-        .collect()
+    names.filter(|name| !seen.insert(*name)).map(str::to_owned).collect()
 }
 
 /// Rejects a config resource whose topic does not exist.

@@ -90,30 +90,17 @@ impl Node {
             (ClusterController, arguments.clone())
         });
         let root = Supervisor::start_root(SupervisorOptions::new("Roles", clock), vec![child]);
-        Self {
-            quorum,
-            image,
-            controller,
-            root: root.await.unwrap(),
-        }
+        Self { quorum, image, controller, root: root.await.unwrap() }
     }
 
     pub(super) async fn lead(&self) {
-        self.quorum
-            .role()
-            .wait_for(|role| role.ready)
-            .await
-            .unwrap();
+        self.quorum.role().wait_for(|role| role.ready).await.unwrap();
         let ready = |image: &MetadataImage| image.metadata_version() != 0;
         self.image.clone().wait_for(ready).await.unwrap();
     }
 
     pub(super) async fn join(&self, incarnation: u8) -> i64 {
-        let epoch = self
-            .controller
-            .register_broker(registration(1, incarnation))
-            .await
-            .unwrap();
+        let epoch = self.controller.register_broker(registration(1, incarnation)).await.unwrap();
         let beat = BrokerHeartbeat {
             broker_id: 1,
             broker_epoch: epoch,
@@ -124,14 +111,7 @@ impl Node {
             disk_hung: false,
             condition: Default::default(),
         };
-        assert!(
-            !self
-                .controller
-                .broker_heartbeat(beat)
-                .await
-                .unwrap()
-                .is_fenced
-        );
+        assert!(!self.controller.broker_heartbeat(beat).await.unwrap().is_fenced);
         epoch
     }
 
@@ -170,11 +150,7 @@ async fn an_acknowledged_change_is_in_the_image_and_survives_a_restart() {
     let again = node.image.get().topic("t").cloned().unwrap();
     assert_eq!(again.id, topic.id);
     let partition = again.partition(0).unwrap();
-    assert_eq!(
-        (partition.leader, partition.leader_epoch),
-        (1, 2),
-        "none in between, then us"
-    );
+    assert_eq!((partition.leader, partition.leader_epoch), (1, 2), "none in between, then us");
     let block = node.controller.allocate_producer_ids().await.unwrap();
     assert_eq!(block.first, range_start + 1000);
     node.stop().await;
@@ -243,11 +219,7 @@ async fn without_a_majority_nobody_is_the_controller() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), 3).await;
     let topics = vec![NewTopic::automatic("t", None)];
-    let refusal = node
-        .controller
-        .create_topics(topics, false)
-        .await
-        .unwrap_err();
+    let refusal = node.controller.create_topics(topics, false).await.unwrap_err();
     assert_eq!(refusal.code, ErrorCode::NotController);
     node.stop().await;
 }
@@ -260,13 +232,7 @@ async fn a_restarted_controller_resumes_from_the_committed_image() {
     node.join(1).await;
     assert_eq!(node.create("a").await, ErrorCode::None);
     let before = node.controller.slot().get().unwrap().get_id();
-    assert!(
-        node.root
-            .handle()
-            .restart_child("ClusterController")
-            .await
-            .unwrap()
-    );
+    assert!(node.root.handle().restart_child("ClusterController").await.unwrap());
     loop {
         let topics = vec![NewTopic::automatic("b", None)];
         // The old controller has stopped, and the new one is not active yet.

@@ -15,11 +15,7 @@ fn mode(image: &MetadataImage, in_file: Option<&str>) -> String {
     let statics = file(in_file);
     let layers = BrokerLayers::of_statics(&statics);
     let mut described = with_default(describe_broker(layers), image).into_iter();
-    let described = described
-        .find(|one| one.name == SETTING)
-        .unwrap()
-        .value
-        .unwrap();
+    let described = described.find(|one| one.name == SETTING).unwrap().value.unwrap();
     assert_eq!(described, in_force(image, layers));
     described
 }
@@ -53,8 +49,6 @@ fn the_lowest_mode_that_is_set_on_any_node_wins_over_the_default() {
     assert_eq!(mode(&cluster.image, None), "balance");
     let mut request = registration(2, 2);
     request.features.extend(feature(&file(Some("off"))));
-    cluster
-        .decide(|d, draft, now| d.register_broker(draft, request, now))
-        .unwrap();
+    cluster.decide(|d, draft, now| d.register_broker(draft, request, now)).unwrap();
     assert_eq!(mode(&cluster.image, None), "off");
 }

@@ -58,11 +58,7 @@ fn the_previous_controllers_session_is_backdated_by_at_most_half() {
         };
         let almost = session * left / 4 - Duration::from_millis(1);
         assert_eq!(fenced(almost), [0i32; 0], "silent for {silent} quarters");
-        assert_eq!(
-            fenced(Duration::from_millis(1)),
-            [1],
-            "silent for {silent} quarters"
-        );
+        assert_eq!(fenced(Duration::from_millis(1)), [1], "silent for {silent} quarters");
     }
 }
 
@@ -94,15 +90,9 @@ fn a_silent_broker_is_fenced_and_its_leaders_move() {
     cluster.pass(8);
     let beat = cluster.beat(2);
     cluster.heartbeat(beat).unwrap();
-    assert_eq!(
-        cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)),
-        [0i32; 0]
-    );
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [0i32; 0]);
     cluster.pass(1);
-    assert_eq!(
-        cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)),
-        [1]
-    );
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [1]);
     assert!(cluster.image.broker(1).unwrap().fenced);
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
     // The broker was only slow, and its next heartbeat unfences it.
@@ -116,15 +106,9 @@ fn a_new_controller_gives_every_broker_a_whole_session() {
     cluster.pass(60);
     let settings = ControllerSettings::new(Arc::default());
     cluster.decisions = Decisions::new(settings, &cluster.image, Rng::from_seed(1), cluster.now);
-    assert_eq!(
-        cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)),
-        [0i32; 0]
-    );
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [0i32; 0]);
     cluster.pass(9);
-    assert_eq!(
-        cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)),
-        [1, 2]
-    );
+    assert_eq!(cluster.decide(|d, draft, now| d.fence_silent_brokers(draft, now)), [1, 2]);
 }
 
 #[test]
@@ -144,18 +128,9 @@ fn a_heartbeat_of_an_older_registration_is_refused() {
     let mut cluster = Cluster::of(1);
     let mut beat = cluster.beat(1);
     beat.broker_epoch -= 1;
-    assert_eq!(
-        cluster.heartbeat(beat).unwrap_err().code,
-        ErrorCode::StaleBrokerEpoch
-    );
-    let beat = BrokerHeartbeat {
-        broker_id: 5,
-        ..cluster.beat(1)
-    };
-    assert_eq!(
-        cluster.heartbeat(beat).unwrap_err().code,
-        ErrorCode::StaleBrokerEpoch
-    );
+    assert_eq!(cluster.heartbeat(beat).unwrap_err().code, ErrorCode::StaleBrokerEpoch);
+    let beat = BrokerHeartbeat { broker_id: 5, ..cluster.beat(1) };
+    assert_eq!(cluster.heartbeat(beat).unwrap_err().code, ErrorCode::StaleBrokerEpoch);
 }
 
 #[test]
@@ -163,10 +138,7 @@ fn a_controlled_shutdown_moves_the_leaders_first() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
     let stop = |cluster: &mut Cluster| {
-        let beat = BrokerHeartbeat {
-            want_shutdown: true,
-            ..cluster.beat(1)
-        };
+        let beat = BrokerHeartbeat { want_shutdown: true, ..cluster.beat(1) };
         cluster.heartbeat(beat).unwrap()
     };
     assert!(!stop(&mut cluster).should_shut_down);
@@ -183,10 +155,7 @@ fn a_controlled_shutdown_moves_the_leaders_first() {
 fn a_cluster_of_one_may_stop_at_once() {
     let mut cluster = Cluster::of(1);
     cluster.create_on("t", &[1]);
-    let beat = BrokerHeartbeat {
-        want_shutdown: true,
-        ..cluster.beat(1)
-    };
+    let beat = BrokerHeartbeat { want_shutdown: true, ..cluster.beat(1) };
     let reply = cluster.heartbeat(beat).unwrap();
     assert!(reply.should_shut_down && reply.is_fenced);
     assert_eq!(cluster.partition("t"), (NO_LEADER, 1, vec![1]));
@@ -197,46 +166,16 @@ fn bad_registrations_are_refused() {
     let mut cluster = Cluster::of(1);
     let ok = || registration(2, 2);
     let cases = [
+        (BrokerRegistration { cluster_id: "x".into(), ..ok() }, ErrorCode::InconsistentClusterId),
+        (BrokerRegistration { broker_id: -1, ..ok() }, ErrorCode::InvalidRegistration),
+        (BrokerRegistration { log_dirs: vec![], ..ok() }, ErrorCode::InvalidRegistration),
         (
-            BrokerRegistration {
-                cluster_id: "x".into(),
-                ..ok()
-            },
-            ErrorCode::InconsistentClusterId,
-        ),
-        (
-            BrokerRegistration {
-                broker_id: -1,
-                ..ok()
-            },
+            BrokerRegistration { log_dirs: vec![Uuid([101; 16])], ..ok() },
             ErrorCode::InvalidRegistration,
         ),
+        (BrokerRegistration { features: vec![], ..ok() }, ErrorCode::UnsupportedVersion),
         (
-            BrokerRegistration {
-                log_dirs: vec![],
-                ..ok()
-            },
-            ErrorCode::InvalidRegistration,
-        ),
-        (
-            BrokerRegistration {
-                log_dirs: vec![Uuid([101; 16])],
-                ..ok()
-            },
-            ErrorCode::InvalidRegistration,
-        ),
-        (
-            BrokerRegistration {
-                features: vec![],
-                ..ok()
-            },
-            ErrorCode::UnsupportedVersion,
-        ),
-        (
-            BrokerRegistration {
-                rack: Some("r".repeat(2000)),
-                ..ok()
-            },
+            BrokerRegistration { rack: Some("r".repeat(2000)), ..ok() },
             ErrorCode::InvalidRegistration,
         ),
     ];
@@ -250,13 +189,8 @@ fn bad_registrations_are_refused() {
 fn a_failed_directory_moves_only_its_partitions() {
     let mut cluster = Cluster::of(2);
     let dirs = vec![Uuid([201; 16]), Uuid([202; 16])];
-    let request = BrokerRegistration {
-        log_dirs: dirs.clone(),
-        ..registration(3, 3)
-    };
-    cluster
-        .decide(|d, draft, now| d.register_broker(draft, request, now))
-        .unwrap();
+    let request = BrokerRegistration { log_dirs: dirs.clone(), ..registration(3, 3) };
+    cluster.decide(|d, draft, now| d.register_broker(draft, request, now)).unwrap();
     let beat = cluster.beat(3);
     cluster.heartbeat(beat).unwrap();
     cluster.create_on("t", &[3, 1]);
@@ -269,15 +203,10 @@ fn a_failed_directory_moves_only_its_partitions() {
         replicas: vec![(id, 0, dirs[0]), (other, 0, dirs[1]), (id, 7, dirs[1])],
         logs: Vec::new(),
     };
-    cluster
-        .decide(|d, draft, _| d.assign_directories(draft, &assign))
-        .unwrap();
+    cluster.decide(|d, draft, _| d.assign_directories(draft, &assign)).unwrap();
     let held = cluster.image.partition("t", 0).unwrap().directories.clone();
     assert_eq!(held, [dirs[0], Uuid([101; 16])]);
-    let beat = BrokerHeartbeat {
-        offline_log_dirs: vec![dirs[0]],
-        ..cluster.beat(3)
-    };
+    let beat = BrokerHeartbeat { offline_log_dirs: vec![dirs[0]], ..cluster.beat(3) };
     cluster.heartbeat(beat).unwrap();
     assert_eq!(cluster.partition("t"), (1, 1, vec![1]));
     assert_eq!(cluster.partition("u"), (3, 0, vec![3, 1]));
@@ -295,9 +224,7 @@ fn a_replica_in_a_directory_that_has_failed_already_leads_nothing() {
         replicas: vec![(cluster.image.topic("t").unwrap().id, 0, Uuid([9; 16]))],
         logs: Vec::new(),
     };
-    cluster
-        .decide(|d, draft, _| d.assign_directories(draft, &assign))
-        .unwrap();
+    cluster.decide(|d, draft, _| d.assign_directories(draft, &assign)).unwrap();
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
     assign.broker_epoch -= 1;
     let stale = cluster.decide(|d, draft, _| d.assign_directories(draft, &assign));
@@ -324,22 +251,14 @@ fn a_replica_on_a_new_disk_leads_again_but_not_where_others_may_have_more() {
         defers_completion: false,
         recovering: false,
     };
-    let request = AlterPartition {
-        broker_id: 1,
-        broker_epoch: epoch,
-        partitions: vec![alteration],
-    };
+    let request =
+        AlterPartition { broker_id: 1, broker_epoch: epoch, partitions: vec![alteration] };
     let altered = cluster.decide(|d, draft, _| d.alter_partition(draft, &request));
     assert_eq!(altered.unwrap()[0].as_ref().unwrap().isr, [1]);
     cluster.pass(9);
     let new = Uuid([9; 16]);
-    let request = BrokerRegistration {
-        log_dirs: vec![new],
-        ..registration(1, 5)
-    };
-    cluster
-        .decide(|d, draft, now| d.register_broker(draft, request, now))
-        .unwrap();
+    let request = BrokerRegistration { log_dirs: vec![new], ..registration(1, 5) };
+    cluster.decide(|d, draft, now| d.register_broker(draft, request, now)).unwrap();
     let beat = cluster.beat(1);
     cluster.heartbeat(beat).unwrap();
     let leaders = |cluster: &Cluster| ["alone", "last"].map(|topic| cluster.partition(topic).0);
@@ -352,9 +271,7 @@ fn a_replica_on_a_new_disk_leads_again_but_not_where_others_may_have_more() {
         replicas: replicas.to_vec(),
         logs: Vec::new(),
     };
-    cluster
-        .decide(|d, draft, _| d.assign_directories(draft, &assign))
-        .unwrap();
+    cluster.decide(|d, draft, _| d.assign_directories(draft, &assign)).unwrap();
     assert_eq!(leaders(&cluster), [1, NO_LEADER]);
     let follows = cluster.image.partition("follows", 0).unwrap();
     assert_eq!(follows.directory(1), Some(new));
@@ -365,13 +282,9 @@ fn an_unregistered_broker_leads_nothing_and_its_epoch_is_not_reused() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
     let epoch = cluster.image.broker(1).unwrap().epoch;
-    cluster
-        .decide(|d, draft, _| d.unregister_broker(draft, 1))
-        .unwrap();
+    cluster.decide(|d, draft, _| d.unregister_broker(draft, 1)).unwrap();
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
-    let refusal = cluster
-        .decide(|d, draft, _| d.unregister_broker(draft, 1))
-        .unwrap_err();
+    let refusal = cluster.decide(|d, draft, _| d.unregister_broker(draft, 1)).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::BrokerIdNotRegistered);
     assert!(cluster.register(1, 8).unwrap() > epoch);
 }
@@ -382,15 +295,12 @@ fn blocks_of_producer_ids_never_overlap() {
     let mut next = 0;
     for id in [1, 2, 1, 1] {
         let epoch = cluster.image.broker(id).unwrap().epoch;
-        let block = cluster
-            .decide(|d, draft, _| d.allocate_producer_ids(draft, id, epoch))
-            .unwrap();
+        let block =
+            cluster.decide(|d, draft, _| d.allocate_producer_ids(draft, id, epoch)).unwrap();
         assert_eq!((block.first, block.len), (next, 1000));
         next += 1000;
     }
-    let refusal = cluster
-        .decide(|d, draft, _| d.allocate_producer_ids(draft, 1, -1))
-        .unwrap_err();
+    let refusal = cluster.decide(|d, draft, _| d.allocate_producer_ids(draft, 1, -1)).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::StaleBrokerEpoch);
 }
 
@@ -401,10 +311,7 @@ fn a_new_controller_aborts_an_open_metadata_transaction() {
     for record in Decisions::activate(&settings, &image) {
         image.apply(&record);
     }
-    assert_eq!(
-        image.metadata_version(),
-        odeon_metadata::LATEST_METADATA_VERSION
-    );
+    assert_eq!(image.metadata_version(), odeon_metadata::LATEST_METADATA_VERSION);
     image.apply(&odeon_schema::metadata::BeginTransactionRecord::default().into());
     for record in Decisions::activate(&settings, &image) {
         image.apply(&record);

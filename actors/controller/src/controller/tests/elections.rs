@@ -24,10 +24,7 @@ fn shrink(cluster: &Cluster, leader: NodeId, isr: &[NodeId]) -> AlterPartition {
 }
 
 fn alter(cluster: &mut Cluster, request: AlterPartition) -> Result<AlteredPartition, ErrorCode> {
-    cluster
-        .decide(|d, draft, _| d.alter_partition(draft, &request))
-        .unwrap()
-        .remove(0)
+    cluster.decide(|d, draft, _| d.alter_partition(draft, &request)).unwrap().remove(0)
 }
 
 #[test]
@@ -36,14 +33,8 @@ fn a_leader_shrinks_and_grows_its_isr() {
     cluster.create_on("t", &[1, 2, 3]);
     let request = shrink(&cluster, 1, &[1, 2]);
     let altered = alter(&mut cluster, request.clone()).unwrap();
-    assert_eq!(
-        (altered.isr, altered.leader_epoch, altered.partition_epoch),
-        (vec![1, 2], 0, 1)
-    );
-    assert_eq!(
-        alter(&mut cluster, request),
-        Err(ErrorCode::InvalidUpdateVersion)
-    );
+    assert_eq!((altered.isr, altered.leader_epoch, altered.partition_epoch), (vec![1, 2], 0, 1));
+    assert_eq!(alter(&mut cluster, request), Err(ErrorCode::InvalidUpdateVersion));
     let request = shrink(&cluster, 1, &[1, 2, 3]);
     assert_eq!(alter(&mut cluster, request).unwrap().isr, [1, 2, 3]);
 }
@@ -62,11 +53,7 @@ fn a_leader_that_cannot_go_on_gives_way_or_gets_a_new_epoch() {
         let answer = alter(&mut cluster, request);
         assert_eq!(answer, Err(ErrorCode::NewLeaderElected));
         let partition = cluster.image.topic("t").unwrap().partition(0).unwrap();
-        (
-            partition.leader,
-            partition.leader_epoch,
-            partition.isr.clone(),
-        )
+        (partition.leader, partition.leader_epoch, partition.isr.clone())
     };
     assert_eq!(resign(1, &[2]), (2, 1, vec![2]));
     assert_eq!(resign(2, &[2]), (2, 2, vec![2]));
@@ -89,18 +76,11 @@ fn a_record_that_removes_the_leader_from_the_isr_panics() {
 fn a_leader_that_resigns_as_a_reassignment_removes_it_does_not_lead_again() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1]);
-    let moved = Reassignment {
-        topic: "t".to_owned(),
-        partition: 0,
-        replicas: Some(vec![2]),
-    };
+    let moved = Reassignment { topic: "t".to_owned(), partition: 0, replicas: Some(vec![2]) };
     cluster.decide(|d, draft, _| d.alter_reassignments(draft, &[moved], true));
     let mut request = shrink(&cluster, 1, &[1, 2]);
     request.partitions[0].resigns = true;
-    assert_eq!(
-        alter(&mut cluster, request),
-        Err(ErrorCode::NewLeaderElected)
-    );
+    assert_eq!(alter(&mut cluster, request), Err(ErrorCode::NewLeaderElected));
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
 }
 
@@ -114,11 +94,7 @@ fn without_log_reports_an_eligible_replica_replaces_a_leader_whose_disk_hangs() 
     let request = shrink(&cluster, 1, &[1]);
     alter(&mut cluster, request).unwrap();
     cluster
-        .heartbeat(BrokerHeartbeat {
-            want_fence: true,
-            disk_hung: true,
-            ..cluster.beat(1)
-        })
+        .heartbeat(BrokerHeartbeat { want_fence: true, disk_hung: true, ..cluster.beat(1) })
         .unwrap();
     assert_eq!(cluster.partition("t"), (2, 1, vec![2]));
 }
@@ -141,18 +117,13 @@ fn an_isr_that_cannot_be_is_refused() {
     assert_eq!(alter(&mut cluster, request), Err(ErrorCode::NotController));
     let mut request = shrink(&cluster, 1, &[1, 2]);
     request.partitions[0].leader_epoch = -1;
-    assert_eq!(
-        alter(&mut cluster, request),
-        Err(ErrorCode::FencedLeaderEpoch)
-    );
+    assert_eq!(alter(&mut cluster, request), Err(ErrorCode::FencedLeaderEpoch));
     let mut request = shrink(&cluster, 1, &[1, 2]);
     request.partitions[0].topic_id = Uuid([9; 16]);
     assert_eq!(alter(&mut cluster, request), Err(ErrorCode::UnknownTopicId));
     let mut request = shrink(&cluster, 1, &[1, 2]);
     request.broker_epoch -= 1;
-    let refusal = cluster
-        .decide(|d, draft, _| d.alter_partition(draft, &request))
-        .unwrap_err();
+    let refusal = cluster.decide(|d, draft, _| d.alter_partition(draft, &request)).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::StaleBrokerEpoch);
 }
 
@@ -160,24 +131,15 @@ fn an_isr_that_cannot_be_is_refused() {
 fn a_fenced_or_restarted_replica_does_not_join_the_isr() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
-    let beat = BrokerHeartbeat {
-        want_fence: true,
-        ..cluster.beat(2)
-    };
+    let beat = BrokerHeartbeat { want_fence: true, ..cluster.beat(2) };
     cluster.heartbeat(beat).unwrap();
     let request = shrink(&cluster, 1, &[1, 2]);
-    assert_eq!(
-        alter(&mut cluster, request),
-        Err(ErrorCode::IneligibleReplica)
-    );
+    assert_eq!(alter(&mut cluster, request), Err(ErrorCode::IneligibleReplica));
     let beat = cluster.beat(2);
     cluster.heartbeat(beat).unwrap();
     let mut request = shrink(&cluster, 1, &[1, 2]);
     request.partitions[0].new_isr[1].1 -= 1;
-    assert_eq!(
-        alter(&mut cluster, request),
-        Err(ErrorCode::IneligibleReplica)
-    );
+    assert_eq!(alter(&mut cluster, request), Err(ErrorCode::IneligibleReplica));
     let request = shrink(&cluster, 1, &[1, 2]);
     assert_eq!(alter(&mut cluster, request).unwrap().isr, [1, 2]);
 }
@@ -191,42 +153,25 @@ fn only_an_unclean_election_makes_a_replica_outside_the_isr_lead() {
     assert!(cluster.decide(|d, draft, _| d.fence_dead_broker(draft, 1, Uuid([1; 16]))));
     assert_eq!(cluster.partition("t"), (NO_LEADER, 1, vec![1]));
     let elect = |cluster: &mut Cluster, election| {
-        let wanted = Some(vec![
-            ("t".to_owned(), 0),
-            ("t".to_owned(), 1),
-            ("u".to_owned(), 0),
-        ]);
+        let wanted = Some(vec![("t".to_owned(), 0), ("t".to_owned(), 1), ("u".to_owned(), 0)]);
         let results = cluster.decide(|d, draft, _| d.elect_leaders(draft, election, wanted));
-        results
-            .into_iter()
-            .map(|result| result.error)
-            .collect::<Vec<_>>()
+        results.into_iter().map(|result| result.error).collect::<Vec<_>>()
     };
     let unknown = ErrorCode::UnknownTopicOrPartition;
     assert_eq!(
         elect(&mut cluster, Election::Preferred),
         [ErrorCode::PreferredLeaderNotAvailable, unknown, unknown]
     );
-    assert_eq!(
-        elect(&mut cluster, Election::Unclean),
-        [ErrorCode::None, unknown, unknown]
-    );
+    assert_eq!(elect(&mut cluster, Election::Unclean), [ErrorCode::None, unknown, unknown]);
     assert_eq!(cluster.partition("t"), (2, 2, vec![2]));
-    assert_eq!(
-        elect(&mut cluster, Election::Unclean)[0],
-        ErrorCode::ElectionNotNeeded
-    );
+    assert_eq!(elect(&mut cluster, Election::Unclean)[0], ErrorCode::ElectionNotNeeded);
 }
 
 #[test]
 fn a_topic_may_allow_unclean_elections() {
     let mut cluster = Cluster::of(2);
     cluster.create_on("t", &[1, 2]);
-    cluster.set(
-        ConfigResource::topic("t"),
-        "unclean.leader.election.enable",
-        "true",
-    );
+    cluster.set(ConfigResource::topic("t"), "unclean.leader.election.enable", "true");
     let request = shrink(&cluster, 1, &[1]);
     alter(&mut cluster, request).unwrap();
     cluster.decide(|d, draft, _| d.fence_dead_broker(draft, 1, Uuid([1; 16])));
@@ -241,11 +186,7 @@ fn a_topic_that_allows_unclean_elections_afterwards_has_a_leader_at_once() {
     alter(&mut cluster, request).unwrap();
     cluster.decide(|d, draft, _| d.fence_dead_broker(draft, 1, Uuid([1; 16])));
     assert_eq!(cluster.partition("t").0, NO_LEADER);
-    cluster.set(
-        ConfigResource::topic("t"),
-        "unclean.leader.election.enable",
-        "true",
-    );
+    cluster.set(ConfigResource::topic("t"), "unclean.leader.election.enable", "true");
     assert_eq!(cluster.partition("t").0, 2);
 }
 
@@ -260,10 +201,7 @@ fn a_preferred_election_brings_the_first_replica_back() {
     let request = shrink(&cluster, 2, &[2, 1]);
     alter(&mut cluster, request).unwrap();
     let results = cluster.decide(|d, draft, _| d.elect_leaders(draft, Election::Preferred, None));
-    assert_eq!(
-        results.iter().map(|r| r.error).collect::<Vec<_>>(),
-        [ErrorCode::None]
-    );
+    assert_eq!(results.iter().map(|r| r.error).collect::<Vec<_>>(), [ErrorCode::None]);
     assert_eq!(cluster.partition("t").0, 1);
     let again = cluster.decide(|d, draft, _| d.elect_leaders(draft, Election::Preferred, None));
     assert_eq!(again, []);
@@ -302,11 +240,7 @@ fn replicas_that_leave_a_small_isr_stay_eligible_to_lead() {
     let kill = |cluster: &mut Cluster, id: i32| {
         cluster.decide(|d, draft, _| d.fence_dead_broker(draft, id, Uuid([id as u8; 16])));
         let partition = cluster.image.partition("t", 0).unwrap();
-        (
-            partition.leader,
-            partition.isr.clone(),
-            partition.elr.clone(),
-        )
+        (partition.leader, partition.isr.clone(), partition.elr.clone())
     };
     assert_eq!(kill(&mut cluster, 3), (1, vec![1, 2], vec![]));
     assert_eq!(kill(&mut cluster, 2), (1, vec![1], vec![2]));
@@ -335,10 +269,7 @@ fn a_preferred_leader_that_is_not_in_sync_does_not_replace_one_that_is() {
     let beat = cluster.beat(1);
     cluster.heartbeat(beat).unwrap();
     let before = cluster.image.partition("t", 0).unwrap().clone();
-    assert_eq!(
-        (before.leader, &before.isr[..], &before.elr[..]),
-        (2, &[2][..], &[1][..])
-    );
+    assert_eq!((before.leader, &before.isr[..], &before.elr[..]), (2, &[2][..], &[1][..]));
     let wanted = Some(vec![("t".to_owned(), 0)]);
     let results = cluster.decide(|d, draft, _| d.elect_leaders(draft, Election::Preferred, wanted));
     assert_eq!(results[0].error, ErrorCode::PreferredLeaderNotAvailable);

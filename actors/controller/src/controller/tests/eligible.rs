@@ -107,8 +107,7 @@ impl Model {
             Step::Shrink(id) => self.shrink(id),
             Step::MinInsync(count) => {
                 let of = ConfigResource::topic("t");
-                self.cluster
-                    .set(of, "min.insync.replicas", &count.to_string());
+                self.cluster.set(of, "min.insync.replicas", &count.to_string());
                 self.min_insync = count;
                 self.acknowledge();
             }
@@ -199,9 +198,7 @@ impl Model {
                 recovering: false,
             }],
         };
-        let _ = self
-            .cluster
-            .decide(|d, draft, _| d.alter_partition(draft, &request));
+        let _ = self.cluster.decide(|d, draft, _| d.alter_partition(draft, &request));
     }
 
     fn kill(&mut self, id: NodeId, loses: bool) {
@@ -215,8 +212,7 @@ impl Model {
             self.logs.get_mut(&id).unwrap().clear();
         }
         let incarnation = Uuid([self.incarnations[&id]; 16]);
-        self.cluster
-            .decide(|d, draft, _| d.fence_dead_broker(draft, id, incarnation));
+        self.cluster.decide(|d, draft, _| d.fence_dead_broker(draft, id, incarnation));
     }
 
     fn stop(&mut self, id: NodeId) {
@@ -225,10 +221,9 @@ impl Model {
         }
         let epoch = self.cluster.image.broker(id).unwrap().epoch;
         for _ in 0..2 {
-            let _ = self.cluster.heartbeat(BrokerHeartbeat {
-                want_shutdown: true,
-                ..self.cluster.beat(id)
-            });
+            let _ = self
+                .cluster
+                .heartbeat(BrokerHeartbeat { want_shutdown: true, ..self.cluster.beat(id) });
         }
         self.kill(id, false);
         self.previous_epochs.insert(id, epoch);
@@ -242,9 +237,7 @@ impl Model {
         *incarnation = incarnation.wrapping_add(10);
         let mut request = registration(id, *incarnation);
         request.previous_broker_epoch = self.previous_epochs.remove(&id).unwrap_or(-1);
-        self.cluster
-            .decide(|d, draft, now| d.register_broker(draft, request, now))
-            .unwrap();
+        self.cluster.decide(|d, draft, now| d.register_broker(draft, request, now)).unwrap();
         let beat = self.cluster.beat(id);
         self.cluster.heartbeat(beat).unwrap();
         self.alive.push(id);

@@ -3,11 +3,7 @@ use odeon_metadata::{ELIGIBLE_LEADER_REPLICAS_FEATURE, Feature, LATEST_METADATA_
 use super::*;
 
 fn update(name: &str, level: i16, update: UpdateType) -> FeatureUpdate {
-    FeatureUpdate {
-        name: name.to_owned(),
-        level,
-        update,
-    }
+    FeatureUpdate { name: name.to_owned(), level, update }
 }
 
 /// Switches eligible leader replicas on or off.
@@ -22,22 +18,11 @@ pub(super) fn eligibility(on: bool) -> FeatureUpdate {
 /// A controller that supports levels 0 to 3 of `x`, and a broker that supports 0 to 2.
 fn cluster() -> Cluster {
     let mut settings = ControllerSettings::new(Arc::default());
-    settings.features.push(Feature {
-        name: "x",
-        min: 0,
-        max: 3,
-        initial: 0,
-    });
+    settings.features.push(Feature { name: "x", min: 0, max: 3, initial: 0 });
     let mut cluster = Cluster::with_settings(settings);
     let mut request = registration(1, 1);
-    request.features.push(FeatureRange {
-        name: "x".to_owned(),
-        min: 0,
-        max: 2,
-    });
-    cluster
-        .decide(|d, draft, now| d.register_broker(draft, request, now))
-        .unwrap();
+    request.features.push(FeatureRange { name: "x".to_owned(), min: 0, max: 2 });
+    cluster.decide(|d, draft, now| d.register_broker(draft, request, now)).unwrap();
     cluster
 }
 
@@ -66,11 +51,7 @@ fn features_move_within_what_everybody_supports() {
         let outcome = cluster.decide(|d, draft, _| d.update_features(draft, &updates, &[], false));
         let outcome = outcome.map_err(|refusal| refusal.code);
         let row = format!("{name} to {level} by {kind:?}");
-        assert_eq!(
-            (outcome, cluster.image.feature(name)),
-            (wanted, after),
-            "{row}"
-        );
+        assert_eq!((outcome, cluster.image.feature(name)), (wanted, after), "{row}");
     }
 }
 
@@ -81,10 +62,7 @@ fn features_change_together_or_not_at_all() {
     let mut run = |updates: &[FeatureUpdate], validate_only| {
         let outcome =
             cluster.decide(|d, draft, _| d.update_features(draft, updates, &[], validate_only));
-        (
-            outcome.map_err(|refusal| refusal.code),
-            cluster.image.feature("x"),
-        )
+        (outcome.map_err(|refusal| refusal.code), cluster.image.feature("x"))
     };
     let with_unknown = [raise("x", 1), raise("y", 1)];
     let refused = Err(ErrorCode::InvalidUpdateVersion);
@@ -112,10 +90,7 @@ fn with_eligible_replicas_no_broker_has_its_own_min_insync_replicas() {
         value.map(|value| value.to_string())
     };
     assert_eq!(is_set(&cluster, &all).as_deref(), Some("2"));
-    assert_eq!(
-        cluster.set(own.clone(), key, "1").error,
-        ErrorCode::InvalidConfig
-    );
+    assert_eq!(cluster.set(own.clone(), key, "1").error, ErrorCode::InvalidConfig);
     let removal = cluster.alter(all.clone(), Vec::new(), true);
     assert_eq!(removal.error, ErrorCode::InvalidConfig);
 
@@ -141,25 +116,15 @@ fn a_new_level_needs_the_registration_of_every_current_voter() {
     let message = rejection(&mut cluster, raise(1), &[1, 9]).unwrap();
     assert!(message.contains("unregistered controller 9"), "{message}");
 
-    let x = FeatureRange {
-        name: "x".to_owned(),
-        min: 0,
-        max: 1,
-    };
+    let x = FeatureRange { name: "x".to_owned(), min: 0, max: 1 };
     let mut register = |features| {
         cluster.decide(|_, draft, _| Decisions::register_controller(draft, 9, features, &[9]))
     };
-    assert_eq!(
-        register(vec![x.clone(); 101]).unwrap_err().code,
-        ErrorCode::InvalidRegistration
-    );
+    assert_eq!(register(vec![x.clone(); 101]).unwrap_err().code, ErrorCode::InvalidRegistration);
     register(vec![x]).unwrap();
     assert_eq!(rejection(&mut cluster, raise(1), &[1, 9]), None);
     let message = rejection(&mut cluster, raise(2), &[1, 9]).unwrap();
-    assert!(
-        message.contains("Controller 9 supports 0 to 1"),
-        "{message}"
-    );
+    assert!(message.contains("Controller 9 supports 0 to 1"), "{message}");
     assert_eq!(rejection(&mut cluster, raise(2), &[1]), None);
 }
 
@@ -180,10 +145,7 @@ fn a_level_of_the_first_release_is_lowered_safely_until_it_is_in_use() {
         offsets.assignments = vec![(0, vec![1, 2])];
         offsets.configs = vec![("cleanup.policy".to_owned(), Some("compact".to_owned()))];
         assert_eq!(cluster.create(offsets).error, ErrorCode::None);
-        let fence = BrokerHeartbeat {
-            want_fence: true,
-            ..cluster.beat(2)
-        };
+        let fence = BrokerHeartbeat { want_fence: true, ..cluster.beat(2) };
         cluster.heartbeat(fence).unwrap();
         let message = set(&mut cluster, 0, UpdateType::SafeDowngrade).unwrap();
         assert!(message.contains("may be in use"), "{message}");
@@ -204,16 +166,10 @@ fn an_old_broker_or_voter_prevents_enabling_share_groups() {
     assert!(register(&mut cluster).is_err());
     let message = rejection(&mut cluster, set(0, UpdateType::SafeDowngrade), &[]).unwrap();
     assert!(message.contains("only an unsafe downgrade"), "{message}");
-    assert_eq!(
-        rejection(&mut cluster, set(0, UpdateType::UnsafeDowngrade), &[]),
-        None
-    );
+    assert_eq!(rejection(&mut cluster, set(0, UpdateType::UnsafeDowngrade), &[]), None);
 
     let message = rejection(&mut cluster, set(1, UpdateType::Upgrade), &[9]).unwrap();
-    assert!(
-        message.contains("controller 9 does not support"),
-        "{message}"
-    );
+    assert!(message.contains("controller 9 does not support"), "{message}");
     register(&mut cluster).unwrap();
     let message = rejection(&mut cluster, set(1, UpdateType::Upgrade), &[]).unwrap();
     assert!(message.contains("Broker 1 does not support"), "{message}");

@@ -35,11 +35,7 @@ fn any_step() -> impl Strategy<Value = Step> {
 
 fn settings(elr: bool) -> ControllerSettings {
     let settings = ControllerSettings::new(Arc::default());
-    if elr {
-        settings.with_own_features()
-    } else {
-        settings
-    }
+    if elr { settings.with_own_features() } else { settings }
 }
 
 fn run(cluster: &mut Cluster, step: Step, elr: bool) {
@@ -62,39 +58,23 @@ fn run(cluster: &mut Cluster, step: Step, elr: bool) {
         Step::Create(t, num_partitions, replication_factor) => {
             let name = format!("t{t}");
             let automatic = NewTopic::automatic(&name, None);
-            cluster.create(NewTopic {
-                num_partitions,
-                replication_factor,
-                ..automatic
-            });
+            cluster.create(NewTopic { num_partitions, replication_factor, ..automatic });
         }
         Step::Delete(t) => {
             let topics = vec![TopicRef::Name(format!("t{t}"))];
             cluster.decide(|d, draft, _| d.delete_topics(draft, topics));
         }
         Step::Grow(t, count) => {
-            let wanted = NewPartitions {
-                name: format!("t{t}"),
-                count,
-                assignments: None,
-            };
+            let wanted = NewPartitions { name: format!("t{t}"), count, assignments: None };
             cluster.decide(|d, draft, _| d.create_partitions(draft, vec![wanted], false));
         }
         Step::Isr(t, isr) => propose_isr(cluster, &format!("t{t}"), isr),
         Step::Elect(unclean) => {
-            let election = if unclean {
-                Election::Unclean
-            } else {
-                Election::Preferred
-            };
+            let election = if unclean { Election::Unclean } else { Election::Preferred };
             cluster.decide(|d, draft, _| d.elect_leaders(draft, election, None));
         }
         Step::Reassign(t, replicas) => {
-            let request = Reassignment {
-                topic: format!("t{t}"),
-                partition: 0,
-                replicas,
-            };
+            let request = Reassignment { topic: format!("t{t}"), partition: 0, replicas };
             cluster.decide(|d, draft, _| d.alter_reassignments(draft, &[request], true));
         }
         Step::Failover => {
@@ -137,15 +117,9 @@ fn check_move(now: &odeon_metadata::PartitionImage) {
     let (adding, removing) = (&now.adding_replicas, &now.removing_replicas);
     assert_eq!(now.directories.len(), now.replicas.len(), "{now:?}");
     let all = adding.iter().chain(removing);
-    assert!(
-        all.into_iter().all(|id| now.replicas.contains(id)),
-        "{now:?}"
-    );
+    assert!(all.into_iter().all(|id| now.replicas.contains(id)), "{now:?}");
     assert!(now.replication_factor() > 0, "{now:?}");
-    let is_ready = now
-        .replicas
-        .iter()
-        .all(|id| removing.contains(id) || now.isr.contains(id));
+    let is_ready = now.replicas.iter().all(|id| removing.contains(id) || now.isr.contains(id));
     assert!(!is_ready || !now.is_reassigning(), "{now:?}");
 }
 
@@ -159,20 +133,11 @@ fn check(before: &MetadataImage, after: &MetadataImage, elr: bool) {
             check_move(now);
             assert!(elr || !now.isr.is_empty(), "{name}");
             if now.leader != NO_LEADER {
-                assert!(
-                    now.isr.contains(&now.leader),
-                    "the leader is in sync: {name}"
-                );
-                assert!(
-                    !after.broker(now.leader).unwrap().fenced,
-                    "the leader lives: {name}"
-                );
+                assert!(now.isr.contains(&now.leader), "the leader is in sync: {name}");
+                assert!(!after.broker(now.leader).unwrap().fenced, "the leader lives: {name}");
             } else {
                 let live = |id: &i32| after.is_active(*id);
-                assert!(
-                    !now.isr.iter().chain(&now.elr).any(live),
-                    "nobody could lead: {name}"
-                );
+                assert!(!now.isr.iter().chain(&now.elr).any(live), "nobody could lead: {name}");
             }
             let Some(was) = before.partition_by_id(topic.id, *index) else {
                 continue;
@@ -185,11 +150,7 @@ fn check(before: &MetadataImage, after: &MetadataImage, elr: bool) {
                 now.leader_epoch != was.leader_epoch,
                 "{name}"
             );
-            assert_eq!(
-                now == was,
-                now.partition_epoch == was.partition_epoch,
-                "{name}"
-            );
+            assert_eq!(now == was, now.partition_epoch == was.partition_epoch, "{name}");
         }
     }
     for broker in after.brokers() {

@@ -14,9 +14,7 @@ fn start(cluster: &mut Cluster, id: NodeId, rack: Option<&str>, kind: &LimitKind
     let statics = ConfigMap::from([(kind.setting.to_owned(), max.to_string())]);
     request.features.push(kind.feature(&statics));
     request.rack = rack.map(str::to_owned);
-    cluster
-        .decide(|d, draft, now| d.register_broker(draft, request, now))
-        .unwrap();
+    cluster.decide(|d, draft, now| d.register_broker(draft, request, now)).unwrap();
     cluster.heartbeat(cluster.beat(id)).unwrap();
 }
 
@@ -51,9 +49,7 @@ fn reassign(
         partition: 0,
         replicas: replicas.map(<[_]>::to_vec),
     }];
-    cluster
-        .decide(|d, draft, _| d.alter_reassignments(draft, &request, true))
-        .remove(0)
+    cluster.decide(|d, draft, _| d.alter_reassignments(draft, &request, true)).remove(0)
 }
 
 #[test]
@@ -65,18 +61,11 @@ fn every_way_to_add_a_replica_is_rejected_at_the_limit_until_a_topic_is_deleted(
     let rejected = create(cluster, "d", 1, 1);
     assert_eq!(rejected.error, ErrorCode::PolicyViolation);
     assert!(rejected.message.unwrap().contains("odeon.limit.replicas"));
-    let more = vec![NewPartitions {
-        name: "a".to_owned(),
-        count: 2,
-        assignments: None,
-    }];
+    let more = vec![NewPartitions { name: "a".to_owned(), count: 2, assignments: None }];
     let results = cluster.decide(|d, draft, _| d.create_partitions(draft, more, true));
     assert_eq!(results[0].error, ErrorCode::PolicyViolation);
     let message = reassign(cluster, "a", Some(&[2])).unwrap_err().to_string();
-    assert!(
-        message.contains("Node 2 would have 2 replicas, above its limit of 1"),
-        "{message}"
-    );
+    assert!(message.contains("Node 2 would have 2 replicas, above its limit of 1"), "{message}");
 
     delete(cluster, "c");
     reassign(cluster, "a", Some(&[2])).unwrap();
@@ -103,10 +92,7 @@ fn the_topics_of_one_request_share_the_limit_and_internal_topics_are_exempt() {
 fn a_full_broker_is_left_out_unless_that_costs_a_rack() {
     let cluster = &mut with_replica_limits(&[(None, 1), (None, 50), (None, 50)]);
     assert_eq!(create(cluster, "t", 9, 2).error, ErrorCode::None);
-    assert_eq!(
-        [1, 2, 3].map(|id| cluster.image.replica_count(id)),
-        [0, 9, 9]
-    );
+    assert_eq!([1, 2, 3].map(|id| cluster.image.replica_count(id)), [0, 9, 9]);
     let racks = &mut with_replica_limits(&[(Some("a"), 1), (Some("b"), 50), (Some("b"), 50)]);
     assert_eq!(create(racks, "t", 9, 2).error, ErrorCode::PolicyViolation);
 }
@@ -116,10 +102,7 @@ fn a_dynamic_limit_replaces_the_registered_one_and_is_the_only_one_of_an_older_b
     let mut older = Cluster::of(1);
     assert_eq!(create(&mut older, "a", 5, 1).error, ErrorCode::None);
     older.set(ConfigResource::default_broker(), REPLICAS.setting, "3");
-    assert_eq!(
-        create(&mut older, "b", 1, 1).error,
-        ErrorCode::PolicyViolation
-    );
+    assert_eq!(create(&mut older, "b", 1, 1).error, ErrorCode::PolicyViolation);
     let newer = &mut with_replica_limits(&[(None, 1)]);
     newer.set(ConfigResource::broker(1), REPLICAS.setting, "5");
     assert_eq!(create(newer, "a", 5, 1).error, ErrorCode::None);
@@ -131,22 +114,11 @@ fn the_smallest_node_limits_the_metadata_but_not_the_operators_remedies() {
     cluster.create_on("t", &[1]);
     let statics = ConfigMap::from([(METADATA.setting.to_owned(), "1".to_owned())]);
     let features = vec![METADATA.feature(&statics)];
-    cluster
-        .decide(|_, draft, _| Decisions::register_controller(draft, 9, features, &[9]))
-        .unwrap();
+    cluster.decide(|_, draft, _| Decisions::register_controller(draft, 9, features, &[9])).unwrap();
     let set_group = |cluster: &mut Cluster| {
-        cluster.set(
-            ConfigResource::group("g"),
-            "share.auto.offset.reset",
-            "earliest",
-        )
+        cluster.set(ConfigResource::group("g"), "share.auto.offset.reset", "earliest")
     };
-    assert!(
-        set_group(cluster)
-            .message
-            .unwrap()
-            .starts_with("Node 9 would have")
-    );
+    assert!(set_group(cluster).message.unwrap().starts_with("Node 9 would have"));
     assert_eq!(create(cluster, "u", 1, 1).error, ErrorCode::PolicyViolation);
     let retention = cluster.set(ConfigResource::topic("t"), "retention.ms", "1000");
     assert_eq!(retention.error, ErrorCode::None);
@@ -171,11 +143,7 @@ fn the_totals_survive_a_snapshot_and_return_to_their_start_after_a_deletion() {
 }
 
 fn limit_metadata(cluster: &mut Cluster, max: u64) {
-    let result = cluster.set(
-        ConfigResource::default_broker(),
-        METADATA.setting,
-        &max.to_string(),
-    );
+    let result = cluster.set(ConfigResource::default_broker(), METADATA.setting, &max.to_string());
     assert_eq!(result.error, ErrorCode::None);
 }
 
@@ -192,21 +160,14 @@ fn a_removed_controller_or_broker_sets_no_limit() {
         cluster.decide(|_, draft, _| Decisions::unregister_former_voters(draft, || voters));
         assert_eq!(METADATA.smallest(&cluster.image), Some(smallest));
     }
-    cluster
-        .decide(|d, draft, _| d.unregister_broker(draft, 2))
-        .unwrap();
+    cluster.decide(|d, draft, _| d.unregister_broker(draft, 2)).unwrap();
     assert_eq!(create(cluster, "t", 1, 1).error, ErrorCode::None);
 }
 
 #[test]
 fn deny_rules_have_a_reserve_at_the_limit_and_far_above_it() {
     let allow = |number: i32| {
-        Acl::allow(
-            format!("User:{number:0100}"),
-            AclOperation::Read,
-            AclResourceType::Topic,
-            "t",
-        )
+        Acl::allow(format!("User:{number:0100}"), AclOperation::Read, AclResourceType::Topic, "t")
     };
     let deny = |number| allow(number).denied();
     let add = |cluster: &mut Cluster, acls: Vec<Acl>| {
@@ -216,11 +177,7 @@ fn deny_rules_have_a_reserve_at_the_limit_and_far_above_it() {
     for is_far_above in [false, true] {
         let cluster = &mut Cluster::of(1);
         let earlier = |number| {
-            if is_far_above {
-                allow(number)
-            } else {
-                deny(number)
-            }
+            if is_far_above { allow(number) } else { deny(number) }
         };
         add(cluster, (2_000..4_000).map(earlier).collect()).unwrap();
         let used = cluster.image.estimated_bytes();
@@ -247,11 +204,7 @@ fn a_broker_above_all_limits_sheds_replicas_with_a_throttle() {
         ("follower.replication.throttled.replicas", &*replicas),
         ("retention.ms", "1000"),
     ] {
-        assert_eq!(
-            cluster.set(topic.clone(), key, value).error,
-            ErrorCode::None,
-            "{key}"
-        );
+        assert_eq!(cluster.set(topic.clone(), key, value).error, ErrorCode::None, "{key}");
     }
     reassign(cluster, "t", Some(&[2])).unwrap();
 }
@@ -265,17 +218,10 @@ fn existing_passwords_and_group_settings_can_be_changed_above_the_limit() {
             server_key: vec![2; 32],
             iterations: 4_096,
         };
-        let change = ScramChange {
-            user: name.to_owned(),
-            mechanism: 1,
-            credential: Some(credential),
-        };
+        let change =
+            ScramChange { user: name.to_owned(), mechanism: 1, credential: Some(credential) };
         let password = cluster.decide(|_, draft, _| Decisions::alter_scram(draft, change));
-        let setting = cluster.set(
-            ConfigResource::group(name),
-            "share.auto.offset.reset",
-            value,
-        );
+        let setting = cluster.set(ConfigResource::group(name), "share.auto.offset.reset", value);
         [password.is_ok(), setting.error.is_none()]
     };
     let cluster = &mut Cluster::of(1);

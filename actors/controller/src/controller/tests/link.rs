@@ -32,11 +32,7 @@ impl Three {
             let (dir, clock) = (dir.path().join(id.to_string()), clock.clone());
             nodes.push(Node::start_in(&network, clock, &dir, id, 3, PATIENCE).await);
         }
-        let three = Self {
-            _dir: dir,
-            network,
-            nodes,
-        };
+        let three = Self { _dir: dir, network, nodes };
         for id in 1..=3 {
             three.join(id).await;
         }
@@ -49,16 +45,8 @@ impl Three {
 
     async fn join(&self, id: NodeId) {
         let node = self.node(id);
-        let epoch = node
-            .controller
-            .register_broker(registration(id, id as u8))
-            .await
-            .unwrap();
-        let registered = node
-            .image
-            .get()
-            .broker(id)
-            .is_some_and(|own| own.epoch == epoch);
+        let epoch = node.controller.register_broker(registration(id, id as u8)).await.unwrap();
+        let registered = node.image.get().broker(id).is_some_and(|own| own.epoch == epoch);
         assert!(registered, "the answer came before it was applied here");
         loop {
             let beat = BrokerHeartbeat {
@@ -80,11 +68,8 @@ impl Three {
     }
 
     fn leader(&self) -> NodeId {
-        let role = self
-            .nodes
-            .iter()
-            .map(|node| *node.quorum.role().borrow())
-            .max_by_key(|role| role.term);
+        let role =
+            self.nodes.iter().map(|node| *node.quorum.role().borrow()).max_by_key(|role| role.term);
         role.and_then(|role| role.leader).unwrap()
     }
 
@@ -141,10 +126,7 @@ async fn a_lost_response_gives_an_unknown_outcome_and_no_retry() {
         controller.delete_topics(topics).await
     });
     let mut image = three.node(leader).image.clone();
-    image
-        .wait_for(|image| image.topic("t").is_none())
-        .await
-        .unwrap();
+    image.wait_for(|image| image.topic("t").is_none()).await.unwrap();
     three.network.cut(leader, asking, Cut::Known);
     let refusal = asked.await.unwrap().unwrap_err();
     assert_eq!(refusal.code, ErrorCode::RequestTimedOut);
@@ -167,10 +149,7 @@ async fn a_topic_is_created_once_if_the_controller_fails_before_responding() {
     let made = made.unwrap().topic("t").unwrap().id;
     three.network.isolate(leader, Cut::Known);
     let created = asked.await.unwrap().unwrap();
-    assert_eq!(
-        (created[0].error, created[0].topic_id),
-        (ErrorCode::None, made)
-    );
+    assert_eq!((created[0].error, created[0].topic_id), (ErrorCode::None, made));
     three.network.heal_all();
     three.stop().await;
 }
@@ -197,11 +176,7 @@ async fn a_node_cannot_act_on_behalf_of_another() {
     let three = Three::start().await;
     let (leader, asking) = (three.leader(), three.follower());
     let other = (1..=3).find(|id| *id != leader && *id != asking).unwrap();
-    let forged = three
-        .node(asking)
-        .controller
-        .register_broker(registration(other, 9))
-        .await;
+    let forged = three.node(asking).controller.register_broker(registration(other, 9)).await;
     assert_eq!(forged.unwrap_err().code, ErrorCode::InvalidRequest);
     three.stop().await;
 }
@@ -215,10 +190,7 @@ async fn only_a_node_without_a_broker_registers_as_a_controller() {
         .await
         .unwrap()
         .unwrap();
-    let found: Vec<_> = image
-        .controllers()
-        .map(|one| (one.id, one.features.clone()))
-        .collect();
+    let found: Vec<_> = image.controllers().map(|one| (one.id, one.features.clone())).collect();
     let mut features = odeon_metadata::supported_features();
     features.push(crate::limits::METADATA.feature(&Default::default()));
     assert_eq!(found, [(3, features)]);

@@ -16,31 +16,18 @@ fn cluster() -> Cluster {
 /// Sets these keys, or deletes those whose value is empty. Returns whether the controller accepts that.
 fn change(cluster: &mut Cluster, resource: &ConfigResource, changes: &[(&str, &str)]) -> bool {
     let operations = changes.iter().map(|(name, value)| ConfigOperation {
-        op: if value.is_empty() {
-            AlterOp::Delete
-        } else {
-            AlterOp::Set
-        },
+        op: if value.is_empty() { AlterOp::Delete } else { AlterOp::Set },
         name: (*name).to_owned(),
         value: Some((*value).to_owned()).filter(|value| !value.is_empty()),
     });
     let result = cluster.alter(resource.clone(), operations.collect(), false);
-    assert!(
-        [ErrorCode::None, ErrorCode::InvalidConfig].contains(&result.error),
-        "{result:?}"
-    );
+    assert!([ErrorCode::None, ErrorCode::InvalidConfig].contains(&result.error), "{result:?}");
     result.error == ErrorCode::None
 }
 
 fn set_level(cluster: &mut Cluster, level: i16, update: UpdateType) -> bool {
-    let updates = [FeatureUpdate {
-        name: FEATURE.to_owned(),
-        level,
-        update,
-    }];
-    cluster
-        .decide(|d, draft, _| d.update_features(draft, &updates, &[], false))
-        .is_ok()
+    let updates = [FeatureUpdate { name: FEATURE.to_owned(), level, update }];
+    cluster.decide(|d, draft, _| d.update_features(draft, &updates, &[], false)).is_ok()
 }
 
 #[test]
@@ -87,26 +74,15 @@ fn topics_and_groups_change_their_state_only_in_order() {
 fn a_new_topic_can_only_be_copying_with_valid_ids() {
     let mut cluster = cluster();
     for (state, source, origin, expected) in [
-        (
-            "sealed",
-            FIRST,
-            "AAAAAAAAAAAAAAAAAAAAAg",
-            ErrorCode::InvalidConfig,
-        ),
-        (
-            "copying",
-            "first",
-            "AAAAAAAAAAAAAAAAAAAAAg",
-            ErrorCode::InvalidConfig,
-        ),
+        ("sealed", FIRST, "AAAAAAAAAAAAAAAAAAAAAg", ErrorCode::InvalidConfig),
+        ("copying", "first", "AAAAAAAAAAAAAAAAAAAAAg", ErrorCode::InvalidConfig),
         ("copying", FIRST, "none", ErrorCode::InvalidConfig),
         ("copying", FIRST, "AAAAAAAAAAAAAAAAAAAAAg", ErrorCode::None),
     ] {
         let mut topic = NewTopic::automatic("new", None);
         let configs = [(STATE, state), (SOURCE, source), (ORIGIN, origin)];
-        topic.configs = configs
-            .map(|(name, value)| (name.to_owned(), Some(value.to_owned())))
-            .into();
+        topic.configs =
+            configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
         assert_eq!(cluster.create(topic).error, expected, "{configs:?}");
     }
 }
@@ -114,24 +90,10 @@ fn a_new_topic_can_only_be_copying_with_valid_ids() {
 #[test]
 fn alter_configs_keeps_the_settings_and_only_a_copy_can_be_stopped() {
     let (mut cluster, topic) = (cluster(), ConfigResource::topic("t"));
-    let changes = [
-        (STATE, "copying"),
-        (SOURCE, FIRST),
-        (ERROR, "diverged"),
-        ("retention.ms", "5"),
-    ];
+    let changes = [(STATE, "copying"), (SOURCE, FIRST), (ERROR, "diverged"), ("retention.ms", "5")];
     assert!(change(&mut cluster, &topic, &changes));
-    assert_eq!(
-        cluster.alter(topic.clone(), Vec::new(), true).error,
-        ErrorCode::None
-    );
-    assert!(
-        cluster
-            .image
-            .config_map(&topic)
-            .keys()
-            .eq([ERROR, SOURCE, STATE])
-    );
+    assert_eq!(cluster.alter(topic.clone(), Vec::new(), true).error, ErrorCode::None);
+    assert!(cluster.image.config_map(&topic).keys().eq([ERROR, SOURCE, STATE]));
     assert!(change(&mut cluster, &topic, &[(STATE, "sealed")]));
     assert!(change(&mut cluster, &topic, &[(STATE, "promoted")]));
     assert!(change(&mut cluster, &topic, &[(ERROR, "")]));
@@ -144,20 +106,14 @@ fn an_older_node_and_mirroring_exclude_each_other() {
     let join_older = |cluster: &mut Cluster| {
         let mut request = registration(2, 2);
         request.features.retain(|feature| feature.name != FEATURE);
-        cluster
-            .decide(|d, draft, now| d.register_broker(draft, request, now))
-            .is_ok()
+        cluster.decide(|d, draft, now| d.register_broker(draft, request, now)).is_ok()
     };
     assert!(!join_older(&mut cluster));
     assert!(change(&mut cluster, &group, &[(SOURCE, "first")]));
     assert!(!set_level(&mut cluster, 0, UpdateType::UnsafeDowngrade));
     assert!(change(&mut cluster, &group, &[(SOURCE, "")]));
     assert!(set_level(&mut cluster, 0, UpdateType::SafeDowngrade));
-    assert!(!change(
-        &mut cluster,
-        &group,
-        &[(STATE, "copying"), (SOURCE, "first")]
-    ));
+    assert!(!change(&mut cluster, &group, &[(STATE, "copying"), (SOURCE, "first")]));
     assert!(join_older(&mut cluster));
     assert!(!set_level(&mut cluster, 1, UpdateType::Upgrade));
 }
@@ -173,18 +129,11 @@ fn a_copy_removes_records_only_by_its_overrides_which_need_level_2() {
             config.compaction_limits.map(|all| all.to_vec()),
         )
     };
-    let copy = [
-        (STATE, "copying"),
-        (SOURCE, FIRST),
-        ("retention.ms", "5"),
-        ("retention.bytes", "6"),
-    ];
+    let copy =
+        [(STATE, "copying"), (SOURCE, FIRST), ("retention.ms", "5"), ("retention.bytes", "6")];
     assert!(change(&mut cluster, &topic, &copy));
     assert_eq!(cleanup(&cluster), (-1, -1, Some(vec![])));
-    let marks = [
-        (OVERRIDES, "retention.ms"),
-        (COMPACTED, "AAAAAAAAAAAAAAAAAAAAAg:9"),
-    ];
+    let marks = [(OVERRIDES, "retention.ms"), (COMPACTED, "AAAAAAAAAAAAAAAAAAAAAg:9")];
     assert!(set_level(&mut cluster, 1, UpdateType::SafeDowngrade));
     assert!(!change(&mut cluster, &topic, &marks));
     assert!(set_level(&mut cluster, 2, UpdateType::Upgrade));
@@ -200,11 +149,7 @@ fn a_copy_removes_records_only_by_its_overrides_which_need_level_2() {
 fn deleted_after(states: &[&str]) -> Cluster {
     let (mut cluster, topic) = (cluster(), ConfigResource::topic("t"));
     for state in states {
-        assert!(change(
-            &mut cluster,
-            &topic,
-            &[(STATE, state), (SOURCE, FIRST)]
-        ));
+        assert!(change(&mut cluster, &topic, &[(STATE, state), (SOURCE, FIRST)]));
     }
     let topics = vec![crate::controller::TopicRef::Name("t".to_owned())];
     cluster.decide(|d, draft, _| d.delete_topics(draft, topics));
@@ -213,21 +158,14 @@ fn deleted_after(states: &[&str]) -> Cluster {
 
 #[test]
 fn the_name_of_a_deleted_copy_is_reserved_for_an_hour_or_until_it_is_created() {
-    let (mut cluster, list) = (
-        deleted_after(&["copying"]),
-        ConfigResource::topic("mirror:reserved"),
-    );
+    let (mut cluster, list) =
+        (deleted_after(&["copying"]), ConfigResource::topic("mirror:reserved"));
     assert_eq!(cluster.image.config_map(&list)["t"], "new");
-    for (now_ms, expected) in [
-        (5, Some("3600005")),
-        (3_600_004, Some("3600005")),
-        (3_600_005, None),
-    ] {
+    for (now_ms, expected) in
+        [(5, Some("3600005")), (3_600_004, Some("3600005")), (3_600_005, None)]
+    {
         cluster.decide(|_, draft, _| draft.expire_reserved_names(now_ms));
-        assert_eq!(
-            cluster.image.config_value(&list, "t").map(|end| &**end),
-            expected
-        );
+        assert_eq!(cluster.image.config_value(&list, "t").map(|end| &**end), expected);
     }
     let mut cluster = deleted_after(&["copying"]);
     cluster.create_on("t", &[1]);
@@ -243,10 +181,7 @@ fn a_deleted_promoted_topic_is_copied_again_only_on_request() {
     for (name, value) in [(STATE, "copying"), (SOURCE, FIRST)] {
         copy.configs.push((name.to_owned(), Some(value.to_owned())));
     }
-    assert_eq!(
-        cluster.create(copy.clone()).error,
-        ErrorCode::PolicyViolation
-    );
+    assert_eq!(cluster.create(copy.clone()).error, ErrorCode::PolicyViolation);
     assert!(!change(&mut cluster, &list, &[("t", SECOND)]));
     assert!(change(&mut cluster, &list, &[("t", "")]));
     assert_eq!(cluster.create(copy).error, ErrorCode::None);

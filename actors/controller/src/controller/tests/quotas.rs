@@ -15,9 +15,7 @@ fn alteration(of: &str, quotas: &[(&str, Option<f64>)]) -> QuotaAlteration {
     let quotas = quotas.iter();
     QuotaAlteration {
         entity: entity(of),
-        quotas: quotas
-            .map(|(key, value)| ((*key).to_owned(), *value))
-            .collect(),
+        quotas: quotas.map(|(key, value)| ((*key).to_owned(), *value)).collect(),
     }
 }
 
@@ -37,18 +35,13 @@ impl Cluster {
 fn quotas_are_set_changed_and_removed() {
     let mut cluster = Cluster::of(1);
     let set = |rate| {
-        let quotas = [
-            ("producer_byte_rate", Some(rate)),
-            ("request_percentage", Some(50.5)),
-        ];
+        let quotas = [("producer_byte_rate", Some(rate)), ("request_percentage", Some(50.5))];
         vec![alteration("user=ann client-id=", &quotas)]
     };
     let rate = |cluster: &Cluster| {
         // The order of the kinds does not matter.
-        let entity = vec![
-            ("client-id".to_owned(), None),
-            ("user".to_owned(), Some("ann".to_owned())),
-        ];
+        let entity =
+            vec![("client-id".to_owned(), None), ("user".to_owned(), Some("ann".to_owned()))];
         cluster.image.quota(&entity, "producer_byte_rate")
     };
     assert_eq!(cluster.alter_quotas(set(1_000.0)), [ErrorCode::None]);
@@ -62,11 +55,8 @@ fn quotas_are_set_changed_and_removed() {
     });
     assert_eq!(written, 0, "nothing changes, and what is only validated");
 
-    let removal = [
-        ("producer_byte_rate", None),
-        ("request_percentage", None),
-        ("consumer_byte_rate", None),
-    ];
+    let removal =
+        [("producer_byte_rate", None), ("request_percentage", None), ("consumer_byte_rate", None)];
     let removed = cluster.alter_quotas(vec![alteration("client-id= user=ann", &removal)]);
     assert_eq!((removed, cluster.quotas()), (vec![ErrorCode::None], 0));
 }
@@ -103,10 +93,7 @@ fn each_entity_is_refused_for_itself_and_then_nothing_of_it_is_done() {
         entity: vec![("user".to_owned(), Some(String::new()))],
         quotas: Vec::new(),
     };
-    assert_eq!(
-        cluster.alter_quotas(vec![empty]),
-        [ErrorCode::InvalidRequest]
-    );
+    assert_eq!(cluster.alter_quotas(vec![empty]), [ErrorCode::InvalidRequest]);
 }
 
 #[test]
@@ -114,13 +101,7 @@ fn a_name_that_no_record_can_hold_is_refused() {
     let mut cluster = Cluster::of(1);
     // Three bytes each: what a client's broken text becomes.
     let name = "\u{fffd}".repeat(10_923);
-    let long = alteration(
-        &format!("user={name}"),
-        &[("producer_byte_rate", Some(1.0))],
-    );
-    assert_eq!(
-        cluster.alter_quotas(vec![long]),
-        [ErrorCode::InvalidRequest]
-    );
+    let long = alteration(&format!("user={name}"), &[("producer_byte_rate", Some(1.0))]);
+    assert_eq!(cluster.alter_quotas(vec![long]), [ErrorCode::InvalidRequest]);
     assert_eq!(cluster.quotas(), 0);
 }

@@ -6,18 +6,11 @@ fn reassign(
     replicas: Option<&[NodeId]>,
     may_change: bool,
 ) -> Result<(), ErrorCode> {
-    let request = Reassignment {
-        topic: "t".to_owned(),
-        partition: 0,
-        replicas: replicas.map(<[_]>::to_vec),
-    };
+    let request =
+        Reassignment { topic: "t".to_owned(), partition: 0, replicas: replicas.map(<[_]>::to_vec) };
     let outcome =
         cluster.decide(|d, draft, _| d.alter_reassignments(draft, &[request], may_change));
-    outcome
-        .into_iter()
-        .next()
-        .unwrap()
-        .map_err(|refusal| refusal.code)
+    outcome.into_iter().next().unwrap().map_err(|refusal| refusal.code)
 }
 
 fn partition(cluster: &Cluster) -> PartitionImage {
@@ -29,13 +22,7 @@ type Shape = (Vec<NodeId>, Vec<NodeId>, Vec<NodeId>, Vec<NodeId>, NodeId);
 
 fn shape(cluster: &Cluster) -> Shape {
     let p = partition(cluster);
-    (
-        p.replicas,
-        p.adding_replicas,
-        p.removing_replicas,
-        p.isr,
-        p.leader,
-    )
+    (p.replicas, p.adding_replicas, p.removing_replicas, p.isr, p.leader)
 }
 
 /// The leader asks for this ISR.
@@ -64,10 +51,7 @@ fn request_isr(
             recovering: false,
         }],
     };
-    cluster
-        .decide(|d, draft, _| d.alter_partition(draft, &request))
-        .unwrap()
-        .remove(0)
+    cluster.decide(|d, draft, _| d.alter_partition(draft, &request)).unwrap().remove(0)
 }
 
 #[test]
@@ -76,23 +60,14 @@ fn a_replica_goes_only_when_all_that_come_are_in_sync() {
     cluster.create_on("t", &[1, 2]);
     reassign(&mut cluster, Some(&[3, 4]), true).unwrap();
     let under_way = vec![3, 4, 1, 2];
-    assert_eq!(
-        shape(&cluster),
-        (under_way.clone(), vec![3, 4], vec![1, 2], vec![1, 2], 1)
-    );
+    assert_eq!(shape(&cluster), (under_way.clone(), vec![3, 4], vec![1, 2], vec![1, 2], 1));
     let p = partition(&cluster);
     let directory = |id: NodeId| Uuid([100 + id as u8; 16]);
-    assert_eq!(
-        p.directories,
-        under_way.iter().copied().map(directory).collect::<Vec<_>>()
-    );
+    assert_eq!(p.directories, under_way.iter().copied().map(directory).collect::<Vec<_>>());
     assert_eq!(isr(&mut cluster, &[1, 2, 3]).unwrap().isr, [1, 2, 3]);
     assert_eq!(shape(&cluster).0, under_way);
     // The last one comes in: the old ones go, their leader with them, who has to look again.
-    assert_eq!(
-        isr(&mut cluster, &[1, 2, 3, 4]),
-        Err(ErrorCode::NewLeaderElected)
-    );
+    assert_eq!(isr(&mut cluster, &[1, 2, 3, 4]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![3, 4], vec![], vec![], vec![3, 4], 3));
     let after = partition(&cluster);
     assert_eq!(after.leader_epoch, p.leader_epoch + 1);
@@ -122,20 +97,14 @@ fn replicas_that_only_go_go_at_once_and_the_leader_stays_in_a_new_epoch() {
 fn a_reassignment_is_taken_back_or_replaced_by_another() {
     let mut cluster = Cluster::of(5);
     cluster.create_on("t", &[1, 2]);
-    assert_eq!(
-        reassign(&mut cluster, None, true),
-        Err(ErrorCode::NoReassignmentInProgress)
-    );
+    assert_eq!(reassign(&mut cluster, None, true), Err(ErrorCode::NoReassignmentInProgress));
     reassign(&mut cluster, Some(&[3, 4]), true).unwrap();
     isr(&mut cluster, &[1, 2, 3]).unwrap();
     reassign(&mut cluster, None, true).unwrap();
     assert_eq!(shape(&cluster), (vec![1, 2], vec![], vec![], vec![1, 2], 1));
     reassign(&mut cluster, Some(&[3, 4]), true).unwrap();
     reassign(&mut cluster, Some(&[4, 5]), true).unwrap();
-    assert_eq!(
-        shape(&cluster),
-        (vec![4, 5, 1, 2], vec![4, 5], vec![1, 2], vec![1, 2], 1)
-    );
+    assert_eq!(shape(&cluster), (vec![4, 5, 1, 2], vec![4, 5], vec![1, 2], vec![1, 2], 1));
 }
 
 #[test]
@@ -146,21 +115,11 @@ fn a_cancellation_without_an_original_in_sync_is_rejected_or_waits_for_one() {
     isr(&mut cluster, &[1, 3]).unwrap();
     cluster.decide(|d, draft, _| d.fence_dead_broker(draft, 1, Uuid([1; 16])));
     assert_eq!((shape(&cluster).3, shape(&cluster).4), (vec![3], 3));
-    assert_eq!(
-        reassign(&mut cluster, None, true),
-        Err(ErrorCode::InvalidReplicaAssignment)
-    );
-    cluster.set(
-        ConfigResource::topic("t"),
-        "unclean.leader.election.enable",
-        "true",
-    );
+    assert_eq!(reassign(&mut cluster, None, true), Err(ErrorCode::InvalidReplicaAssignment));
+    cluster.set(ConfigResource::topic("t"), "unclean.leader.election.enable", "true");
     reassign(&mut cluster, None, true).unwrap();
     // The added replica leads until an original one has its records.
-    assert_eq!(
-        shape(&cluster),
-        (vec![1, 2, 3], vec![3], vec![3], vec![3], 3)
-    );
+    assert_eq!(shape(&cluster), (vec![1, 2, 3], vec![3], vec![3], vec![3], 3));
     assert_eq!(isr(&mut cluster, &[2, 3]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![1, 2], vec![], vec![], vec![2], 2));
     assert_eq!(partition(&cluster).unclean_epoch, None);
@@ -174,14 +133,12 @@ fn a_stored_handoff_of_format_13_completes_only_when_the_leader_permits_it() {
         broker_id: 1,
         fenced: false,
         log_dirs: vec![Uuid([101; 16])],
-        features: vec![
-            odeon_schema::metadata::register_broker_record::BrokerFeature {
-                name: "odeon.leader.handoff".to_owned(),
-                min_supported_version: 1,
-                max_supported_version: 1,
-                ..Default::default()
-            },
-        ],
+        features: vec![odeon_schema::metadata::register_broker_record::BrokerFeature {
+            name: "odeon.leader.handoff".to_owned(),
+            min_supported_version: 1,
+            max_supported_version: 1,
+            ..Default::default()
+        }],
         ..Default::default()
     };
     let cancelled = odeon_schema::metadata::PartitionChangeRecord {
@@ -197,10 +154,7 @@ fn a_stored_handoff_of_format_13_completes_only_when_the_leader_permits_it() {
     });
     assert_eq!(partition(&cluster).replication_factor(), 2);
     reassign(&mut cluster, None, true).unwrap();
-    assert_eq!(
-        request_isr(&mut cluster, &[1, 2], true).unwrap().leader_id,
-        1
-    );
+    assert_eq!(request_isr(&mut cluster, &[1, 2], true).unwrap().leader_id, 1);
     assert_eq!(isr(&mut cluster, &[1, 2]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![2, 3], vec![], vec![], vec![2], 2));
 }
@@ -212,10 +166,7 @@ fn an_in_sync_replica_is_not_removed_in_favour_of_a_lagging_one() {
     isr(&mut cluster, &[1, 2]).unwrap();
     reassign(&mut cluster, Some(&[1, 3]), true).unwrap();
     assert_eq!(partition(&cluster).isr, [1, 2]);
-    assert_eq!(
-        isr(&mut cluster, &[1, 2, 3]),
-        Err(ErrorCode::NewLeaderElected)
-    );
+    assert_eq!(isr(&mut cluster, &[1, 2, 3]), Err(ErrorCode::NewLeaderElected));
     assert_eq!(shape(&cluster), (vec![1, 3], vec![], vec![], vec![1, 3], 1));
 }
 
@@ -246,18 +197,10 @@ fn an_assignment_that_cannot_be_is_refused() {
         (&[1, 2, 3], false, ErrorCode::InvalidReplicationFactor),
         (&[1], false, ErrorCode::InvalidReplicationFactor),
     ] {
-        assert_eq!(
-            reassign(&mut cluster, Some(replicas), may_change),
-            Err(code),
-            "{replicas:?}"
-        );
+        assert_eq!(reassign(&mut cluster, Some(replicas), may_change), Err(code), "{replicas:?}");
     }
     reassign(&mut cluster, Some(&[3, 2]), false).unwrap();
-    let other = Reassignment {
-        topic: "u".to_owned(),
-        partition: 0,
-        replicas: None,
-    };
+    let other = Reassignment { topic: "u".to_owned(), partition: 0, replicas: None };
     let outcome = cluster.decide(|d, draft, _| d.alter_reassignments(draft, &[other], true));
     let code = outcome[0].as_ref().unwrap_err().code;
     assert_eq!(code, ErrorCode::UnknownTopicOrPartition);
@@ -267,11 +210,7 @@ mod balancer {
     use super::*;
     use crate::balancer_moves::{self, BalancerRequest, Key, Move, Reason, Step};
 
-    const MOVE: Move = Move {
-        reason: Reason::Disk,
-        from: 1,
-        to: 4,
-    };
+    const MOVE: Move = Move { reason: Reason::Disk, from: 1, to: 4 };
 
     fn key(cluster: &Cluster) -> Key {
         (cluster.image.topic("t").unwrap().id, 0)
@@ -307,13 +246,8 @@ mod balancer {
     {
         let mut cluster = moving();
         let key = key(&cluster);
-        let stored = cluster
-            .image
-            .config_map(&ConfigResource::topic("odeon:balancer-moves"));
-        assert_eq!(
-            stored,
-            [(format!("{}:0", key.0), "disk 1 4".to_owned())].into()
-        );
+        let stored = cluster.image.config_map(&ConfigResource::topic("odeon:balancer-moves"));
+        assert_eq!(stored, [(format!("{}:0", key.0), "disk 1 4".to_owned())].into());
         assert_eq!(balancer_moves::in_progress(&cluster.image, key), Some(MOVE));
         assert_eq!(partition(&cluster).replicas, [4, 2, 3, 1]);
         let _ = isr(&mut cluster, &[1, 2, 3, 4]);
@@ -327,10 +261,7 @@ mod balancer {
     fn taking_a_move_back_restores_the_order_of_the_replicas() {
         let mut cluster = moving();
         step(&mut cluster, Step::End).unwrap();
-        assert_eq!(
-            shape(&cluster),
-            (vec![1, 2, 3], vec![], vec![], vec![1, 2, 3], 1)
-        );
+        assert_eq!(shape(&cluster), (vec![1, 2, 3], vec![], vec![], vec![1, 2, 3], 1));
         assert_eq!(balancer_moves::recorded(&cluster.image), []);
         step(&mut cluster, Step::Prefer(3)).unwrap();
         assert_eq!(partition(&cluster).replicas, [3, 1, 2]);
@@ -340,11 +271,7 @@ mod balancer {
     #[test]
     fn partitions_that_are_added_during_a_move_have_the_topics_replication_factor() {
         let mut cluster = moving();
-        let more = vec![NewPartitions {
-            name: "t".to_owned(),
-            count: 2,
-            assignments: None,
-        }];
+        let more = vec![NewPartitions { name: "t".to_owned(), count: 2, assignments: None }];
         cluster.decide(|d, draft, _| d.create_partitions(draft, more, false));
         assert_eq!(cluster.image.partition("t", 1).unwrap().replicas.len(), 3);
     }
@@ -357,9 +284,7 @@ mod balancer {
             reassign(&mut cluster, Some(&[3, 4, 2]), true).unwrap();
             assert_eq!(balancer_moves::in_progress(&cluster.image, key), Some(MOVE));
         }
-        let stored = cluster
-            .image
-            .config_map(&ConfigResource::topic("odeon:balancer-moves"));
+        let stored = cluster.image.config_map(&ConfigResource::topic("odeon:balancer-moves"));
         assert_eq!(Vec::from_iter(stored.into_values()), ["disk 1 4 reordered"]);
         reassign(&mut cluster, Some(&[3, 4, 5]), true).unwrap();
         assert_eq!(balancer_moves::recorded(&cluster.image), []);
@@ -373,10 +298,7 @@ mod balancer {
         let before = shape(&cluster);
         send(&mut cluster, &late).unwrap();
         for one in [Step::Start(Move { to: 5, ..MOVE }), Step::Prefer(2)] {
-            assert_eq!(
-                step(&mut cluster, one),
-                Err(ErrorCode::InvalidUpdateVersion)
-            );
+            assert_eq!(step(&mut cluster, one), Err(ErrorCode::InvalidUpdateVersion));
         }
         assert_eq!(shape(&cluster), before);
     }
@@ -387,9 +309,6 @@ mod balancer {
         cluster.create_on("t", &[1, 2, 3]);
         let late = request(&cluster, Step::Start(MOVE));
         isr(&mut cluster, &[1, 2]).unwrap();
-        assert_eq!(
-            send(&mut cluster, &late),
-            Err(ErrorCode::InvalidUpdateVersion)
-        );
+        assert_eq!(send(&mut cluster, &late), Err(ErrorCode::InvalidUpdateVersion));
     }
 }

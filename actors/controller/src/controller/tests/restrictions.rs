@@ -11,21 +11,14 @@ const EXCLUDED: &str = BalancerStatus::EXCLUDED_NODES;
 
 /// Changes a list, and returns its dynamic value.
 fn alter(cluster: &mut Cluster, key: &str, op: AlterOp, nodes: &str) -> Option<String> {
-    let operation = ConfigOperation {
-        op,
-        name: key.to_owned(),
-        value: Some(nodes.to_owned()),
-    };
+    let operation = ConfigOperation { op, name: key.to_owned(), value: Some(nodes.to_owned()) };
     let result = cluster.alter(ConfigResource::default_broker(), vec![operation], false);
     assert_eq!(result.error, ErrorCode::None);
     cluster.image.config_map(&result.resource).remove(key)
 }
 
 fn report(cluster: &mut Cluster, id: NodeId, condition: Condition) {
-    let beat = BrokerHeartbeat {
-        condition,
-        ..cluster.beat(id)
-    };
+    let beat = BrokerHeartbeat { condition, ..cluster.beat(id) };
     cluster.heartbeat(beat).unwrap();
 }
 
@@ -35,18 +28,11 @@ fn placed(cluster: &mut Cluster, factor: i16, is_tiered: bool) -> [Vec<NodeId>; 
     let created = cluster.create(NewTopic {
         num_partitions: 6,
         replication_factor: factor,
-        configs: vec![(
-            "remote.storage.enable".to_owned(),
-            Some(is_tiered.to_string()),
-        )],
+        configs: vec![("remote.storage.enable".to_owned(), Some(is_tiered.to_string()))],
         ..NewTopic::automatic(&name, None)
     });
     assert_eq!(created.message, None);
-    let more = vec![NewPartitions {
-        name: name.clone(),
-        count: 12,
-        assignments: None,
-    }];
+    let more = vec![NewPartitions { name: name.clone(), count: 12, assignments: None }];
     cluster.decide(|d, draft, _| d.create_partitions(draft, more, false));
     let all = (0..12).map(|index| cluster.image.partition(&name, index).unwrap());
     let leaders = BTreeSet::from_iter(all.clone().map(|one| one.leader));
@@ -55,10 +41,8 @@ fn placed(cluster: &mut Cluster, factor: i16, is_tiered: bool) -> [Vec<NodeId>; 
 
 #[test]
 fn an_impaired_or_drained_broker_gets_new_partitions_only_as_a_needed_follower() {
-    let properties = ConfigMap::from([(
-        "remote.log.storage.system.enable".to_owned(),
-        "true".to_owned(),
-    )]);
+    let properties =
+        ConfigMap::from([("remote.log.storage.system.enable".to_owned(), "true".to_owned())]);
     let cluster = &mut Cluster::with_settings(
         ControllerSettings::new(Arc::new(properties)).with_own_features(),
     );
@@ -68,24 +52,10 @@ fn an_impaired_or_drained_broker_gets_new_partitions_only_as_a_needed_follower()
         assert_eq!(placed(cluster, 3, is_tiered), [vec![1, 2], vec![1, 2, 3]]);
     };
     let healthy = Condition::default();
-    report(
-        cluster,
-        3,
-        Condition {
-            lacks_store: true,
-            ..healthy
-        },
-    );
+    report(cluster, 3, Condition { lacks_store: true, ..healthy });
     assert_avoided(cluster, true);
     assert_eq!(placed(cluster, 1, false)[0], [1, 2, 3]);
-    report(
-        cluster,
-        3,
-        Condition {
-            unreachable_leaders: 1,
-            ..healthy
-        },
-    );
+    report(cluster, 3, Condition { unreachable_leaders: 1, ..healthy });
     assert_avoided(cluster, false);
     report(cluster, 3, healthy);
     assert_eq!(placed(cluster, 1, true)[0], [1, 2, 3]);
@@ -96,18 +66,12 @@ fn an_impaired_or_drained_broker_gets_new_partitions_only_as_a_needed_follower()
 #[test]
 fn a_condition_keeps_its_stored_form_and_is_removed_with_its_broker() {
     let cluster = &mut Cluster::of(1);
-    let condition = Condition {
-        lacks_store: true,
-        cannot_append: false,
-        unreachable_leaders: 2,
-    };
+    let condition = Condition { lacks_store: true, cannot_append: false, unreachable_leaders: 2 };
     report(cluster, 1, condition);
     let resource = ConfigResource::topic("odeon:broker-conditions");
     assert_eq!(cluster.image.config_map(&resource)["1"], "true false 2");
     assert_eq!(Condition::of(&cluster.image, 1), condition);
-    cluster
-        .decide(|d, draft, _| d.unregister_broker(draft, 1))
-        .unwrap();
+    cluster.decide(|d, draft, _| d.unregister_broker(draft, 1)).unwrap();
     assert!(cluster.image.config_map(&resource).is_empty());
 }
 
@@ -115,37 +79,18 @@ fn a_condition_keeps_its_stored_form_and_is_removed_with_its_broker() {
 fn a_decommissioned_broker_gets_no_replica_until_its_id_is_registered_again() {
     let cluster = &mut Cluster::of(3);
     cluster.create_on("t", &[1]);
-    let invalid = cluster.set(
-        ConfigResource::default_broker(),
-        DECOMMISSIONED_NODES,
-        "three",
-    );
+    let invalid = cluster.set(ConfigResource::default_broker(), DECOMMISSIONED_NODES, "three");
     assert_eq!(invalid.error, ErrorCode::InvalidConfig);
     alter(cluster, DECOMMISSIONED_NODES, AlterOp::Append, "3");
     assert_eq!(placed(cluster, 2, false)[1], [1, 2]);
     for (replication_factor, assignments) in [(3, vec![]), (-1, vec![(0, vec![1, 3])])] {
-        let topic = NewTopic {
-            replication_factor,
-            assignments,
-            ..NewTopic::automatic("new", None)
-        };
-        assert!(
-            cluster
-                .create(topic)
-                .message
-                .unwrap()
-                .contains("odeon node undrain 3")
-        );
+        let topic =
+            NewTopic { replication_factor, assignments, ..NewTopic::automatic("new", None) };
+        assert!(cluster.create(topic).message.unwrap().contains("odeon node undrain 3"));
     }
-    let request = [Reassignment {
-        topic: "t".to_owned(),
-        partition: 0,
-        replicas: Some(vec![3]),
-    }];
+    let request = [Reassignment { topic: "t".to_owned(), partition: 0, replicas: Some(vec![3]) }];
     assert!(cluster.decide(|d, draft, _| d.alter_reassignments(draft, &request, true))[0].is_err());
-    cluster
-        .decide(|d, draft, _| d.unregister_broker(draft, 3))
-        .unwrap();
+    cluster.decide(|d, draft, _| d.unregister_broker(draft, 3)).unwrap();
     cluster.start(3);
     assert_eq!(placed(cluster, 1, false)[1], [1, 2, 3]);
 }
@@ -164,10 +109,7 @@ fn draining_and_undraining_keep_the_excluded_nodes_of_the_file_unless_those_are_
 
 #[test]
 fn an_election_for_a_tiered_partition_prefers_a_replica_with_the_store() {
-    let enabled = (
-        "remote.log.storage.system.enable".to_owned(),
-        "true".to_owned(),
-    );
+    let enabled = ("remote.log.storage.system.enable".to_owned(), "true".to_owned());
     let settings = ControllerSettings::new(Arc::new(ConfigMap::from([enabled])));
     let cluster = &mut Cluster::with_settings(settings.with_own_features());
     (1..=3).for_each(|id| cluster.start(id));
@@ -175,19 +117,8 @@ fn an_election_for_a_tiered_partition_prefers_a_replica_with_the_store() {
     for name in topics {
         cluster.create_on(name, &[1, 2, 3]);
     }
-    cluster.set(
-        ConfigResource::topic("tiered"),
-        "remote.storage.enable",
-        "true",
-    );
-    report(
-        cluster,
-        2,
-        Condition {
-            lacks_store: true,
-            ..Condition::default()
-        },
-    );
+    cluster.set(ConfigResource::topic("tiered"), "remote.storage.enable", "true");
+    report(cluster, 2, Condition { lacks_store: true, ..Condition::default() });
     for (order, error) in [
         ([2, 1, 3], ErrorCode::PreferredLeaderNotAvailable),
         ([1, 2, 3], ErrorCode::ElectionNotNeeded),
@@ -200,21 +131,12 @@ fn an_election_for_a_tiered_partition_prefers_a_replica_with_the_store() {
         };
         let results = cluster.decide(|d, draft, _| {
             draft.push(reorder);
-            d.elect_leaders(
-                draft,
-                Election::Preferred,
-                Some(vec![("tiered".to_owned(), 0)]),
-            )
+            d.elect_leaders(draft, Election::Preferred, Some(vec![("tiered".to_owned(), 0)]))
         });
         assert_eq!(results[0].error, error);
     }
     for (lost, leaders) in [(1, [3, 2]), (3, [2, 2])] {
-        cluster
-            .decide(|d, draft, _| d.unregister_broker(draft, lost))
-            .unwrap();
-        assert_eq!(
-            topics.map(|name| cluster.image.partition(name, 0).unwrap().leader),
-            leaders
-        );
+        cluster.decide(|d, draft, _| d.unregister_broker(draft, lost)).unwrap();
+        assert_eq!(topics.map(|name| cluster.image.partition(name, 0).unwrap().leader), leaders);
     }
 }

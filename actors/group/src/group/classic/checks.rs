@@ -7,9 +7,7 @@ use crate::group::turn::Token;
 impl ClassicGroup {
     /// The parked requests of all members.
     pub(crate) fn parked(&self) -> impl Iterator<Item = Token> {
-        self.members
-            .values()
-            .flat_map(|member| member.joining.into_iter().chain(member.syncing))
+        self.members.values().flat_map(|member| member.joining.into_iter().chain(member.syncing))
     }
 
     /// What the log must know about the group now; none while it may be behind.
@@ -31,9 +29,7 @@ impl ClassicGroup {
         let statics = members.values().filter(|m| m.instance_id.is_some()).count();
         invariant!(statics == self.statics.len());
         for (name, count) in &self.supported {
-            let knowing = members
-                .values()
-                .filter(|m| m.protocols.iter().any(|p| p.0 == *name));
+            let knowing = members.values().filter(|m| m.protocols.iter().any(|p| p.0 == *name));
             invariant!(knowing.count() == *count);
         }
         match &self.leader {

@@ -67,9 +67,7 @@ impl ClassicGroup {
                 } else {
                     ErrorCode::GroupMaxSizeReached
                 };
-                turn.effects
-                    .joins
-                    .push((token, JoinReply::refused(error, &*id)));
+                turn.effects.joins.push((token, JoinReply::refused(error, &*id)));
             }
             _ => self.add_and_rebalance(turn, &id, request, token),
         }
@@ -81,15 +79,11 @@ impl ClassicGroup {
             return self.add_and_rebalance(turn, &id, request, token);
         }
         if let Err(error) = self.validate_member(&id, request.instance_id.as_deref()) {
-            turn.effects
-                .joins
-                .push((token, JoinReply::refused(error, &*id)));
+            turn.effects.joins.push((token, JoinReply::refused(error, &*id)));
             return;
         }
-        let says_the_same = self
-            .members
-            .get(&id)
-            .is_some_and(|member| member.protocols == request.protocols);
+        let says_the_same =
+            self.members.get(&id).is_some_and(|member| member.protocols == request.protocols);
         let leads = self.leader.as_ref() == Some(&id);
         let reply = match self.state {
             // It may not have got the answer to its first request.
@@ -179,11 +173,7 @@ impl ClassicGroup {
             leader: self.leader.as_deref().unwrap_or_default().to_owned(),
             skip_assignment: false,
             member_id: id.to_string(),
-            members: if leads {
-                self.joined_members()
-            } else {
-                Vec::new()
-            },
+            members: if leads { self.joined_members() } else { Vec::new() },
         }
     }
 }
@@ -191,12 +181,5 @@ impl ClassicGroup {
 /// An id as Java's UUIDs are written, so that member ids look as administrators know them.
 fn hyphenated(id: Uuid) -> String {
     let hex: String = id.0.iter().map(|byte| format!("{byte:02x}")).collect();
-    [
-        &hex[..8],
-        &hex[8..12],
-        &hex[12..16],
-        &hex[16..20],
-        &hex[20..],
-    ]
-    .join("-")
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
 }

@@ -17,15 +17,8 @@ impl ClassicGroup {
         let left: Vec<LeftMember> = members
             .into_iter()
             .map(|member| {
-                let error = self
-                    .leave_one(turn, &member)
-                    .err()
-                    .unwrap_or(ErrorCode::None);
-                LeftMember {
-                    member_id: member.member_id,
-                    instance_id: member.instance_id,
-                    error,
-                }
+                let error = self.leave_one(turn, &member).err().unwrap_or(ErrorCode::None);
+                LeftMember { member_id: member.member_id, instance_id: member.instance_id, error }
             })
             .collect();
         if self.members.len() < before {
@@ -50,12 +43,7 @@ impl ClassicGroup {
             member.member_id.as_str().into()
         };
         let reason = member.reason.as_deref().unwrap_or("none given");
-        tracing::info!(
-            group = &*self.id,
-            member = &*id,
-            reason,
-            "member left the group"
-        );
+        tracing::info!(group = &*self.id, member = &*id, reason, "member left the group");
         self.expel(turn, &id);
         Ok(())
     }
@@ -70,10 +58,7 @@ impl ClassicGroup {
         request: &CommitRequest,
     ) -> Result<(), ErrorCode> {
         self.validate_commit(request)?;
-        if matches!(
-            self.state,
-            GroupState::Stable | GroupState::PreparingRebalance
-        ) {
+        if matches!(self.state, GroupState::Stable | GroupState::PreparingRebalance) {
             self.renew_session(turn, &request.member_id);
         }
         Ok(())

@@ -41,14 +41,8 @@ impl ClassicGroup {
         turn.timers.cancel(&mut member.session, || key);
         if let Some(token) = member.joining.take() {
             self.joining -= 1;
-            let shown = if error == ErrorCode::UnknownMemberId {
-                ""
-            } else {
-                &*id
-            };
-            turn.effects
-                .joins
-                .push((token, JoinReply::refused(error, shown)));
+            let shown = if error == ErrorCode::UnknownMemberId { "" } else { &*id };
+            turn.effects.joins.push((token, JoinReply::refused(error, shown)));
         }
         if let Some(token) = member.syncing.take() {
             turn.effects.syncs.push((token, SyncReply::refused(error)));
@@ -137,11 +131,7 @@ impl ClassicGroup {
 
     /// Answers a parked JoinGroup.
     pub(super) fn answer_join(&mut self, turn: &mut Turn<'_>, id: &MemberId, reply: JoinReply) {
-        if let Some(token) = self
-            .members
-            .get_mut(id)
-            .and_then(|member| member.joining.take())
-        {
+        if let Some(token) = self.members.get_mut(id).and_then(|member| member.joining.take()) {
             self.joining -= 1;
             turn.effects.joins.push((token, reply));
         }
@@ -176,8 +166,7 @@ impl ClassicGroup {
     pub(super) fn add_pending(&mut self, turn: &mut Turn<'_>, id: MemberId, timeout_ms: i64) {
         let key = self.timer(TimerKind::Pending(id.clone()));
         let at_ms = turn.after_ms(timeout_ms);
-        turn.timers
-            .set(self.pending.entry(id).or_default(), at_ms, || key);
+        turn.timers.set(self.pending.entry(id).or_default(), at_ms, || key);
     }
 
     /// Forgets a member id that was given out; whether there was one.
@@ -201,20 +190,12 @@ impl ClassicGroup {
 
     /// Takes the group's timers with it, before the group is dropped.
     pub(crate) fn dissolve(&mut self, turn: &mut Turn<'_>) {
-        let ids: Vec<MemberId> = self
-            .members
-            .keys()
-            .chain(self.pending.keys())
-            .cloned()
-            .collect();
+        let ids: Vec<MemberId> = self.members.keys().chain(self.pending.keys()).cloned().collect();
         for id in ids {
             self.expel(turn, &id);
             self.remove_pending(turn, &id);
         }
-        let (rebalance, sync) = (
-            self.timer(TimerKind::Rebalance),
-            self.timer(TimerKind::Sync),
-        );
+        let (rebalance, sync) = (self.timer(TimerKind::Rebalance), self.timer(TimerKind::Sync));
         turn.timers.cancel(&mut self.rebalance, || rebalance);
         turn.timers.cancel(&mut self.sync, || sync);
     }
@@ -235,20 +216,13 @@ impl ClassicGroup {
                 Some(_) => {}
             }
         }
-        if self.members.contains_key(member_id) {
-            Ok(())
-        } else {
-            Err(ErrorCode::UnknownMemberId)
-        }
+        if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
     /// The members as the leader sees them.
     pub(super) fn joined_members(&self) -> Vec<JoinedMember> {
         let protocol = self.protocol.as_deref();
-        self.members
-            .iter()
-            .map(|(id, member)| member.joined(id, protocol))
-            .collect()
+        self.members.iter().map(|(id, member)| member.joined(id, protocol)).collect()
     }
 
     /// Whether a member of this type and these strategies fits into the group.
@@ -274,10 +248,7 @@ impl ClassicGroup {
                 *votes.entry(name.as_str()).or_insert(0usize) += 1;
             }
         }
-        let leader = self
-            .leader
-            .as_ref()
-            .and_then(|leader| self.members.get(leader));
+        let leader = self.leader.as_ref().and_then(|leader| self.members.get(leader));
         let most = *votes.values().max()?;
         leader
             .or(self.members.values().next())?
@@ -290,11 +261,7 @@ impl ClassicGroup {
 
     /// The rebalance time-out of the slowest member, in ms.
     pub(super) fn rebalance_timeout_ms(&self) -> i64 {
-        let slowest = self
-            .members
-            .values()
-            .map(|member| member.rebalance_timeout_ms)
-            .max();
+        let slowest = self.members.values().map(|member| member.rebalance_timeout_ms).max();
         i64::from(slowest.unwrap_or(0))
     }
 

@@ -39,11 +39,7 @@ impl ClassicGroup {
         if is_first {
             let delay_ms = i64::from(turn.config.initial_rebalance_delay_ms);
             let remaining_ms = (self.rebalance_timeout_ms() - delay_ms).max(0);
-            self.initial = Some(InitialDelay {
-                delay_ms,
-                remaining_ms,
-                extend: false,
-            });
+            self.initial = Some(InitialDelay { delay_ms, remaining_ms, extend: false });
             self.wait_for_joins(turn, delay_ms);
         } else if self.all_joined() {
             self.complete_join(turn);
@@ -82,11 +78,7 @@ impl ClassicGroup {
                 let delay_ms =
                     i64::from(turn.config.initial_rebalance_delay_ms).min(initial.remaining_ms);
                 let remaining_ms = (initial.remaining_ms - initial.delay_ms).max(0);
-                self.initial = Some(InitialDelay {
-                    delay_ms,
-                    remaining_ms,
-                    extend: false,
-                });
+                self.initial = Some(InitialDelay { delay_ms, remaining_ms, extend: false });
                 self.wait_for_joins(turn, delay_ms);
             }
             _ => self.complete_join(turn),
@@ -120,11 +112,8 @@ impl ClassicGroup {
 
     /// Sees to it that the leader is one that has joined; false if nobody has.
     fn elect_joined_leader(&mut self) -> bool {
-        let has_joined = |id: &MemberId| {
-            self.members
-                .get(id)
-                .is_some_and(|member| member.joining.is_some())
-        };
+        let has_joined =
+            |id: &MemberId| self.members.get(id).is_some_and(|member| member.joining.is_some());
         if self.leader.as_ref().is_some_and(has_joined) {
             return true;
         }
@@ -174,10 +163,7 @@ impl ClassicGroup {
 
     /// The time to ask for an assignment is up: who did not ask is out.
     fn sync_phase_is_over(&mut self, turn: &mut Turn<'_>) {
-        let awaited = matches!(
-            self.state,
-            GroupState::CompletingRebalance | GroupState::Stable
-        );
+        let awaited = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !awaited || self.unsynced.is_empty() {
             return;
         }

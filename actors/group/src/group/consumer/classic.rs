@@ -107,11 +107,7 @@ impl ConsumerGroup {
 
     /// Whether one of these assignment strategies is supported by all classic members.
     fn supports_any<'a>(&self, mut names: impl Iterator<Item = &'a str>) -> bool {
-        let classic = || {
-            self.members
-                .values()
-                .filter_map(|m| m.subscription.classic.as_ref())
-        };
+        let classic = || self.members.values().filter_map(|m| m.subscription.classic.as_ref());
         names.any(|name| {
             classic().all(|client| client.protocols.iter().any(|(known, _)| known == name))
         })
@@ -137,9 +133,7 @@ impl ConsumerGroup {
     }
 
     pub(crate) fn sync(&mut self, turn: &mut Turn<'_>, request: &SyncRequest, token: Token) {
-        let reply = self
-            .sync_now(turn, request)
-            .unwrap_or_else(SyncReply::refused);
+        let reply = self.sync_now(turn, request).unwrap_or_else(SyncReply::refused);
         turn.effects.syncs.push((token, reply));
     }
 
@@ -195,11 +189,7 @@ impl ConsumerGroup {
         // retries a failure.
         let _ = self.follow_metadata(turn, false);
         let _ = self.update_target(turn);
-        if self
-            .members
-            .get(&id)
-            .is_some_and(|member| self.must_rejoin(&id, member))
-        {
+        if self.members.get(&id).is_some_and(|member| self.must_rejoin(&id, member)) {
             self.await_rejoin(turn, &id);
             return ErrorCode::RebalanceInProgress;
         }
@@ -255,10 +245,7 @@ impl Member {
 fn subscription(metadata: &bytes::Bytes) -> Option<ConsumerProtocolSubscription> {
     use bytes::Buf;
     let mut metadata = metadata.clone();
-    let version = metadata
-        .try_get_i16()
-        .ok()?
-        .clamp(0, NEWEST_PROTOCOL_VERSION);
+    let version = metadata.try_get_i16().ok()?.clamp(0, NEWEST_PROTOCOL_VERSION);
     ConsumerProtocolSubscription::decode(&mut Decoder::new(metadata), version).ok()
 }
 

@@ -24,9 +24,7 @@ impl ConsumerGroup {
             group_epoch: self.epoch,
             assignment_epoch: self.target_epoch,
             assignor: self.assignor(config).name().to_owned(),
-            members: members
-                .map(|(id, member)| describe_member(image, id, member))
-                .collect(),
+            members: members.map(|(id, member)| describe_member(image, id, member)).collect(),
         }
     }
 }

@@ -33,14 +33,9 @@ impl ConsumerGroup {
         may_describe: &TopicFilter,
     ) -> Result<bool, ErrorCode> {
         let version = i64::try_from(turn.image.position().index).unwrap_or(i64::MAX);
-        let (now_ms, max_age_ms) = (
-            turn.now.wall_ms,
-            turn.config.consumer.pattern_refresh_interval_ms,
-        );
-        let own = self
-            .members
-            .get(id)
-            .and_then(|member| member.subscription.pattern.clone());
+        let (now_ms, max_age_ms) =
+            (turn.now.wall_ms, turn.config.consumer.pattern_refresh_interval_ms);
+        let own = self.members.get(id).and_then(|member| member.subscription.pattern.clone());
         let stale = self.protocol.patterns.iter().filter(|(_, known)| {
             let age_ms = now_ms.saturating_sub(known.timestamp_ms);
             age_ms > max_age_ms || (age_ms > PATTERN_REFRESH_MIN_MS && known.version < version)
@@ -75,14 +70,9 @@ impl ConsumerGroup {
             return;
         }
         let members = self.members.values();
-        let used: BTreeSet<&String> = members
-            .filter_map(|member| member.subscription.pattern.as_ref())
-            .collect();
-        let unused = self
-            .protocol
-            .patterns
-            .keys()
-            .filter(|pattern| !used.contains(pattern));
+        let used: BTreeSet<&String> =
+            members.filter_map(|member| member.subscription.pattern.as_ref()).collect();
+        let unused = self.protocol.patterns.keys().filter(|pattern| !used.contains(pattern));
         for pattern in unused.cloned().collect::<Vec<_>>() {
             let _ = self.write(turn, ConsumerRecord::Pattern(pattern, None));
         }
@@ -123,11 +113,8 @@ impl ConsumerGroup {
             return Ok(());
         }
         let members = self.claimants(turn.image);
-        let count = |topic| {
-            turn.image
-                .topic_by_id(topic)
-                .map_or(0, |topic| topic.partition_count())
-        };
+        let count =
+            |topic| turn.image.topic_by_id(topic).map_or(0, |topic| topic.partition_count());
         let assignor = self.assignor(turn.config);
         let targets = assignor.assign(&members, count);
         self.store_target(turn, assignor.name(), &targets)
@@ -160,10 +147,7 @@ impl ConsumerGroup {
         let resolved = pattern.and_then(|pattern| self.protocol.patterns.get(pattern));
         let matched = resolved.into_iter().flat_map(|resolved| &resolved.topics);
         let names = subscription.topics.iter().chain(matched);
-        names
-            .filter_map(|name| image.topic(name))
-            .map(|topic| topic.id)
-            .collect()
+        names.filter_map(|name| image.topic(name)).map(|topic| topic.id).collect()
     }
 
     /// Returns the enabled assignor that most members request, or the default.
@@ -171,11 +155,7 @@ impl ConsumerGroup {
         let offered = &config.consumer.assignors;
         let mut votes = BTreeMap::new();
         for member in self.members.values() {
-            let wanted = member
-                .subscription
-                .assignor
-                .as_deref()
-                .and_then(Assignor::named);
+            let wanted = member.subscription.assignor.as_deref().and_then(Assignor::named);
             if let Some(wanted) = wanted.filter(|wanted| offered.contains(wanted)) {
                 *votes.entry(wanted).or_insert(0) += 1;
             }

@@ -12,9 +12,7 @@ pub(crate) fn group_hash<'a>(
     topics: impl IntoIterator<Item = &'a str>,
 ) -> i64 {
     let topics = topics.into_iter().filter_map(|topic| image.topic(topic));
-    let hashes: Vec<u8> = topics
-        .flat_map(|topic| topic_hash(image, topic).to_le_bytes())
-        .collect();
+    let hashes: Vec<u8> = topics.flat_map(|topic| topic_hash(image, topic).to_le_bytes()).collect();
     match hashes.is_empty() {
         true => 0,
         false => XxHash3_64::oneshot(&hashes).cast_signed(),
@@ -30,9 +28,7 @@ fn topic_hash(image: &MetadataImage, topic: &TopicImage) -> u64 {
     for (index, partition) in &topic.partitions {
         bytes.extend(index.to_le_bytes());
         let brokers = partition.replicas.iter().filter_map(|id| image.broker(*id));
-        let mut racks: Vec<&str> = brokers
-            .filter_map(|broker| broker.rack.as_deref())
-            .collect();
+        let mut racks: Vec<&str> = brokers.filter_map(|broker| broker.rack.as_deref()).collect();
         racks.sort_unstable();
         for rack in racks {
             bytes.extend(length(rack).to_le_bytes());

@@ -38,10 +38,7 @@ pub(crate) fn check(
         || (request.topics.is_none() && request.pattern.is_none());
     let names = [&request.instance_id, &request.rack_id];
     let too_long = request.member_id.len() > NAME_MAX_BYTES
-        || names
-            .into_iter()
-            .flatten()
-            .any(|name| name.len() > NAME_MAX_BYTES);
+        || names.into_iter().flatten().any(|name| name.len() > NAME_MAX_BYTES);
     if is_invalid || (joins && is_incomplete) || too_long {
         return Err(ErrorCode::InvalidRequest);
     }
@@ -73,9 +70,9 @@ impl ConsumerGroup {
         let id = self.admit(turn, &sender(request), max_size)?;
         let new_metadata = match self.members.get(&id) {
             Some(member) => member.subscription.updated(request),
-            None => Subscription::default()
-                .updated(request)
-                .or_else(|| Some(Subscription::default())),
+            None => {
+                Subscription::default().updated(request).or_else(|| Some(Subscription::default()))
+            }
         };
         let mut topics_changed = match new_metadata {
             Some(new_metadata) => self.subscribe(turn, &id, new_metadata)?,
@@ -120,9 +117,8 @@ impl ConsumerGroup {
         new_metadata: Subscription,
     ) -> Result<bool, ErrorCode> {
         let known = self.members.get(id).map(|member| &member.subscription);
-        let topics_changed = !known
-            .unwrap_or(&Subscription::default())
-            .has_same_topics(&new_metadata);
+        let topics_changed =
+            !known.unwrap_or(&Subscription::default()).has_same_topics(&new_metadata);
         self.write(turn, ConsumerRecord::member(id, new_metadata))?;
         if topics_changed {
             self.forget_unused_patterns(turn);

@@ -47,9 +47,7 @@ impl MemberMetadata for Subscription {
     }
 
     fn classic_session_timeout_ms(&self) -> Option<i32> {
-        self.classic
-            .as_ref()
-            .map(|client| client.session_timeout_ms)
+        self.classic.as_ref().map(|client| client.session_timeout_ms)
     }
 }
 
@@ -59,10 +57,8 @@ impl Subscription {
         fn differs<T: PartialEq>(known: &Option<T>, reported: &Option<T>) -> bool {
             reported.is_some() && reported != known
         }
-        let topics_changed = reported
-            .topics
-            .as_ref()
-            .is_some_and(|reported| *reported != self.topics);
+        let topics_changed =
+            reported.topics.as_ref().is_some_and(|reported| *reported != self.topics);
         let pattern = match reported.pattern.as_deref() {
             Some("") => &None,
             Some(_) => &reported.pattern,
@@ -73,9 +69,7 @@ impl Subscription {
             || differs(&self.instance_id, &reported.instance_id)
             || differs(&self.rack_id, &reported.rack_id)
             || differs(&self.assignor, &reported.assignor)
-            || reported
-                .rebalance_timeout_ms
-                .unwrap_or(self.rebalance_timeout_ms)
+            || reported.rebalance_timeout_ms.unwrap_or(self.rebalance_timeout_ms)
                 != self.rebalance_timeout_ms
             || reported.client_id != self.client_id
             || reported.client_host != self.client_host
@@ -85,10 +79,7 @@ impl Subscription {
             rack_id: reported.rack_id.clone().or(self.rack_id.clone()),
             client_id: reported.client_id.clone(),
             client_host: reported.client_host.clone(),
-            topics: reported
-                .topics
-                .clone()
-                .unwrap_or_else(|| self.topics.clone()),
+            topics: reported.topics.clone().unwrap_or_else(|| self.topics.clone()),
             pattern: pattern.clone(),
             rebalance_timeout_ms: reported
                 .rebalance_timeout_ms
@@ -134,11 +125,8 @@ impl From<ConsumerGroupCurrentMemberAssignmentValue> for CurrentAssignment {
         use odeon_schema::group::consumer_group_current_member_assignment_value::TopicPartitions;
         let held = |topics: Vec<TopicPartitions>| -> Held {
             let topics = topics.into_iter().map(|topic| {
-                let partitions = with_epochs(
-                    topic.partitions,
-                    topic.assignment_epochs,
-                    value.member_epoch,
-                );
+                let partitions =
+                    with_epochs(topic.partitions, topic.assignment_epochs, value.member_epoch);
                 (topic.topic_id, partitions)
             });
             topics.collect()

@@ -37,11 +37,7 @@ pub(crate) enum ConsumerRecord {
 
 impl ConsumerRecord {
     pub(crate) fn epoch(epoch: i32, metadata_hash: i64) -> Self {
-        Self::Epoch(Some(ConsumerGroupMetadataValue {
-            epoch,
-            metadata_hash,
-            ..Default::default()
-        }))
+        Self::Epoch(Some(ConsumerGroupMetadataValue { epoch, metadata_hash, ..Default::default() }))
     }
 
     pub(crate) fn target_epoch(assignment_epoch: i32, assignment_timestamp: i64) -> Self {
@@ -113,51 +109,33 @@ impl ConsumerRecord {
     }
 
     pub(crate) fn encode(&self, group: &str) -> Result<CoordinatorRecord, EncodeError> {
-        let (group_id, member) = (group.to_owned(), |id: &String| {
-            (group.to_owned(), id.clone())
-        });
+        let (group_id, member) = (group.to_owned(), |id: &String| (group.to_owned(), id.clone()));
         match self {
             Self::Epoch(value) => pair(&ConsumerGroupMetadataKey { group_id }, value),
             Self::PartitionMetadata => pair(
                 &ConsumerGroupPartitionMetadataKey { group_id },
                 &None::<ConsumerGroupPartitionMetadataValue>,
             ),
-            Self::TargetEpoch(value) => pair(
-                &ConsumerGroupTargetAssignmentMetadataKey { group_id },
-                value,
-            ),
+            Self::TargetEpoch(value) => {
+                pair(&ConsumerGroupTargetAssignmentMetadataKey { group_id }, value)
+            }
             Self::Member(id, value) => {
                 let (group_id, member_id) = member(id);
-                pair(
-                    &ConsumerGroupMemberMetadataKey {
-                        group_id,
-                        member_id,
-                    },
-                    value,
-                )
+                pair(&ConsumerGroupMemberMetadataKey { group_id, member_id }, value)
             }
             Self::Target(id, value) => {
                 let (group_id, member_id) = member(id);
-                let key = ConsumerGroupTargetAssignmentMemberKey {
-                    group_id,
-                    member_id,
-                };
+                let key = ConsumerGroupTargetAssignmentMemberKey { group_id, member_id };
                 pair(&key, value)
             }
             Self::Current(id, value) => {
                 let (group_id, member_id) = member(id);
-                let key = ConsumerGroupCurrentMemberAssignmentKey {
-                    group_id,
-                    member_id,
-                };
+                let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
                 pair(&key, value)
             }
             Self::Pattern(regular_expression, value) => {
                 let regular_expression = regular_expression.clone();
-                let key = ConsumerGroupRegularExpressionKey {
-                    group_id,
-                    regular_expression,
-                };
+                let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression };
                 pair(&key, value)
             }
         }
@@ -220,11 +198,8 @@ pub(crate) fn value_of<V: Message>(value: Option<&Bytes>) -> Result<Option<V>, D
 
 fn classic_value(classic: ClassicClient) -> ClassicMemberMetadata {
     let protocols = classic.protocols.into_iter();
-    let protocols = protocols.map(|(name, metadata)| ClassicProtocol {
-        name,
-        metadata,
-        ..Default::default()
-    });
+    let protocols =
+        protocols.map(|(name, metadata)| ClassicProtocol { name, metadata, ..Default::default() });
     ClassicMemberMetadata {
         session_timeout_ms: classic.session_timeout_ms,
         supported_protocols: protocols.collect(),

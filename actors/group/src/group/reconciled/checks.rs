@@ -10,15 +10,9 @@ impl<P: Protocol> ReconciledGroup<P> {
     #[cfg(test)]
     pub(crate) fn stored(&self) -> String {
         let members = self.members.iter();
-        let members: Vec<_> = members
-            .map(|(id, one)| (id, &one.subscription, &one.current, &one.target))
-            .collect();
-        let epochs = (
-            self.epoch,
-            self.metadata_hash,
-            self.target_epoch,
-            self.target_timestamp_ms,
-        );
+        let members: Vec<_> =
+            members.map(|(id, one)| (id, &one.subscription, &one.current, &one.target)).collect();
+        let epochs = (self.epoch, self.metadata_hash, self.target_epoch, self.target_timestamp_ms);
         format!("{epochs:?} {members:?}")
     }
 

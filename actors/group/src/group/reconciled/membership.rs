@@ -50,9 +50,7 @@ impl<P: Protocol> ReconciledGroup<P> {
             }
         }
         let found = self.members.get_key_value(member_id);
-        found
-            .map(|(id, _)| id.clone())
-            .ok_or(ErrorCode::UnknownMemberId)
+        found.map(|(id, _)| id.clone()).ok_or(ErrorCode::UnknownMemberId)
     }
 
     /// Validates the sender of a heartbeat. For a new member, the caller must then write its metadata.
@@ -70,10 +68,8 @@ impl<P: Protocol> ReconciledGroup<P> {
                 _ => Err(ErrorCode::FencedMemberEpoch),
             };
         }
-        let holder = sender
-            .instance_id
-            .and_then(|instance_id| self.statics.get(instance_id))
-            .cloned();
+        let holder =
+            sender.instance_id.and_then(|instance_id| self.statics.get(instance_id)).cloned();
         if let Some(holder) = holder.filter(|holder| **holder != *member_id) {
             let released = self.members.get(&holder).is_none_or(|member| {
                 member.is_classic() || member.current.epoch == LEAVING_FOR_NOW
@@ -106,9 +102,7 @@ impl<P: Protocol> ReconciledGroup<P> {
             P::current_record(new_id, Some(&current)),
         ];
         self.forget(turn, old_id);
-        records
-            .into_iter()
-            .try_for_each(|record| self.write(turn, record))
+        records.into_iter().try_for_each(|record| self.write(turn, record))
     }
 
     /// Handles a leaving heartbeat. A static member that will return keeps its partitions until its session expires.
@@ -125,10 +119,7 @@ impl<P: Protocol> ReconciledGroup<P> {
             self.remove(turn, std::slice::from_ref(&id), "leaves");
         } else if let Some(member) = self.members.get(&id) {
             let mut assigned = member.current.assigned.clone();
-            for epoch in assigned
-                .values_mut()
-                .flat_map(|indexes| indexes.values_mut())
-            {
+            for epoch in assigned.values_mut().flat_map(|indexes| indexes.values_mut()) {
                 *epoch = 0;
             }
             let current = CurrentAssignment {
@@ -149,12 +140,7 @@ impl<P: Protocol> ReconciledGroup<P> {
             return;
         }
         for id in ids {
-            tracing::info!(
-                group = &*self.id,
-                member = &**id,
-                reason,
-                "member left the group"
-            );
+            tracing::info!(group = &*self.id, member = &**id, reason, "member left the group");
             self.forget(turn, id);
         }
         P::members_removed(self, turn);
@@ -163,11 +149,9 @@ impl<P: Protocol> ReconciledGroup<P> {
     /// Deletes a member's records and timers.
     fn forget(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
         self.stop_timers(turn, id);
-        for record in [
-            P::current_record(id, None),
-            P::target_record(id, None),
-            P::member_record(id, None),
-        ] {
+        for record in
+            [P::current_record(id, None), P::target_record(id, None), P::member_record(id, None)]
+        {
             let _ = self.write(turn, record);
         }
     }
@@ -194,10 +178,7 @@ impl<P: Protocol> ReconciledGroup<P> {
     ) -> Vec<LeftMember> {
         let mut leaving = Vec::new();
         let left = members.into_iter().map(|member| {
-            let holder = member
-                .instance_id
-                .as_ref()
-                .map(|instance| self.statics.get(instance));
+            let holder = member.instance_id.as_ref().map(|instance| self.statics.get(instance));
             let found = match holder {
                 Some(holder) if member.member_id.is_empty() => {
                     holder.cloned().ok_or(ErrorCode::UnknownMemberId)
@@ -211,11 +192,7 @@ impl<P: Protocol> ReconciledGroup<P> {
                 }
                 Err(error) => error,
             };
-            LeftMember {
-                member_id: member.member_id,
-                instance_id: member.instance_id,
-                error,
-            }
+            LeftMember { member_id: member.member_id, instance_id: member.instance_id, error }
         });
         let left = left.collect();
         leaving.sort();

@@ -27,10 +27,7 @@ impl<P: Protocol> CommittingGroup for ReconciledGroup<P> {
         if request.generation < 0 && self.is_empty() {
             return Ok(());
         }
-        let member = self
-            .members
-            .get(&*request.member_id)
-            .ok_or(ErrorCode::UnknownMemberId)?;
+        let member = self.members.get(&*request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
         if !member.is_classic() && !request.knows_member_epochs {
             return Err(ErrorCode::UnsupportedVersion);
         }

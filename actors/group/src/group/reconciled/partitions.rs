@@ -25,19 +25,12 @@ pub(crate) fn each<K: Clone>(partitions: &Partitions<K>) -> impl Iterator<Item =
 pub(crate) fn held_since(partitions: &Partitions, epoch: i32) -> Held {
     let topics = partitions.iter();
     topics
-        .map(|(topic, indexes)| {
-            (
-                *topic,
-                indexes.iter().map(|index| (*index, epoch)).collect(),
-            )
-        })
+        .map(|(topic, indexes)| (*topic, indexes.iter().map(|index| (*index, epoch)).collect()))
         .collect()
 }
 
 pub(crate) fn without_epochs<K: Clone + Ord>(held: &Held<K>) -> Partitions<K> {
-    held.iter()
-        .map(|(key, indexes)| (key.clone(), indexes.keys().copied().collect()))
-        .collect()
+    held.iter().map(|(key, indexes)| (key.clone(), indexes.keys().copied().collect())).collect()
 }
 
 /// Pairs the indexes of a record with their epochs. Older records have none, and then the member epoch applies.
@@ -56,9 +49,7 @@ pub(crate) fn listed<'a, I: IntoIterator<Item = &'a PartitionId>>(
     topics: impl IntoIterator<Item = (&'a TopicId, I)>,
 ) -> Vec<(TopicId, Vec<PartitionId>)> {
     let topics = topics.into_iter();
-    topics
-        .map(|(topic, indexes)| (*topic, indexes.into_iter().copied().collect()))
-        .collect()
+    topics.map(|(topic, indexes)| (*topic, indexes.into_iter().copied().collect())).collect()
 }
 
 /// The owners of each partition, including members that have not confirmed its revocation. Only standby tasks have
@@ -84,9 +75,7 @@ impl<K: Clone + Eq + Hash> Owners<K> {
         for (key, indexes) in held {
             for index in indexes.keys() {
                 let owners = self.0.entry((key.clone(), *index));
-                owners
-                    .or_insert_with(|| Vec::with_capacity(1))
-                    .push(member.clone());
+                owners.or_insert_with(|| Vec::with_capacity(1)).push(member.clone());
             }
         }
     }

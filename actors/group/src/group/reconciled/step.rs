@@ -118,10 +118,7 @@ impl<P: Protocol> Step<'_, P> {
         next.assigned.retain(|key, _| self.is_subscribed(key));
         for (key, indexes) in &current.assigned {
             if !self.is_subscribed(key) {
-                next.revoking
-                    .entry(key.clone())
-                    .or_default()
-                    .extend(indexes);
+                next.revoking.entry(key.clone()).or_default().extend(indexes);
             }
         }
         if next.assigned == current.assigned {
@@ -139,9 +136,8 @@ impl<P: Protocol> Step<'_, P> {
     fn towards_target(&self, current: &CurrentAssignment<P::Key>) -> CurrentAssignment<P::Key> {
         let (mut kept, mut revoking) = (Held::<P::Key>::new(), Held::<P::Key>::new());
         for (key, indexes) in &current.assigned {
-            let (stay, go): (BTreeMap<_, _>, BTreeMap<_, _>) = indexes
-                .iter()
-                .partition(|(index, _)| self.is_in_target(key, **index));
+            let (stay, go): (BTreeMap<_, _>, BTreeMap<_, _>) =
+                indexes.iter().partition(|(index, _)| self.is_in_target(key, **index));
             for (held, part) in [(&mut kept, stay), (&mut revoking, go)] {
                 if !part.is_empty() {
                     held.insert(key.clone(), part);
@@ -173,11 +169,7 @@ impl<P: Protocol> Step<'_, P> {
         CurrentAssignment {
             epoch: self.group.target_epoch,
             previous_epoch: current.epoch,
-            state: if waits {
-                MemberState::UnreleasedPartitions
-            } else {
-                MemberState::Stable
-            },
+            state: if waits { MemberState::UnreleasedPartitions } else { MemberState::Stable },
             assigned: kept,
             revoking: Held::new(),
         }
@@ -189,9 +181,6 @@ impl<P: Protocol> Step<'_, P> {
 
     fn is_in_target(&self, key: &P::Key, index: i32) -> bool {
         self.is_subscribed(key)
-            && self
-                .target
-                .get(key)
-                .is_some_and(|target| target.contains(&index))
+            && self.target.get(key).is_some_and(|target| target.contains(&index))
     }
 }

@@ -46,10 +46,7 @@ impl<P: Protocol> ReconciledGroup<P> {
         let Some(member) = self.members.get_mut(id) else {
             return;
         };
-        let key = |kind| TimerKey {
-            group: self.id.clone(),
-            kind,
-        };
+        let key = |kind| TimerKey { group: self.id.clone(), kind };
         let session = key(TimerKind::Session(id.clone()));
         let step = key(TimerKind::Step(id.clone()));
         turn.timers.cancel(&mut member.session, || session);

@@ -39,10 +39,7 @@ pub(super) fn assign(topics: &Subscribers, previous: &[&Partitions]) -> Vec<Part
         }
         for (member, position) in assign_pool(members.len(), partitions.len(), &held) {
             let (topic, index) = partitions[position];
-            assignments[members[member]]
-                .entry(topic)
-                .or_default()
-                .insert(index);
+            assignments[members[member]].entry(topic).or_default().insert(index);
         }
     }
     assignments
@@ -52,14 +49,8 @@ pub(super) fn assign(topics: &Subscribers, previous: &[&Partitions]) -> Vec<Part
 fn assign_pool(members: usize, partitions: usize, held: &[(usize, usize)]) -> Vec<(usize, usize)> {
     let mut pairs = Vec::new();
     if members <= partitions {
-        let held: Vec<_> = held
-            .iter()
-            .map(|(member, partition)| (*partition, *member))
-            .collect();
-        for (member, own) in distribute(partitions, members, &held)
-            .into_iter()
-            .enumerate()
-        {
+        let held: Vec<_> = held.iter().map(|(member, partition)| (*partition, *member)).collect();
+        for (member, own) in distribute(partitions, members, &held).into_iter().enumerate() {
             pairs.extend(own.into_iter().map(|partition| (member, partition)));
         }
         return pairs;
@@ -119,10 +110,7 @@ mod tests {
                 }
                 assert_eq!(readers, vec![members.div_ceil(partitions); partitions]);
                 loads.sort_unstable();
-                assert!(
-                    loads[0] >= 1 && loads[members - 1] <= loads[0] + 1,
-                    "{loads:?}"
-                );
+                assert!(loads[0] >= 1 && loads[members - 1] <= loads[0] + 1, "{loads:?}");
                 held = pairs;
             }
         }

@@ -23,10 +23,7 @@ impl ShareGroup {
         key: PartitionKey,
         request: StateRequest,
     ) -> StateReply {
-        let stored = self
-            .states
-            .get(&key)
-            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let stored = self.states.get(&key).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let current = stored.version;
         match request {
             StateRequest::Load(leader_epoch) if leader_epoch < current.leader_epoch => {
@@ -71,10 +68,7 @@ impl ShareGroup {
             );
             return Err(ErrorCode::UnknownServerError);
         }
-        self.write(
-            turn,
-            ShareRecord::State(key, Some(StoredState { version, state })),
-        )
+        self.write(turn, ShareRecord::State(key, Some(StoredState { version, state })))
     }
 
     /// Creates or replaces a state, and fences the leader that has loaded it.
@@ -87,27 +81,13 @@ impl ShareGroup {
         if !self.persisted {
             self.write(turn, ShareRecord::epoch(self.epoch, self.metadata_hash))?;
         }
-        let state_epoch = self
-            .states
-            .get(&key)
-            .map_or(0, |old| old.version.state_epoch.wrapping_add(1));
-        self.store(
-            turn,
-            key,
-            StateVersion {
-                leader_epoch: -1,
-                state_epoch,
-                sequence: 0,
-            },
-            state,
-        )
+        let state_epoch =
+            self.states.get(&key).map_or(0, |old| old.version.state_epoch.wrapping_add(1));
+        self.store(turn, key, StateVersion { leader_epoch: -1, state_epoch, sequence: 0 }, state)
     }
 
     fn has_topic(&self, id: TopicId) -> bool {
-        self.states
-            .range((id, 0)..=(id, PartitionId::MAX))
-            .next()
-            .is_some()
+        self.states.range((id, 0)..=(id, PartitionId::MAX)).next().is_some()
     }
 
     /// Returns the initial state of each partition of `topics` that has none. A partition that was added to a topic
@@ -122,8 +102,7 @@ impl ShareGroup {
             let initial = starting_at(self.has_topic(topic.id).then_some(0));
             let keys = (0..topic.partition_count()).map(|index| (topic.id, index));
             missing.extend(
-                keys.filter(|key| !self.states.contains_key(key))
-                    .map(|key| (key, initial.clone())),
+                keys.filter(|key| !self.states.contains_key(key)).map(|key| (key, initial.clone())),
             );
             if self.states.len() + missing.len() > MAX_GROUP_PARTITIONS {
                 return Err(ErrorCode::GroupMaxSizeReached);
@@ -133,10 +112,7 @@ impl ShareGroup {
     }
 
     fn check_empty(&self) -> Result<(), ErrorCode> {
-        self.members
-            .is_empty()
-            .then_some(())
-            .ok_or(ErrorCode::NonEmptyGroup)
+        self.members.is_empty().then_some(()).ok_or(ErrorCode::NonEmptyGroup)
     }
 
     /// Sets start offsets, and discards the state of the records after them.
@@ -147,19 +123,14 @@ impl ShareGroup {
     ) -> Result<(), ErrorCode> {
         self.check_empty()?;
         let image = turn.image;
-        let topics = offsets
-            .keys()
-            .filter_map(|(id, _)| Some(&*image.topic_by_id(*id)?.name));
+        let topics = offsets.keys().filter_map(|(id, _)| Some(&*image.topic_by_id(*id)?.name));
         // The topics' other partitions need a state too, or they would later count as added ones.
         let mut states = self.missing_states(image, topics.collect())?;
         states.retain(|(key, _)| !offsets.contains_key(key));
-        let existing = offsets
-            .iter()
-            .filter(|((id, index), _)| image.partition_by_id(*id, *index).is_some());
+        let existing =
+            offsets.iter().filter(|((id, index), _)| image.partition_by_id(*id, *index).is_some());
         states.extend(existing.map(|(key, offset)| (*key, starting_at(*offset))));
-        states
-            .into_iter()
-            .try_for_each(|(key, state)| self.replace_state(turn, key, state))
+        states.into_iter().try_for_each(|(key, state)| self.replace_state(turn, key, state))
     }
 
     /// Stores a state from another cluster, unless the partition has a start offset. Returns whether it was stored.
@@ -169,11 +140,7 @@ impl ShareGroup {
         key: PartitionKey,
         state: ShareState,
     ) -> Result<bool, ErrorCode> {
-        match self
-            .states
-            .get(&key)
-            .map(|stored| stored.state.start_offset)
-        {
+        match self.states.get(&key).map(|stored| stored.state.start_offset) {
             Some(Some(_)) => Ok(false),
             None if self.states.len() >= MAX_GROUP_PARTITIONS => {
                 Err(ErrorCode::GroupMaxSizeReached)
@@ -205,12 +172,7 @@ impl ShareGroup {
         turn: &mut Turn<'_>,
         is_deleted: impl Fn(TopicId) -> bool,
     ) {
-        let keys: Vec<_> = self
-            .states
-            .keys()
-            .copied()
-            .filter(|(id, _)| is_deleted(*id))
-            .collect();
+        let keys: Vec<_> = self.states.keys().copied().filter(|(id, _)| is_deleted(*id)).collect();
         for key in keys {
             self.write_tombstone(turn, ShareRecord::State(key, None));
         }
@@ -227,10 +189,7 @@ impl ShareGroup {
                     position: start_offset + state.finished_count(),
                     leader_epoch: version.leader_epoch,
                 });
-                offsets
-                    .entry(topic.name.clone())
-                    .or_default()
-                    .insert(*index, progress);
+                offsets.entry(topic.name.clone()).or_default().insert(*index, progress);
             }
         }
         offsets
@@ -238,10 +197,7 @@ impl ShareGroup {
 }
 
 fn starting_at(start_offset: Option<Offset>) -> ShareState {
-    ShareState {
-        start_offset,
-        ranges: Vec::new(),
-    }
+    ShareState { start_offset, ranges: Vec::new() }
 }
 
 fn check_epochs(current: StateVersion, writer: StateVersion) -> Result<(), ErrorCode> {

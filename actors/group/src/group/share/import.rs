@@ -71,9 +71,7 @@ fn merge(
     batches: impl Iterator<Item = (Offset, Offset, i8)>,
 ) {
     // Kafka's stored start offset trails its finished batches, and only a snapshot moves it back.
-    let Some(mut start) = (start_offset >= 0)
-        .then_some(start_offset)
-        .max(state.start_offset)
+    let Some(mut start) = (start_offset >= 0).then_some(start_offset).max(state.start_offset)
     else {
         return;
     };

@@ -25,9 +25,7 @@ impl Member {
     /// The subscribed topics that exist.
     fn topic_ids(&self, image: &MetadataImage) -> BTreeSet<TopicId> {
         let names = self.metadata.subscribed_topic_names.iter();
-        names
-            .filter_map(|name| Some(image.topic(name)?.id))
-            .collect()
+        names.filter_map(|name| Some(image.topic(name)?.id)).collect()
     }
 }
 
@@ -77,10 +75,7 @@ impl ShareGroup {
     }
 
     fn admit(&self, turn: &Turn<'_>, request: &ShareHeartbeatRequest) -> Result<(), ErrorCode> {
-        match (
-            self.members.get(request.member_id.as_str()),
-            request.member_epoch,
-        ) {
+        match (self.members.get(request.member_id.as_str()), request.member_epoch) {
             (None, JOINING) if self.members.len() >= turn.config.share_max_size => {
                 Err(ErrorCode::GroupMaxSizeReached)
             }
@@ -105,10 +100,7 @@ impl ShareGroup {
         turn: &mut Turn<'_>,
         request: &ShareHeartbeatRequest,
     ) -> Result<bool, ErrorCode> {
-        let known = self
-            .members
-            .get(request.member_id.as_str())
-            .map(|member| &member.metadata);
+        let known = self.members.get(request.member_id.as_str()).map(|member| &member.metadata);
         let mut metadata = known.cloned().unwrap_or_default();
         metadata.rack_id = request.rack_id.clone().or(metadata.rack_id.take());
         metadata.client_id =
@@ -122,19 +114,14 @@ impl ShareGroup {
         let resubscribed = known
             .is_none_or(|known| known.subscribed_topic_names != metadata.subscribed_topic_names);
         if known != Some(&metadata) {
-            self.write(
-                turn,
-                ShareRecord::Member(request.member_id.clone(), Some(metadata)),
-            )?;
+            self.write(turn, ShareRecord::Member(request.member_id.clone(), Some(metadata)))?;
         }
         Ok(resubscribed)
     }
 
     pub(super) fn subscribed(&self) -> BTreeSet<&str> {
-        let names = self
-            .members
-            .values()
-            .flat_map(|member| &member.metadata.subscribed_topic_names);
+        let names =
+            self.members.values().flat_map(|member| &member.metadata.subscribed_topic_names);
         names.map(String::as_str).collect()
     }
 
@@ -171,26 +158,15 @@ impl ShareGroup {
         let mut topics = Subscribers::new();
         for (index, member) in self.members.values().enumerate() {
             for id in member.topic_ids(turn.image) {
-                let count = turn
-                    .image
-                    .topic_by_id(id)
-                    .map_or(0, |topic| topic.partition_count());
-                topics
-                    .entry(id)
-                    .or_insert((count, Vec::new()))
-                    .1
-                    .push(index);
+                let count = turn.image.topic_by_id(id).map_or(0, |topic| topic.partition_count());
+                topics.entry(id).or_insert((count, Vec::new())).1.push(index);
             }
         }
         let previous: Vec<_> = self.members.values().map(|member| &member.target).collect();
-        let targets = self
-            .members
-            .iter()
-            .zip(assignor::assign(&topics, &previous));
+        let targets = self.members.iter().zip(assignor::assign(&topics, &previous));
         let changed = targets.filter(|((_, member), target)| member.target != *target);
-        let mut records: Vec<_> = changed
-            .map(|((id, _), target)| ShareRecord::target(id, &target))
-            .collect();
+        let mut records: Vec<_> =
+            changed.map(|((id, _), target)| ShareRecord::target(id, &target)).collect();
         tracing::info!(
             group = &*self.id,
             epoch = self.epoch,
@@ -199,9 +175,7 @@ impl ShareGroup {
             "computed a new target assignment for the share group"
         );
         records.push(ShareRecord::target_epoch(self.epoch, turn.now.wall_ms));
-        records
-            .into_iter()
-            .try_for_each(|record| self.write(turn, record))
+        records.into_iter().try_for_each(|record| self.write(turn, record))
     }
 
     /// Gives a member its target assignment. Returns whether its partitions changed.
@@ -224,29 +198,19 @@ impl ShareGroup {
     }
 
     fn session_key(&self, id: &MemberId) -> TimerKey {
-        TimerKey {
-            group: self.id.clone(),
-            kind: TimerKind::Session(id.clone()),
-        }
+        TimerKey { group: self.id.clone(), kind: TimerKind::Session(id.clone()) }
     }
 
     pub(super) fn renew_session(&mut self, turn: &mut Turn<'_>, id: &MemberId) {
-        let (key, at_ms) = (
-            self.session_key(id),
-            turn.after_ms(self.settings.share_session_timeout_ms),
-        );
+        let (key, at_ms) =
+            (self.session_key(id), turn.after_ms(self.settings.share_session_timeout_ms));
         if let Some(member) = self.members.get_mut(id) {
             turn.timers.set(&mut member.session, at_ms, || key);
         }
     }
 
     pub(super) fn remove_member(&mut self, turn: &mut Turn<'_>, id: &MemberId, reason: &str) {
-        tracing::info!(
-            group = &*self.id,
-            member = &**id,
-            reason,
-            "member left the share group"
-        );
+        tracing::info!(group = &*self.id, member = &**id, reason, "member left the share group");
         let key = self.session_key(id);
         if let Some(member) = self.members.get_mut(id) {
             turn.timers.cancel(&mut member.session, || key);
@@ -259,15 +223,12 @@ impl ShareGroup {
     }
 
     pub(crate) fn describe(&self, image: &MetadataImage) -> DescribedShareGroup {
-        let members = self
-            .members
-            .iter()
-            .map(|(id, member)| DescribedShareMember {
-                member_id: id.to_string(),
-                member_epoch: member.epoch,
-                metadata: member.metadata.clone(),
-                assignment: named(image, listed(&member.assigned)),
-            });
+        let members = self.members.iter().map(|(id, member)| DescribedShareMember {
+            member_id: id.to_string(),
+            member_epoch: member.epoch,
+            metadata: member.metadata.clone(),
+            assignment: named(image, listed(&member.assigned)),
+        });
         DescribedShareGroup {
             state: self.state(),
             group_epoch: self.epoch,

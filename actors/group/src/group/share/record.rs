@@ -64,11 +64,7 @@ pub(crate) enum ShareRecord {
 
 impl ShareRecord {
     pub(super) fn epoch(epoch: i32, metadata_hash: i64) -> Self {
-        Self::Epoch(Some(EpochValue {
-            epoch,
-            metadata_hash,
-            ..Default::default()
-        }))
+        Self::Epoch(Some(EpochValue { epoch, metadata_hash, ..Default::default() }))
     }
 
     pub(super) fn target_epoch(assignment_epoch: i32, assignment_timestamp: i64) -> Self {
@@ -80,11 +76,8 @@ impl ShareRecord {
     }
 
     pub(super) fn target(id: &str, target: &Partitions) -> Self {
-        let topic = |(topic_id, partitions)| TopicPartition {
-            topic_id,
-            partitions,
-            ..Default::default()
-        };
+        let topic =
+            |(topic_id, partitions)| TopicPartition { topic_id, partitions, ..Default::default() };
         let value = TargetValue {
             topic_partitions: listed(target).into_iter().map(topic).collect(),
             ..Default::default()
@@ -98,11 +91,8 @@ impl ShareRecord {
         previous_epoch: i32,
         assigned: &Partitions,
     ) -> Self {
-        let topic = |(topic_id, partitions)| TopicPartitions {
-            topic_id,
-            partitions,
-            ..Default::default()
-        };
+        let topic =
+            |(topic_id, partitions)| TopicPartitions { topic_id, partitions, ..Default::default() };
         let value = CurrentValue {
             member_epoch: epoch,
             previous_member_epoch: previous_epoch,
@@ -128,39 +118,17 @@ impl ShareRecord {
     pub(super) fn encode(&self, group: &str) -> Result<CoordinatorRecord, EncodeError> {
         let group_id = group.to_owned();
         match self {
-            Self::Member(id, value) => pair(
-                &MemberKey {
-                    group_id,
-                    member_id: id.clone(),
-                },
-                value,
-            ),
+            Self::Member(id, value) => pair(&MemberKey { group_id, member_id: id.clone() }, value),
             Self::Epoch(value) => pair(&EpochKey { group_id }, value),
             Self::TargetEpoch(value) => pair(&TargetEpochKey { group_id }, value),
-            Self::Target(id, value) => pair(
-                &TargetKey {
-                    group_id,
-                    member_id: id.clone(),
-                },
-                value,
-            ),
-            Self::Current(id, value) => pair(
-                &CurrentKey {
-                    group_id,
-                    member_id: id.clone(),
-                },
-                value,
-            ),
+            Self::Target(id, value) => pair(&TargetKey { group_id, member_id: id.clone() }, value),
+            Self::Current(id, value) => {
+                pair(&CurrentKey { group_id, member_id: id.clone() }, value)
+            }
             Self::InitializedTopics => pair(&InitializedKey { group_id }, &None::<EpochValue>),
             Self::State((topic_id, partition), stored) => {
-                let key = ShareSnapshotKey {
-                    group_id,
-                    topic_id: *topic_id,
-                    partition: *partition,
-                };
-                let value = stored
-                    .as_ref()
-                    .map(|stored| versioned(0, &stored.to_value(), 0));
+                let key = ShareSnapshotKey { group_id, topic_id: *topic_id, partition: *partition };
+                let value = stored.as_ref().map(|stored| versioned(0, &stored.to_value(), 0));
                 Ok(CoordinatorRecord {
                     key: versioned(STATE_KEY_TYPE, &key, 0)?,
                     value: value.transpose()?,
@@ -181,14 +149,12 @@ impl ShareRecord {
                 let key = MemberKey::decode(key, 0)?;
                 (key.group_id, Self::Member(key.member_id, value_of(value)?))
             }
-            EpochKey::API_KEY => (
-                EpochKey::decode(key, 0)?.group_id,
-                Self::Epoch(value_of(value)?),
-            ),
-            TargetEpochKey::API_KEY => (
-                TargetEpochKey::decode(key, 0)?.group_id,
-                Self::TargetEpoch(value_of(value)?),
-            ),
+            EpochKey::API_KEY => {
+                (EpochKey::decode(key, 0)?.group_id, Self::Epoch(value_of(value)?))
+            }
+            TargetEpochKey::API_KEY => {
+                (TargetEpochKey::decode(key, 0)?.group_id, Self::TargetEpoch(value_of(value)?))
+            }
             TargetKey::API_KEY => {
                 let key = TargetKey::decode(key, 0)?;
                 (key.group_id, Self::Target(key.member_id, value_of(value)?))
@@ -197,17 +163,13 @@ impl ShareRecord {
                 let key = CurrentKey::decode(key, 0)?;
                 (key.group_id, Self::Current(key.member_id, value_of(value)?))
             }
-            InitializedKey::API_KEY => (
-                InitializedKey::decode(key, 0)?.group_id,
-                Self::InitializedTopics,
-            ),
+            InitializedKey::API_KEY => {
+                (InitializedKey::decode(key, 0)?.group_id, Self::InitializedTopics)
+            }
             STATE_KEY_TYPE => {
                 let key = ShareSnapshotKey::decode(key, 0)?;
                 let stored = value_of(value)?.map(StoredState::from_value);
-                (
-                    key.group_id,
-                    Self::State((key.topic_id, key.partition), stored),
-                )
+                (key.group_id, Self::State((key.topic_id, key.partition), stored))
             }
             _ => return Ok(None),
         }))
@@ -268,21 +230,17 @@ impl StoredState {
 impl fmt::Display for ShareRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Member(id, Some(value)) => write!(
-                f,
-                "member={id} subscribes to {:?}",
-                value.subscribed_topic_names
-            ),
+            Self::Member(id, Some(value)) => {
+                write!(f, "member={id} subscribes to {:?}", value.subscribed_topic_names)
+            }
             Self::Member(id, None) => write!(f, "member={id} removed"),
             Self::Epoch(Some(value)) => write!(f, "share group epoch={}", value.epoch),
             Self::Epoch(None) => f.write_str("share group deleted"),
             Self::TargetEpoch(Some(value)) => write!(f, "target epoch={}", value.assignment_epoch),
             Self::TargetEpoch(None) => f.write_str("target assignment deleted"),
-            Self::Target(id, Some(value)) => write!(
-                f,
-                "member={id} has a target in {} topics",
-                value.topic_partitions.len()
-            ),
+            Self::Target(id, Some(value)) => {
+                write!(f, "member={id} has a target in {} topics", value.topic_partitions.len())
+            }
             Self::Current(id, Some(value)) => write!(f, "member={id} epoch={}", value.member_epoch),
             Self::Target(id, None) | Self::Current(id, None) => {
                 write!(f, "member={id} assignment deleted")
@@ -295,11 +253,7 @@ impl fmt::Display for ShareRecord {
                 let (start, epoch) = (state.start_offset.unwrap_or(-1), version.state_epoch);
                 write!(f, "{topic}-{index}: startOffset={start} stateEpoch={epoch}")?;
                 state.ranges.iter().try_for_each(|one| {
-                    write!(
-                        f,
-                        " {}-{}={:?}({})",
-                        one.first, one.last, one.state, one.delivery_count
-                    )
+                    write!(f, " {}-{}={:?}({})", one.first, one.last, one.state, one.delivery_count)
                 })
             }
         }

@@ -36,9 +36,7 @@ pub struct ShareHeartbeatRequest {
 
 impl ShareHeartbeatRequest {
     pub(crate) fn is_valid(&self) -> bool {
-        let mut names = [&self.group_id, &self.member_id]
-            .into_iter()
-            .chain(&self.rack_id);
+        let mut names = [&self.group_id, &self.member_id].into_iter().chain(&self.rack_id);
         let topics = self.topics.as_ref().map_or(0, BTreeSet::len);
         names.all(|name| !name.trim().is_empty() && name.len() <= NAME_MAX_BYTES)
             && self.member_epoch >= LEAVING
@@ -114,8 +112,7 @@ impl GroupHandle {
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
     pub async fn describe_share_group(&self, id: String) -> Result<DescribedShareGroup, ErrorCode> {
-        self.read(move |groups| groups.describe_share_group(&id))
-            .await
+        self.read(move |groups| groups.describe_share_group(&id)).await
     }
 
     /// DescribeShareGroupOffsets, for one group. As in Kafka, an unknown group has no offsets.

@@ -48,10 +48,7 @@ pub struct StateRange {
 
 impl StateRange {
     pub(super) fn is_finished(&self) -> bool {
-        matches!(
-            self.state,
-            DeliveryState::Acknowledged | DeliveryState::Archived
-        )
+        matches!(self.state, DeliveryState::Acknowledged | DeliveryState::Archived)
     }
 }
 
@@ -60,12 +57,7 @@ type RangeFields = (Offset, Offset, i8, i16);
 
 impl From<StateRange> for RangeFields {
     fn from(range: StateRange) -> Self {
-        (
-            range.first,
-            range.last,
-            range.state as i8,
-            range.delivery_count,
-        )
+        (range.first, range.last, range.state as i8, range.delivery_count)
     }
 }
 
@@ -80,12 +72,7 @@ impl TryFrom<RangeFields> for StateRange {
             4 => DeliveryState::Archived,
             _ => return Err("unknown delivery state"),
         };
-        Ok(Self {
-            first,
-            last,
-            state,
-            delivery_count,
-        })
+        Ok(Self { first, last, state, delivery_count })
     }
 }
 
@@ -111,10 +98,7 @@ impl ShareState {
             return self.ranges.is_empty();
         };
         let end = self.ranges.iter().try_fold(start, |next, range| {
-            range
-                .last
-                .checked_add(1)
-                .filter(|_| (next..=range.last).contains(&range.first))
+            range.last.checked_add(1).filter(|_| (next..=range.last).contains(&range.first))
         });
         start >= 0 && end.is_some() && self.ranges.len() <= MAX_STATE_RANGES
     }

@@ -80,9 +80,7 @@ impl ShareStateStore {
     /// # Errors
     /// See [`ShareStateStore`].
     pub async fn verify(&self, key: &ShareKey, version: StateVersion) -> Result<(), ErrorCode> {
-        self.call(key, StateRequest::Verify(version))
-            .await
-            .map(drop)
+        self.call(key, StateRequest::Verify(version)).await.map(drop)
     }
 
     /// Replaces the state. Each new state needs a version from [`StateVersion::advance`]; a retry may reuse it.
@@ -95,9 +93,7 @@ impl ShareStateStore {
         version: StateVersion,
         state: ShareState,
     ) -> Result<(), ErrorCode> {
-        self.call(key, StateRequest::Write(version, state))
-            .await
-            .map(drop)
+        self.call(key, StateRequest::Write(version, state)).await.map(drop)
     }
 
     async fn call(&self, key: &ShareKey, request: StateRequest) -> StateReply {
@@ -111,14 +107,8 @@ impl ShareStateStore {
             self.call_local(key.clone(), request).await
         } else {
             let message = (key.clone(), request);
-            let reply = odeon_mesh::call(
-                &*self.mesh,
-                node,
-                SERVICE,
-                &message,
-                DEADLINE,
-                MAX_MESSAGE_BYTES,
-            );
+            let reply =
+                odeon_mesh::call(&*self.mesh, node, SERVICE, &message, DEADLINE, MAX_MESSAGE_BYTES);
             reply.await.unwrap_or_else(|error| {
                 tracing::debug!(%error, node, "request for share group state failed; the outcome is unknown");
                 Err(ErrorCode::CoordinatorNotAvailable)

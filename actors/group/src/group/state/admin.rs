@@ -25,10 +25,7 @@ impl Groups {
     /// Lists the groups that match the filter, ordered by id.
     pub fn list(&self, filter: &ListFilter) -> Vec<ListedGroup> {
         fn passes(wanted: &[String], name: &str) -> bool {
-            wanted.is_empty()
-                || wanted
-                    .iter()
-                    .any(|wanted| wanted.eq_ignore_ascii_case(name))
+            wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         }
         let listed = self.groups.iter().map(|(id, group)| {
             let (group_type, protocol_type) = group.kind();

@@ -23,10 +23,7 @@ impl Group {
             && !(was_classic && self.consumer.is_some())
             && let Err(invariant) = self.check()
         {
-            panic!(
-                "group {} violates an invariant: {invariant}",
-                self.classic.id()
-            );
+            panic!("group {} violates an invariant: {invariant}", self.classic.id());
         }
         result
     }
@@ -34,14 +31,8 @@ impl Group {
     fn is_small(&self) -> bool {
         let managed = self.managed().map(|group| group.member_count());
         managed.unwrap_or(self.classic.members().count()) <= MAX_CHECKED_MEMBERS
-            && self
-                .consumer
-                .iter()
-                .all(|group| group.size() <= MAX_CHECKED_PARTITIONS)
-            && self
-                .streams
-                .iter()
-                .all(|group| group.size() <= MAX_CHECKED_PARTITIONS)
+            && self.consumer.iter().all(|group| group.size() <= MAX_CHECKED_PARTITIONS)
+            && self.streams.iter().all(|group| group.size() <= MAX_CHECKED_PARTITIONS)
     }
 
     fn check(&self) -> Result<(), &'static str> {
@@ -59,10 +50,7 @@ impl Group {
 #[cfg(test)]
 impl Groups {
     pub(crate) fn parked(&self) -> Vec<Token> {
-        self.groups
-            .values()
-            .flat_map(|group| group.classic.parked())
-            .collect()
+        self.groups.values().flat_map(|group| group.classic.parked()).collect()
     }
 
     /// The offsets and classic membership of each group that the log must reproduce.
@@ -102,7 +90,5 @@ impl Groups {
 fn a_decision_that_breaks_an_invariant_panics() {
     let mut consumer = super::ConsumerGroup::new("g".into());
     consumer.target_epoch += 1;
-    Groups::default()
-        .get_or_create("g")
-        .checked(|group| group.consumer = Some(Box::new(consumer)));
+    Groups::default().get_or_create("g").checked(|group| group.consumer = Some(Box::new(consumer)));
 }

@@ -43,18 +43,13 @@ impl Groups {
             self.get_or_create(&request.group_id);
         }
         let id = request.group_id.clone();
-        self.with_group(&id, now, effects, |group, turn| {
-            group.heartbeat(turn, &request)
-        })
-        .unwrap_or(Err(ErrorCode::GroupIdNotFound))
+        self.with_group(&id, now, effects, |group, turn| group.heartbeat(turn, &request))
+            .unwrap_or(Err(ErrorCode::GroupIdNotFound))
     }
 
     /// ConsumerGroupDescribe, for one group.
     pub fn describe_consumer(&self, group_id: &str) -> DescribedConsumerGroup {
-        let group = self
-            .groups
-            .get(group_id)
-            .and_then(|group| group.consumer.as_ref());
+        let group = self.groups.get(group_id).and_then(|group| group.consumer.as_ref());
         match group {
             Some(group) => group.describe(&self.image, &self.config),
             None => DescribedConsumerGroup::not_found(group_id),
@@ -125,10 +120,7 @@ impl Group {
         let id = self.classic.id().clone();
         let record = record::group_record(&id, Some(&value));
         let max_bytes = turn.config.max_record_bytes();
-        let Some(record) = record
-            .ok()
-            .filter(|record| record.size_bytes() <= max_bytes)
-        else {
+        let Some(record) = record.ok().filter(|record| record.size_bytes() <= max_bytes) else {
             return;
         };
         tracing::info!(group = &*id, "converted the group to the classic protocol");

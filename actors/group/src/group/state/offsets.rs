@@ -87,19 +87,14 @@ impl Groups {
     /// Returns the requested topic id or, if that is zero, the current id of the named topic.
     fn current_id(&self, topic: &str, requested: Uuid) -> Uuid {
         let current = || self.image.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
-        if requested.is_zero() {
-            current()
-        } else {
-            requested
-        }
+        if requested.is_zero() { current() } else { requested }
     }
 
     fn fetch_all(&self, group: &Group, require_stable: bool) -> Vec<FetchedTopic> {
         let topics = group.offsets.topics().map(|(topic, partitions)| {
             let topic_id = self.current_id(topic, Uuid::ZERO);
-            let committed = partitions
-                .iter()
-                .filter(|(_, offset)| is_same_topic(offset.topic_id, topic_id));
+            let committed =
+                partitions.iter().filter(|(_, offset)| is_same_topic(offset.topic_id, topic_id));
             FetchedTopic {
                 topic: topic.to_string(),
                 topic_id: match partitions.values().next() {
@@ -116,9 +111,7 @@ impl Groups {
                     .collect(),
             }
         });
-        topics
-            .filter(|topic| !topic.partitions.is_empty())
-            .collect()
+        topics.filter(|topic| !topic.partitions.is_empty()).collect()
     }
 
     /// OffsetDelete.
@@ -138,9 +131,7 @@ impl Groups {
                 return Err(ErrorCode::NonEmptyGroup);
             }
             let topics = request.topics.iter();
-            Ok(topics
-                .map(|topic| group.delete_topic(turn, &request.group_id, topic))
-                .collect())
+            Ok(topics.map(|topic| group.delete_topic(turn, &request.group_id, topic)).collect())
         })
         .unwrap_or(Err(ErrorCode::GroupIdNotFound))
     }
@@ -202,8 +193,7 @@ impl Group {
             let error = committed.map(|value| match producer {
                 None => self.set_offset(&topic.topic, partition.partition, Some(value)),
                 Some(producer) => {
-                    self.undecided
-                        .set(producer.id, &topic.topic, partition.partition, value);
+                    self.undecided.set(producer.id, &topic.topic, partition.partition, value);
                 }
             });
             (partition.partition, error.err().unwrap_or(ErrorCode::None))
@@ -233,11 +223,7 @@ impl Group {
         if metadata.len() > max && metadata.encode_utf16().count() > max {
             return Err(ErrorCode::OffsetMetadataTooLarge);
         }
-        let is_known = || {
-            self.offsets
-                .get(&topic.topic, partition.partition)
-                .is_some()
-        };
+        let is_known = || self.offsets.get(&topic.topic, partition.partition).is_some();
         if !turn.config.limit.admits_growth() && !is_known() {
             return Err(ErrorCode::PolicyViolation);
         }
@@ -274,11 +260,7 @@ impl Group {
         TopicErrors {
             topic: topic.topic.clone(),
             topic_id: topic.topic_id,
-            partitions: topic
-                .partitions
-                .iter()
-                .map(|partition| (*partition, error))
-                .collect(),
+            partitions: topic.partitions.iter().map(|partition| (*partition, error)).collect(),
         }
     }
 
@@ -349,12 +331,7 @@ impl Group {
             );
         }
         for (topic, partition) in expired {
-            tracing::debug!(
-                group = id,
-                topic = &*topic,
-                partition,
-                "a committed offset expired"
-            );
+            tracing::debug!(group = id, topic = &*topic, partition, "a committed offset expired");
             self.forget(turn, id, &topic, partition);
         }
         let has_offsets = !(self.offsets.is_empty() && self.undecided.is_empty());
@@ -402,10 +379,7 @@ fn is_same_topic(committed: Uuid, requested: Uuid) -> bool {
 
 /// The result for a partition with a pending transactional offset.
 fn unstable(partition: PartitionId) -> FetchedPartition {
-    FetchedPartition {
-        error: ErrorCode::UnstableOffsetCommit,
-        ..fetched(partition, None)
-    }
+    FetchedPartition { error: ErrorCode::UnstableOffsetCommit, ..fetched(partition, None) }
 }
 
 fn fetched(partition: PartitionId, committed: Option<&CommittedOffset>) -> FetchedPartition {
@@ -413,9 +387,7 @@ fn fetched(partition: PartitionId, committed: Option<&CommittedOffset>) -> Fetch
         partition,
         offset: committed.map_or(-1, |committed| committed.offset),
         leader_epoch: committed.map_or(-1, |committed| committed.leader_epoch),
-        metadata: committed
-            .map(|committed| committed.metadata.clone())
-            .unwrap_or_default(),
+        metadata: committed.map(|committed| committed.metadata.clone()).unwrap_or_default(),
         error: ErrorCode::None,
     }
 }

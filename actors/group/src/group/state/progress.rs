@@ -38,11 +38,8 @@ impl Groups {
             if entries >= PAGE_ENTRIES {
                 break;
             }
-            let share_offsets = group
-                .share
-                .as_ref()
-                .map(|share| share.offsets(&self.image))
-                .unwrap_or_default();
+            let share_offsets =
+                group.share.as_ref().map(|share| share.offsets(&self.image)).unwrap_or_default();
             entries += 1 + share_offsets.values().flatten().count();
             let offsets = group.offsets.topics().map(|(topic, partitions)| {
                 entries += partitions.len();

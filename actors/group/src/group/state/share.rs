@@ -20,15 +20,12 @@ impl Groups {
     }
 
     fn check_share_version(&self) -> Result<(), ErrorCode> {
-        (self.image.share_version() >= 1)
-            .then_some(())
-            .ok_or(ErrorCode::UnsupportedVersion)
+        (self.image.share_version() >= 1).then_some(()).ok_or(ErrorCode::UnsupportedVersion)
     }
 
     /// Rejects a request for another kind of group if the id belongs to a share group.
     pub(super) fn reject_share_group(&self, id: &str) -> Result<(), ErrorCode> {
-        self.share_group(id)
-            .map_or(Ok(()), |_| Err(ErrorCode::GroupIdNotFound))
+        self.share_group(id).map_or(Ok(()), |_| Err(ErrorCode::GroupIdNotFound))
     }
 
     /// Runs `work` on a share group. A group that is created for it stays only if `work` writes a record.
@@ -81,11 +78,10 @@ impl Groups {
         effects: &mut Effects,
     ) -> StateReply {
         // A fetch needs no member. A leader that loaded the state before a take-over must discard it.
-        self.admit_writer(&key.group, None)
-            .map_err(|code| match request {
-                StateRequest::Load(_) => code,
-                _ => ErrorCode::FencedStateEpoch,
-            })?;
+        self.admit_writer(&key.group, None).map_err(|code| match request {
+            StateRequest::Load(_) => code,
+            _ => ErrorCode::FencedStateEpoch,
+        })?;
         self.with_share_group(&key.group, false, now, effects, |group, turn| {
             group.serve_state(turn, (key.topic_id, key.partition), request)
         })
@@ -100,9 +96,7 @@ impl Groups {
         effects: &mut Effects,
     ) -> Result<(), ErrorCode> {
         self.admit_writer(id, mirror)?;
-        self.with_share_group(id, true, now, effects, |group, turn| {
-            group.reset(turn, offsets)
-        })
+        self.with_share_group(id, true, now, effects, |group, turn| group.reset(turn, offsets))
     }
 
     pub(crate) fn describe_share_group(&self, id: &str) -> Result<DescribedShareGroup, ErrorCode> {
@@ -125,9 +119,9 @@ impl Groups {
         let share = &mut self.get_or_create(id).share;
         match record {
             ShareRecord::Epoch(None) => *share = None,
-            record => share
-                .get_or_insert_with(|| Box::new(ShareGroup::new(id.into())))
-                .apply(record),
+            record => {
+                share.get_or_insert_with(|| Box::new(ShareGroup::new(id.into()))).apply(record)
+            }
         }
         self.forget_if_gone(id);
     }

@@ -47,10 +47,7 @@ impl Groups {
             if let Some(streams) = &mut group.streams {
                 return streams.heartbeat(turn, request);
             }
-            let message = format!(
-                "The group is a {} group, not a streams group.",
-                group.kind().0
-            );
+            let message = format!("The group is a {} group, not a streams group.", group.kind().0);
             Err(Refusal::new(ErrorCode::GroupIdNotFound, message))
         });
         reply.ok_or(ErrorCode::GroupIdNotFound)?
@@ -62,10 +59,7 @@ impl Groups {
     /// `UNSUPPORTED_VERSION`; `GROUP_ID_NOT_FOUND` for an unknown group or one of another type.
     pub fn describe_streams(&self, group_id: &str) -> Result<DescribedStreamsGroup, ErrorCode> {
         self.require_streams()?;
-        let group = self
-            .groups
-            .get(group_id)
-            .and_then(|group| group.streams.as_ref());
+        let group = self.groups.get(group_id).and_then(|group| group.streams.as_ref());
         Ok(group.ok_or(ErrorCode::GroupIdNotFound)?.describe())
     }
 
@@ -102,7 +96,6 @@ impl Group {
 
     fn streams_or_new(&mut self) -> &mut StreamsGroup {
         let id = self.classic.id();
-        self.streams
-            .get_or_insert_with(|| Box::new(StreamsGroup::new(id.clone())))
+        self.streams.get_or_insert_with(|| Box::new(StreamsGroup::new(id.clone())))
     }
 }

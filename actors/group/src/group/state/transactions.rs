@@ -96,12 +96,8 @@ impl Groups {
         now_ms: i64,
         producer: Producer,
     ) -> Result<bool, DecodeError> {
-        let Some(GroupRecord::Offset {
-            group,
-            topic,
-            partition,
-            value: Some(offset),
-        }) = record::decode(key, value)?
+        let Some(GroupRecord::Offset { group, topic, partition, value: Some(offset) }) =
+            record::decode(key, value)?
         else {
             return Ok(false);
         };
@@ -121,10 +117,7 @@ impl Groups {
         coordinator_epoch: i32,
         version: TransactionVersion,
     ) {
-        for id in self
-            .producers
-            .ended(producer, coordinator_epoch, version, now_ms)
-        {
+        for id in self.producers.ended(producer, coordinator_epoch, version, now_ms) {
             let Some(group) = self.groups.get_mut(&id) else {
                 continue;
             };

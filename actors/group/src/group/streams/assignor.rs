@@ -47,9 +47,7 @@ pub(super) fn assign(
         return Vec::new();
     }
     let tasks = |is_stateful: bool| -> Vec<Task> {
-        let ranges = ranges
-            .iter()
-            .filter(|range| range.is_stateful == is_stateful);
+        let ranges = ranges.iter().filter(|range| range.is_stateful == is_stateful);
         let mut tasks: Vec<Task> = ranges
             .flat_map(|range| (0..range.count).map(move |index| (range.subtopology.clone(), index)))
             .collect();
@@ -62,11 +60,7 @@ pub(super) fn assign(
     placement.place_active(tasks(true));
     placement.place_active(tasks(false));
     placement.place_standbys(&tasks(true), standbys.replicas);
-    placement
-        .members
-        .into_iter()
-        .map(|member| member.target)
-        .collect()
+    placement.members.into_iter().map(|member| member.target).collect()
 }
 
 struct Assignee<'a> {
@@ -102,9 +96,8 @@ impl<'a> Placement<'a> {
             let siblings = placement.processes.entry(process).or_default();
             let rank = siblings.len();
             siblings.push(index);
-            let tags = tags
-                .iter()
-                .map(|key| metadata.client_tags.iter().find(|tag| tag.key == *key));
+            let tags =
+                tags.iter().map(|key| metadata.client_tags.iter().find(|tag| tag.key == *key));
             let tags = tags.map(|tag| Some(tag?.value.as_str())).collect();
             placement.members.push(Assignee {
                 process,
@@ -116,11 +109,7 @@ impl<'a> Placement<'a> {
             });
             placement.by_load.insert((0, rank, index));
             for ((role, subtopology), partition) in each(previous) {
-                placement
-                    .previous
-                    .entry((subtopology, partition))
-                    .or_default()
-                    .push((role, index));
+                placement.previous.entry((subtopology, partition)).or_default().push((role, index));
             }
         }
         placement
@@ -142,10 +131,7 @@ impl<'a> Placement<'a> {
 
     /// The member that ran the task.
     fn owner(&self, task: &Task) -> Option<&Assignee<'a>> {
-        let (_, index) = self
-            .previous(task)
-            .iter()
-            .find(|(role, _)| *role == Role::Active)?;
+        let (_, index) = self.previous(task).iter().find(|(role, _)| *role == Role::Active)?;
         Some(&self.members[*index])
     }
 
@@ -155,9 +141,7 @@ impl<'a> Placement<'a> {
             tasks.retain(|task| {
                 let limit = quota + usize::from(*extras > 0 && self.owner(task).is_none());
                 let process = self.holders(task).get(choice);
-                let members = process
-                    .into_iter()
-                    .flat_map(|process| &self.processes[process]);
+                let members = process.into_iter().flat_map(|process| &self.processes[process]);
                 let new = members.copied().filter(|index| self.members[*index].is_new);
                 let least_loaded = new.min_by_key(|index| self.members[*index].load);
                 let Some(index) = least_loaded.filter(|index| self.members[*index].load < limit)
@@ -176,11 +160,7 @@ impl<'a> Placement<'a> {
         self.by_load.remove(&(member.load, member.rank, index));
         member.load += 1;
         self.by_load.insert((member.load, member.rank, index));
-        member
-            .target
-            .entry((role, task.0.clone()))
-            .or_default()
-            .insert(task.1);
+        member.target.entry((role, task.0.clone())).or_default().insert(task.1);
         self.copies.entry(task.clone()).or_default().push(index);
     }
 
@@ -197,8 +177,7 @@ impl<'a> Placement<'a> {
         self.return_tasks(&mut tasks, quota, &mut extras);
         // A member with too many tasks keeps those that it had before its restart. The others' instances may return.
         tasks.sort_by_cached_key(|task| {
-            self.owner(task)
-                .is_none_or(|owner| self.holders(task).first() != Some(&owner.process))
+            self.owner(task).is_none_or(|owner| self.holders(task).first() != Some(&owner.process))
         });
         for only_owner in [true, false] {
             tasks.retain(|task| {
@@ -213,9 +192,8 @@ impl<'a> Placement<'a> {
                     }
                 }
                 let limit = quota + usize::from(extras > 0);
-                let Some(index) = candidates
-                    .into_iter()
-                    .find(|index| self.members[*index].load < limit)
+                let Some(index) =
+                    candidates.into_iter().find(|index| self.members[*index].load < limit)
                 else {
                     return true;
                 };

@@ -13,16 +13,13 @@ use crate::group::reconciled::partitions::without_epochs;
 
 impl StreamsGroup {
     pub(crate) fn describe(&self) -> DescribedStreamsGroup {
-        let members = self
-            .members
-            .iter()
-            .map(|(id, member)| DescribedStreamsMember {
-                member_id: id.to_string(),
-                member_epoch: member.current.epoch,
-                metadata: member.subscription.clone(),
-                assignment: without_epochs(&member.current.assigned),
-                target: member.target.clone(),
-            });
+        let members = self.members.iter().map(|(id, member)| DescribedStreamsMember {
+            member_id: id.to_string(),
+            member_epoch: member.current.epoch,
+            metadata: member.subscription.clone(),
+            assignment: without_epochs(&member.current.assigned),
+            target: member.target.clone(),
+        });
         DescribedStreamsGroup {
             state: self.state(),
             group_epoch: self.epoch,
@@ -43,31 +40,21 @@ impl StreamsGroup {
             return cached.clone();
         }
         let subtopologies = self.protocol.topology.subtopologies().iter();
-        let subtopologies: BTreeMap<_, _> = subtopologies
-            .map(|one| (one.subtopology_id.as_str(), one))
-            .collect();
+        let subtopologies: BTreeMap<_, _> =
+            subtopologies.map(|one| (one.subtopology_id.as_str(), one)).collect();
         let mut endpoints = Endpoints::default();
         for member in self.members.values() {
             let Some(endpoint) = &member.subscription.user_endpoint else {
                 continue;
             };
-            let served = endpoints
-                .partitions
-                .entry((endpoint.host.clone(), endpoint.port))
-                .or_default();
+            let served =
+                endpoints.partitions.entry((endpoint.host.clone(), endpoint.port)).or_default();
             for ((role, id), indexes) in &member.target {
-                let names = subtopologies
-                    .get(&**id)
-                    .copied()
-                    .into_iter()
-                    .flat_map(inputs);
+                let names = subtopologies.get(&**id).copied().into_iter().flat_map(inputs);
                 for topic in names.filter_map(|name| image.topic(name)) {
                     // The topics of a subtopology can have different partition counts.
                     for index in indexes.range(..topic.partition_count()) {
-                        served
-                            .entry((*role, topic.name.clone()))
-                            .or_default()
-                            .insert(*index);
+                        served.entry((*role, topic.name.clone())).or_default().insert(*index);
                     }
                 }
             }

@@ -29,12 +29,8 @@ impl StreamsHeartbeat {
     /// Rejects a request that is invalid for any group.
     pub(crate) fn check(&self) -> Result<(), Refusal> {
         let invalid = |message: &str| Err(Refusal::new(ErrorCode::InvalidRequest, message));
-        let ids = || {
-            [&self.instance_id, &self.rack_id]
-                .into_iter()
-                .flatten()
-                .chain([&self.member_id])
-        };
+        let ids =
+            || [&self.instance_id, &self.rack_id].into_iter().flatten().chain([&self.member_id]);
         if ids().chain([&self.group_id]).any(|id| id.trim().is_empty()) {
             return invalid("The group, member, instance and rack ids must not be empty.");
         }
@@ -98,10 +94,8 @@ impl StreamsGroup {
         self.renew_session(turn, &id);
         self.update_epoch(turn, changed?)?;
         self.note_local_state(&id, request);
-        let is_delayed = self
-            .protocol
-            .delayed_until_ms
-            .is_some_and(|until_ms| turn.now.monotonic_ms < until_ms);
+        let is_delayed =
+            self.protocol.delayed_until_ms.is_some_and(|until_ms| turn.now.monotonic_ms < until_ms);
         if !is_delayed && self.is_target_due(turn) {
             let members: Vec<_> = self
                 .members
@@ -123,36 +117,21 @@ impl StreamsGroup {
 
     /// Records which state a member without tasks has on its disk. The targets show that for other members.
     fn note_local_state(&mut self, id: &MemberId, request: &StreamsHeartbeat) {
-        let Some(member) = self
-            .members
-            .get(id)
-            .filter(|member| member.target.is_empty())
-        else {
+        let Some(member) = self.members.get(id).filter(|member| member.target.is_empty()) else {
             return;
         };
         let (streams, process) = (&mut self.protocol, &member.subscription.process_id);
         if request.member_epoch == JOINING {
             streams.local_state.joined(process);
         }
-        let stateful = streams
-            .layout
-            .tasks
-            .iter()
-            .filter(|range| range.is_stateful);
+        let stateful = streams.layout.tasks.iter().filter(|range| range.is_stateful);
         let stateful: BTreeMap<&str, _> =
             stateful.map(|range| (&*range.subtopology, range)).collect();
-        let offsets = request
-            .task_offsets
-            .iter()
-            .filter_map(|(subtopology, index, offset)| {
-                let range = stateful.get(subtopology.as_str())?;
-                (0..range.count)
-                    .contains(index)
-                    .then(|| ((range.subtopology.clone(), *index), *offset))
-            });
-        streams
-            .local_state
-            .reported(process, offsets.collect(), streams.layout.task_count());
+        let offsets = request.task_offsets.iter().filter_map(|(subtopology, index, offset)| {
+            let range = stateful.get(subtopology.as_str())?;
+            (0..range.count).contains(index).then(|| ((range.subtopology.clone(), *index), *offset))
+        });
+        streams.local_state.reported(process, offsets.collect(), streams.layout.task_count());
     }
 
     fn note_shutdown(&mut self, request: &StreamsHeartbeat) {
@@ -168,10 +147,8 @@ impl StreamsGroup {
 
     /// Checks a joining member's topology. The first member of a stopped application may bring a new one.
     fn prepare_join(&mut self, turn: &mut Turn<'_>, topology: &Topology) -> Result<(), Refusal> {
-        let is_stopped = self
-            .members
-            .values()
-            .all(|member| member.current.epoch == LEAVING_FOR_NOW);
+        let is_stopped =
+            self.members.values().all(|member| member.current.epoch == LEAVING_FOR_NOW);
         if *self.protocol.topology != *topology || !self.persisted {
             if !is_stopped {
                 let code = match topology.epoch() < self.protocol.topology.epoch() {
@@ -182,11 +159,8 @@ impl StreamsGroup {
                 return Err(Refusal::new(code, message));
             }
             let too_large = "The topology exceeds max.message.bytes of __consumer_offsets.";
-            self.write(
-                turn,
-                StreamsRecord::Topology(Some(topology.value().clone())),
-            )
-            .map_err(|_| Refusal::new(ErrorCode::StreamsInvalidTopology, too_large))?;
+            self.write(turn, StreamsRecord::Topology(Some(topology.value().clone())))
+                .map_err(|_| Refusal::new(ErrorCode::StreamsInvalidTopology, too_large))?;
             let absent: Vec<MemberId> = self.members.keys().cloned().collect();
             self.remove(turn, &absent, "the topology changed");
         }
@@ -218,9 +192,7 @@ impl StreamsGroup {
         new.rack_id = request.rack_id.clone().or(new.rack_id);
         new.client_id.clone_from(&request.client_id);
         new.client_host.clone_from(&request.client_host);
-        new.rebalance_timeout_ms = request
-            .rebalance_timeout_ms
-            .unwrap_or(new.rebalance_timeout_ms);
+        new.rebalance_timeout_ms = request.rebalance_timeout_ms.unwrap_or(new.rebalance_timeout_ms);
         new.topology_epoch = self.protocol.topology.epoch();
         new.process_id = request.process_id.clone().unwrap_or(new.process_id);
         new.user_endpoint = request.endpoint.clone().or(new.user_endpoint);
@@ -273,14 +245,8 @@ impl StreamsGroup {
         let metadata_hash = self.read_metadata(turn);
         let streams = &self.protocol;
         let configs = [
-            (
-                "num.standby.replicas",
-                streams.standbys.replicas.to_string(),
-            ),
-            (
-                "rack.aware.assignment.tags",
-                streams.standbys.tags.join(","),
-            ),
+            ("num.standby.replicas", streams.standbys.replicas.to_string()),
+            ("rack.aware.assignment.tags", streams.standbys.tags.join(",")),
         ];
         let configs = configs.into_iter().filter(|(_, value)| !value.is_empty());
         let configs = configs.map(|(key, value)| LastAssignmentConfig {

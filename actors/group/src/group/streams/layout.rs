@@ -36,25 +36,15 @@ pub(super) struct Layout {
 
 impl Layout {
     pub(super) fn task_count(&self) -> usize {
-        self.tasks
-            .iter()
-            .map(|range| range.count.unsigned_abs() as usize)
-            .sum()
+        self.tasks.iter().map(|range| range.count.unsigned_abs() as usize).sum()
     }
 
     pub(super) fn new(topology: &Topology, image: &MetadataImage) -> Self {
-        let blocked = |status, message| Self {
-            problem: Some((status, message)),
-            ..Self::default()
-        };
-        let sources = topology
-            .subtopologies()
-            .iter()
-            .flat_map(|one| &one.source_topics);
-        let missing: Vec<String> = sources
-            .filter(|topic| image.topic(topic).is_none())
-            .cloned()
-            .collect();
+        let blocked =
+            |status, message| Self { problem: Some((status, message)), ..Self::default() };
+        let sources = topology.subtopologies().iter().flat_map(|one| &one.source_topics);
+        let missing: Vec<String> =
+            sources.filter(|topic| image.topic(topic).is_none()).cloned().collect();
         if !missing.is_empty() {
             let message = format!("Source topics {} are missing.", summary(missing));
             return blocked(Status::MissingSourceTopics, message);
@@ -65,19 +55,14 @@ impl Layout {
 
     fn derive(topology: &Topology, image: &MetadataImage) -> Result<Self, String> {
         let partition_counts = topology.repartition_counts(&|topic| existing(image, topic))?;
-        let mut layout = Self {
-            partition_counts,
-            ..Self::default()
-        };
+        let mut layout = Self { partition_counts, ..Self::default() };
         for one in topology.subtopologies() {
             for group in &one.copartition_groups {
                 let (sources, repartitioned) =
                     copartitioned(one, group).ok_or("A copartition group is invalid.")?;
                 layout.copartition(image, &sources, &repartitioned)?;
             }
-            let count = inputs(one)
-                .filter_map(|topic| layout.count(image, topic))
-                .max();
+            let count = inputs(one).filter_map(|topic| layout.count(image, topic)).max();
             let count = count.ok_or("A subtopology has no source topic.")?;
             // An optimized table uses its source topic as its changelog.
             let changelogs = one.state_changelog_topics.iter();
@@ -117,31 +102,22 @@ impl Layout {
         sources: &[&String],
         repartitioned: &[&TopicInfo],
     ) -> Result<(), String> {
-        let sources = sources
-            .iter()
-            .filter_map(|topic| Some((topic.as_str(), existing(image, topic)?)));
+        let sources =
+            sources.iter().filter_map(|topic| Some((topic.as_str(), existing(image, topic)?)));
         let declared = repartitioned.iter().filter(|topic| topic.partitions > 0);
         let declared = declared.map(|topic| (topic.name.as_str(), topic.partitions));
         let fixed: BTreeMap<&str, i32> = sources.chain(declared).collect();
         if fixed.values().min() != fixed.values().max() {
-            let counts = fixed
-                .iter()
-                .map(|(topic, count)| format!("{topic}={count}"));
+            let counts = fixed.iter().map(|(topic, count)| format!("{topic}={count}"));
             return Err(format!(
                 "Joined topics do not have the same number of partitions: {}.",
                 summary(counts.collect())
             ));
         }
-        let largest = repartitioned
-            .iter()
-            .filter_map(|topic| self.count(image, &topic.name))
-            .max();
+        let largest = repartitioned.iter().filter_map(|topic| self.count(image, &topic.name)).max();
         if let Some(count) = fixed.values().next().copied().or(largest) {
-            self.partition_counts.extend(
-                repartitioned
-                    .iter()
-                    .map(|topic| (topic.name.clone(), count)),
-            );
+            self.partition_counts
+                .extend(repartitioned.iter().map(|topic| (topic.name.clone(), count)));
         }
         Ok(())
     }
@@ -149,10 +125,8 @@ impl Layout {
     /// Checks the partition count of an internal topic, or adds the topic to the missing ones.
     fn require(&mut self, image: &MetadataImage, topic: &TopicInfo) -> Result<(), String> {
         let name = &topic.name;
-        let expected = *self
-            .partition_counts
-            .get(name)
-            .ok_or("An internal topic has no partition count.")?;
+        let expected =
+            *self.partition_counts.get(name).ok_or("An internal topic has no partition count.")?;
         match existing(image, name) {
             Some(found) if found == expected => {}
             Some(found) => {

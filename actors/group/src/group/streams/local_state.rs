@@ -42,10 +42,8 @@ pub(super) struct LocalState {
 impl LocalState {
     /// Records that a member of a process has joined.
     pub(super) fn joined(&mut self, process: &str) {
-        if let Some(process) = self
-            .processes
-            .get_mut(process)
-            .filter(|one| one.phase == Phase::Left)
+        if let Some(process) =
+            self.processes.get_mut(process).filter(|one| one.phase == Phase::Left)
         {
             process.phase = Phase::Joined;
         }

@@ -47,10 +47,7 @@ pub fn from_roles<T>(lists: [Vec<T>; 3], parts: fn(T) -> (String, Vec<PartitionI
     let mut tasks = Tasks::new();
     for (role, list) in Role::ALL.into_iter().zip(lists) {
         for (subtopology, indexes) in list.into_iter().map(parts) {
-            tasks
-                .entry((role, subtopology.into()))
-                .or_default()
-                .extend(indexes);
+            tasks.entry((role, subtopology.into())).or_default().extend(indexes);
         }
     }
     tasks
@@ -192,7 +189,6 @@ impl GroupHandle {
         &self,
         group_id: String,
     ) -> Result<DescribedStreamsGroup, ErrorCode> {
-        self.read(move |groups| groups.describe_streams(&group_id))
-            .await
+        self.read(move |groups| groups.describe_streams(&group_id)).await
     }
 }

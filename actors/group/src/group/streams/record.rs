@@ -53,25 +53,15 @@ impl StreamsRecord {
             Self::TargetEpoch(value) => {
                 pair(&StreamsGroupTargetAssignmentMetadataKey { group_id }, value)
             }
-            Self::Member(id, value) => pair(
-                &StreamsGroupMemberMetadataKey {
-                    group_id,
-                    member_id: id.clone(),
-                },
-                value,
-            ),
+            Self::Member(id, value) => {
+                pair(&StreamsGroupMemberMetadataKey { group_id, member_id: id.clone() }, value)
+            }
             Self::Target(id, value) => pair(
-                &StreamsGroupTargetAssignmentMemberKey {
-                    group_id,
-                    member_id: id.clone(),
-                },
+                &StreamsGroupTargetAssignmentMemberKey { group_id, member_id: id.clone() },
                 value,
             ),
             Self::Current(id, value) => pair(
-                &StreamsGroupCurrentMemberAssignmentKey {
-                    group_id,
-                    member_id: id.clone(),
-                },
+                &StreamsGroupCurrentMemberAssignmentKey { group_id, member_id: id.clone() },
                 value,
             ),
         }

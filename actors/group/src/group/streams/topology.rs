@@ -31,11 +31,7 @@ impl Topology {
     /// # Errors
     /// `STREAMS_INVALID_TOPOLOGY`; `INVALID_REQUEST`, as in Kafka, if a source is a regular expression.
     pub fn new(value: StreamsGroupTopologyValue) -> Result<Self, Refusal> {
-        if value
-            .subtopologies
-            .iter()
-            .any(|one| !one.source_topic_regex.is_empty())
-        {
+        if value.subtopologies.iter().any(|one| !one.source_topic_regex.is_empty()) {
             let message =
                 "Streams groups do not support patterns as sources. Use group.protocol=classic.";
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
@@ -56,12 +52,9 @@ impl Topology {
         let mut readers = BTreeMap::new();
         for one in &mut value.subtopologies {
             one.repartition_sink_topics.sort();
-            one.state_changelog_topics
-                .sort_by(|a, b| a.name.cmp(&b.name));
-            for topic in one
-                .state_changelog_topics
-                .iter_mut()
-                .chain(&mut one.repartition_source_topics)
+            one.state_changelog_topics.sort_by(|a, b| a.name.cmp(&b.name));
+            for topic in
+                one.state_changelog_topics.iter_mut().chain(&mut one.repartition_source_topics)
             {
                 topic.topic_configs.sort_by(|a, b| a.key.cmp(&b.key));
             }
@@ -127,23 +120,16 @@ impl Topology {
         &self,
         source_count: &dyn Fn(&str) -> Option<i32>,
     ) -> Result<BTreeMap<String, i32>, String> {
-        let declared = || {
-            self.subtopologies()
-                .iter()
-                .flat_map(|one| &one.repartition_source_topics)
-        };
+        let declared =
+            || self.subtopologies().iter().flat_map(|one| &one.repartition_source_topics);
         let fixed = declared().filter(|topic| topic.partitions > 0);
-        let mut counts: BTreeMap<String, i32> = fixed
-            .map(|topic| (topic.name.clone(), topic.partitions))
-            .collect();
+        let mut counts: BTreeMap<String, i32> =
+            fixed.map(|topic| (topic.name.clone(), topic.partitions)).collect();
         let mut pending: Vec<&Subtopology> = self.subtopologies().iter().collect();
         loop {
             let before = pending.len();
             pending.retain(|one| {
-                let sources = one
-                    .source_topics
-                    .iter()
-                    .filter_map(|topic| source_count(topic));
+                let sources = one.source_topics.iter().filter_map(|topic| source_count(topic));
                 let repartitioned = one.repartition_source_topics.iter();
                 let repartitioned =
                     repartitioned.filter_map(|topic| counts.get(&topic.name).copied());
@@ -160,10 +146,9 @@ impl Topology {
             }
         }
         match declared().find(|topic| !counts.contains_key(&topic.name)) {
-            Some(topic) => Err(format!(
-                "No source topic leads to repartition topic {}.",
-                topic.name
-            )),
+            Some(topic) => {
+                Err(format!("No source topic leads to repartition topic {}.", topic.name))
+            }
             None => Ok(counts),
         }
     }
@@ -175,30 +160,16 @@ fn validate_subtopology(one: &Subtopology) -> Result<(), String> {
             return Err(problem);
         }
         if is_internal(topic) || topic == "__cluster_metadata" {
-            return Err(format!(
-                "A topology must not use the broker's internal topic {topic}."
-            ));
+            return Err(format!("A topology must not use the broker's internal topic {topic}."));
         }
     }
     let problem = if inputs(one).next().is_none() {
         "has no source topic"
-    } else if one
-        .state_changelog_topics
-        .iter()
-        .any(|topic| topic.partitions != 0)
-    {
+    } else if one.state_changelog_topics.iter().any(|topic| topic.partitions != 0) {
         "must not set the partition count of a changelog topic"
-    } else if one
-        .repartition_source_topics
-        .iter()
-        .any(|topic| topic.partitions < 0)
-    {
+    } else if one.repartition_source_topics.iter().any(|topic| topic.partitions < 0) {
         "has a repartition topic with a negative partition count"
-    } else if one
-        .copartition_groups
-        .iter()
-        .any(|group| copartitioned(one, group).is_none())
-    {
+    } else if one.copartition_groups.iter().any(|group| copartitioned(one, group).is_none()) {
         "has a copartition group with an index that is out of range"
     } else {
         return Ok(());
@@ -208,23 +179,13 @@ fn validate_subtopology(one: &Subtopology) -> Result<(), String> {
 
 /// The source and repartition topics that a subtopology reads.
 pub(super) fn inputs(one: &Subtopology) -> impl Iterator<Item = &str> {
-    let repartitioned = one
-        .repartition_source_topics
-        .iter()
-        .map(|topic| &topic.name);
-    one.source_topics
-        .iter()
-        .chain(repartitioned)
-        .map(String::as_str)
+    let repartitioned = one.repartition_source_topics.iter().map(|topic| &topic.name);
+    one.source_topics.iter().chain(repartitioned).map(String::as_str)
 }
 
 fn topics(one: &Subtopology) -> impl Iterator<Item = &str> {
     let changelogs = one.state_changelog_topics.iter().map(|topic| &topic.name);
-    inputs(one).chain(
-        changelogs
-            .chain(&one.repartition_sink_topics)
-            .map(String::as_str),
-    )
+    inputs(one).chain(changelogs.chain(&one.repartition_sink_topics).map(String::as_str))
 }
 
 /// The source and repartition topics of a copartition group, or `None` if an index is out of range.
@@ -233,16 +194,10 @@ pub(super) fn copartitioned<'a>(
     group: &CopartitionGroup,
 ) -> Option<(Vec<&'a String>, Vec<&'a TopicInfo>)> {
     fn select<'a, T>(all: &'a [T], indexes: &[i16]) -> Option<Vec<&'a T>> {
-        indexes
-            .iter()
-            .map(|index| all.get(usize::try_from(*index).ok()?))
-            .collect()
+        indexes.iter().map(|index| all.get(usize::try_from(*index).ok()?)).collect()
     }
     Some((
         select(&one.source_topics, &group.source_topics)?,
-        select(
-            &one.repartition_source_topics,
-            &group.repartition_source_topics,
-        )?,
+        select(&one.repartition_source_topics, &group.repartition_source_topics)?,
     ))
 }

@@ -40,12 +40,7 @@ impl World {
         });
         let options = SupervisorOptions::new("coordinators", shared);
         let root = Supervisor::start_root(options, vec![spec]).await.unwrap();
-        Self {
-            log,
-            clock,
-            groups,
-            _root: root,
-        }
+        Self { log, clock, groups, _root: root }
     }
 
     async fn ready() -> Self {
@@ -92,17 +87,8 @@ impl World {
         }
         assert_eq!(joining.await.unwrap().generation, 1);
         let assignments = vec![(id.clone(), share_of(&id))];
-        let reply = self
-            .groups
-            .sync(SyncRequest {
-                assignments,
-                ..sync(&id, 1)
-            })
-            .await;
-        assert_eq!(
-            (reply.error, reply.assignment),
-            (ErrorCode::None, share_of(&id))
-        );
+        let reply = self.groups.sync(SyncRequest { assignments, ..sync(&id, 1) }).await;
+        assert_eq!((reply.error, reply.assignment), (ErrorCode::None, share_of(&id)));
         id
     }
 
@@ -131,10 +117,7 @@ async fn while_the_log_is_read_everybody_is_told_to_wait() {
     assert_eq!(world.groups.join(old_style()).await.error, loading);
     assert_eq!(world.groups.sync(sync("a", 1)).await.error, loading);
     assert_eq!(world.groups.describe(GROUP.to_owned()).await, Err(loading));
-    assert_eq!(
-        world.groups.fetch(FetchRequest::default()).await,
-        Err(loading)
-    );
+    assert_eq!(world.groups.fetch(FetchRequest::default()).await, Err(loading));
     assert_eq!(world.heartbeat("a").await, ErrorCode::None);
     world.log.set_readable(true);
     world.until_loaded().await;
@@ -172,9 +155,7 @@ async fn what_is_asked_during_an_append_becomes_the_next_one() {
     let mut commits = Vec::new();
     for offset in 0..50 {
         let groups = world.groups.clone();
-        commits.push(spawn(async move {
-            groups.commit(commit("t", "", -1, offset)).await
-        }));
+        commits.push(spawn(async move { groups.commit(commit("t", "", -1, offset)).await }));
     }
     while world.log.appends() == 0 {
         tokio::task::yield_now().await;
@@ -193,33 +174,15 @@ async fn what_is_asked_during_an_append_becomes_the_next_one() {
 async fn an_append_that_fails_ends_the_coordinator_and_the_next_one_reads_the_log() {
     let world = World::ready().await;
     let id = world.stable_member().await;
-    assert_eq!(
-        world
-            .groups
-            .commit(commit("t", &id, 1, 5))
-            .await
-            .unwrap()
-            .len(),
-        1
-    );
-    world
-        .log
-        .fail_next(CoordinatorLogError::Failed("disk".to_owned()));
+    assert_eq!(world.groups.commit(commit("t", &id, 1, 5)).await.unwrap().len(), 1);
+    world.log.fail_next(CoordinatorLogError::Failed("disk".to_owned()));
     let refused = world.groups.commit(commit("t", &id, 1, 6)).await;
     assert_eq!(refused, Err(ErrorCode::CoordinatorNotAvailable));
     world.until_loaded().await;
     assert_eq!(world.fetch().await, 5, "what failed is not there");
     assert_eq!(world.heartbeat(&id).await, ErrorCode::None, "the member is");
     assert_eq!(world.state().await, GroupState::Stable);
-    assert_eq!(
-        world
-            .groups
-            .commit(commit("t", &id, 1, 7))
-            .await
-            .unwrap()
-            .len(),
-        1
-    );
+    assert_eq!(world.groups.commit(commit("t", &id, 1, 7)).await.unwrap().len(), 1);
     assert_eq!(world.fetch().await, 7);
 }
 
@@ -231,16 +194,11 @@ async fn parked_members_are_told_when_the_coordinator_ends() {
     while world.state().await != GroupState::PreparingRebalance {
         tokio::task::yield_now().await;
     }
-    world
-        .log
-        .fail_next(CoordinatorLogError::Failed("disk".to_owned()));
+    world.log.fail_next(CoordinatorLogError::Failed("disk".to_owned()));
     let mut other = commit("t", "", -1, 1);
     other.group_id = "other".to_owned();
     assert!(world.groups.commit(other).await.is_err());
-    assert_eq!(
-        parked.await.unwrap().error,
-        ErrorCode::CoordinatorNotAvailable
-    );
+    assert_eq!(parked.await.unwrap().error, ErrorCode::CoordinatorNotAvailable);
 }
 
 #[tokio::test]
@@ -278,36 +236,18 @@ async fn the_other_requests_reach_the_groups() {
     let names = vec![GROUP.to_owned()];
     let refused = world.groups.delete(names.clone()).await.unwrap();
     assert_eq!(refused[0].1, ErrorCode::NonEmptyGroup);
-    let members = vec![LeavingMember {
-        member_id: id,
-        ..LeavingMember::default()
-    }];
-    let leave = LeaveRequest {
-        group_id: GROUP.to_owned(),
-        members,
-    };
-    assert_eq!(
-        world.groups.leave(leave).await.unwrap()[0].error,
-        ErrorCode::None
-    );
+    let members = vec![LeavingMember { member_id: id, ..LeavingMember::default() }];
+    let leave = LeaveRequest { group_id: GROUP.to_owned(), members };
+    assert_eq!(world.groups.leave(leave).await.unwrap()[0].error, ErrorCode::None);
     world.commit(1).await;
-    let request = OffsetDeleteRequest {
-        group_id: GROUP.to_owned(),
-        topics: vec![partitions()],
-    };
+    let request = OffsetDeleteRequest { group_id: GROUP.to_owned(), topics: vec![partitions()] };
     world.groups.offset_delete(request).await.unwrap();
     assert_eq!(world.fetch().await, -1);
     world.commit(2).await;
     world.groups.topics_deleted(vec!["t".to_owned()]);
     assert_eq!(world.fetch().await, -1);
-    assert_eq!(
-        world.groups.delete(names).await.unwrap()[0].1,
-        ErrorCode::None
-    );
-    let config = GroupConfig {
-        min_session_timeout_ms: 20_000,
-        ..GroupConfig::default()
-    };
+    assert_eq!(world.groups.delete(names).await.unwrap()[0].1, ErrorCode::None);
+    let config = GroupConfig { min_session_timeout_ms: 20_000, ..GroupConfig::default() };
     world.groups.configure(config);
     let refused = world.groups.join(new_style()).await;
     assert_eq!(refused.error, ErrorCode::InvalidSessionTimeout);
@@ -359,9 +299,7 @@ fn offset(topic: &str, offset: i64) -> CoordinatorRecord {
 fn batch(builder: BatchBuilder, records: &[CoordinatorRecord]) -> Vec<u8> {
     let mut builder = builder;
     for record in records {
-        builder
-            .push(1, Some(&record.key), record.value.as_deref(), &[])
-            .unwrap();
+        builder.push(1, Some(&record.key), record.value.as_deref(), &[]).unwrap();
     }
     builder.build().unwrap()
 }
@@ -373,33 +311,21 @@ async fn a_log_of_kafkas_is_read_with_its_transactions_and_foreign_records() {
         key: Bytes::from_static(b"\0\x05\0\x01g"),
         value: Some(Bytes::from_static(b"\0\0")),
     };
-    let broken = CoordinatorRecord {
-        key: group_record(GROUP, None).unwrap().key,
-        ..foreign.clone()
-    };
-    log.write(batch(
-        BatchBuilder::new(),
-        &[offset("a", 1), foreign, broken, offset("b", 2)],
-    ));
+    let broken =
+        CoordinatorRecord { key: group_record(GROUP, None).unwrap().key, ..foreign.clone() };
+    log.write(batch(BatchBuilder::new(), &[offset("a", 1), foreign, broken, offset("b", 2)]));
     let transaction = |id| BatchBuilder::new().producer(id, 0, 0).transactional(true);
     log.write(batch(transaction(1), &[offset("a", 10)]));
     log.write(batch(transaction(2), &[offset("b", 20)]));
     log.write(batch(transaction(3), &[offset("c", 30)]));
-    let commit = ControlRecord::Commit {
-        coordinator_epoch: 0,
-    };
-    let abort = ControlRecord::Abort {
-        coordinator_epoch: 0,
-    };
+    let commit = ControlRecord::Commit { coordinator_epoch: 0 };
+    let abort = ControlRecord::Abort { coordinator_epoch: 0 };
     for (id, marker) in [(1, commit), (2, abort)] {
         let marker = control_batch(marker, id, 0, 1).unwrap();
         log.write(marker.to_bytes().to_vec());
     }
     let groups = load(0, log, GroupConfig::default()).await.unwrap();
-    let all = FetchRequest {
-        group_id: GROUP.to_owned(),
-        ..FetchRequest::default()
-    };
+    let all = FetchRequest { group_id: GROUP.to_owned(), ..FetchRequest::default() };
     let offsets: Vec<(String, i64)> = groups
         .fetch(&all)
         .unwrap()
@@ -417,25 +343,17 @@ async fn a_damaged_log_is_not_taken_for_a_shorter_one() {
     damaged[last] ^= 1;
     log.write(damaged);
     let loaded = load(0, log, GroupConfig::default()).await;
-    assert!(
-        matches!(loaded, Err(CoordinatorLogError::Failed(_))),
-        "{loaded:?}"
-    );
+    assert!(matches!(loaded, Err(CoordinatorLogError::Failed(_))), "{loaded:?}");
 }
 
 #[test]
 fn records_fill_batches_up_to_the_limit() {
-    let records: Vec<Entry> = (0..100)
-        .map(|n| Entry::Record(offset("topic", n)))
-        .collect();
+    let records: Vec<Entry> = (0..100).map(|n| Entry::Record(offset("topic", n))).collect();
     let batches = encode_batches(&records, 5, 1_000).unwrap();
     assert!(batches.len() > 1);
     assert!(batches.iter().all(|batch| batch.len() <= 1_000));
-    let counts = batches.iter().map(|batch| {
-        odeon_records::BatchHeader::parse(batch)
-            .unwrap()
-            .record_count
-    });
+    let counts =
+        batches.iter().map(|batch| odeon_records::BatchHeader::parse(batch).unwrap().record_count);
     assert_eq!(counts.sum::<i32>(), 100);
     assert_eq!(encode_batches(&[], 5, 1_000).unwrap().len(), 0);
 }

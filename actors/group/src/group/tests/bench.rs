@@ -33,10 +33,7 @@ impl Bench {
     pub(super) fn with(config: GroupConfig) -> Self {
         let mut bench = Self {
             groups: Groups::new(config.clone()),
-            now: Now {
-                wall_ms: 1_000_000,
-                monotonic_ms: 50,
-            },
+            now: Now { wall_ms: 1_000_000, monotonic_ms: 50 },
             config,
             log: Vec::new(),
             image: MetadataImage::new("c"),
@@ -59,18 +56,10 @@ impl Bench {
         let result = work(&mut self.groups, self.now, &mut effects);
         self.log.extend(effects.records);
         for (token, reply) in effects.joins {
-            assert_eq!(
-                self.joins.insert(token, reply),
-                None,
-                "a JoinGroup was answered twice"
-            );
+            assert_eq!(self.joins.insert(token, reply), None, "a JoinGroup was answered twice");
         }
         for (token, reply) in effects.syncs {
-            assert_eq!(
-                self.syncs.insert(token, reply),
-                None,
-                "a SyncGroup was answered twice"
-            );
+            assert_eq!(self.syncs.insert(token, reply), None, "a SyncGroup was answered twice");
         }
         result
     }
@@ -115,11 +104,7 @@ impl Bench {
     /// Lets time pass; whatever is due in it happens at its time.
     pub(super) fn pass_ms(&mut self, ms: i64) {
         let end_ms = self.now.monotonic_ms + ms;
-        while let Some(at_ms) = self
-            .groups
-            .next_deadline_ms()
-            .filter(|at_ms| *at_ms <= end_ms)
-        {
+        while let Some(at_ms) = self.groups.next_deadline_ms().filter(|at_ms| *at_ms <= end_ms) {
             let step_ms = (at_ms - self.now.monotonic_ms).max(0);
             self.step(step_ms);
             self.act(Groups::tick);
@@ -158,12 +143,7 @@ impl Bench {
 
     pub(super) fn heartbeat(&mut self, member_id: &str, generation: i32) -> ErrorCode {
         let (group_id, member_id) = (GROUP.to_owned(), member_id.to_owned());
-        let request = HeartbeatRequest {
-            group_id,
-            member_id,
-            instance_id: None,
-            generation,
-        };
+        let request = HeartbeatRequest { group_id, member_id, instance_id: None, generation };
         self.act(|groups, now, effects| groups.heartbeat(now, &request, effects))
     }
 
@@ -173,13 +153,8 @@ impl Bench {
             instance_id: instance_id.map(str::to_owned),
             reason: None,
         }];
-        let request = LeaveRequest {
-            group_id: GROUP.to_owned(),
-            members,
-        };
-        self.act(|groups, now, effects| groups.leave(now, request, effects))
-            .unwrap()[0]
-            .error
+        let request = LeaveRequest { group_id: GROUP.to_owned(), members };
+        self.act(|groups, now, effects| groups.leave(now, request, effects)).unwrap()[0].error
     }
 
     pub(super) fn commit(&mut self, member_id: &str, generation: i32) -> ErrorCode {
@@ -195,10 +170,7 @@ impl Bench {
     }
 
     pub(super) fn fetch(&mut self, topic: &str) -> i64 {
-        let topics = TopicPartitions {
-            topic: topic.to_owned(),
-            ..partitions()
-        };
+        let topics = TopicPartitions { topic: topic.to_owned(), ..partitions() };
         let request = FetchRequest {
             group_id: GROUP.to_owned(),
             topics: Some(vec![topics]),
@@ -213,15 +185,11 @@ impl Bench {
 
     /// The parked JoinGroup's answer, now that it must be there.
     pub(super) fn joined(&mut self, token: Token) -> JoinReply {
-        self.joins
-            .remove(&token)
-            .expect("the JoinGroup is still parked")
+        self.joins.remove(&token).expect("the JoinGroup is still parked")
     }
 
     pub(super) fn synced(&mut self, token: Token) -> SyncReply {
-        self.syncs
-            .remove(&token)
-            .expect("the SyncGroup is still parked")
+        self.syncs.remove(&token).expect("the SyncGroup is still parked")
     }
 
     /// A stable group of `count` dynamic members: their ids, the leader's first.
@@ -239,15 +207,10 @@ impl Bench {
         replies.sort_by_key(|reply| reply.member_id != reply.leader);
         let generation = replies[0].generation;
         let ids: Vec<String> = replies.into_iter().map(|reply| reply.member_id).collect();
-        let waiting: Vec<Token> = ids[1..]
-            .iter()
-            .map(|id| self.sync(sync(id, generation)))
-            .collect();
+        let waiting: Vec<Token> =
+            ids[1..].iter().map(|id| self.sync(sync(id, generation))).collect();
         let assignments = ids.iter().map(|id| (id.clone(), share_of(id))).collect();
-        let leader = self.sync_now(SyncRequest {
-            assignments,
-            ..sync(&ids[0], generation)
-        });
+        let leader = self.sync_now(SyncRequest { assignments, ..sync(&ids[0], generation) });
         assert_eq!(leader.assignment, share_of(&ids[0]));
         for (token, id) in waiting.into_iter().zip(&ids[1..]) {
             assert_eq!(self.synced(token).assignment, share_of(id));
@@ -257,16 +220,8 @@ impl Bench {
 
     pub(super) fn generation(&self) -> i32 {
         let key = Bytes::from_static(b"\0\x02\0\x01g");
-        let record = self
-            .log
-            .iter()
-            .rev()
-            .find(|record| record.key == key)
-            .expect("a record");
-        match crate::group::record::decode(&key, record.value.as_ref())
-            .unwrap()
-            .unwrap()
-        {
+        let record = self.log.iter().rev().find(|record| record.key == key).expect("a record");
+        match crate::group::record::decode(&key, record.value.as_ref()).unwrap().unwrap() {
             crate::group::record::GroupRecord::Group { value, .. } => value.unwrap().generation,
             other => panic!("{other:?}"),
         }
@@ -284,10 +239,7 @@ impl Bench {
 
     /// As [`Bench::reloaded`], with member ids that were not given before.
     pub(super) fn reloaded_with_tokens(&self) -> Self {
-        Self {
-            tokens: self.tokens,
-            ..self.reloaded()
-        }
+        Self { tokens: self.tokens, ..self.reloaded() }
     }
 
     /// What another coordinator makes of the log.
@@ -344,24 +296,15 @@ pub(super) fn new_style() -> JoinRequest {
 
 /// A new consumer before version 4.
 pub(super) fn old_style() -> JoinRequest {
-    JoinRequest {
-        require_known_member_id: false,
-        ..new_style()
-    }
+    JoinRequest { require_known_member_id: false, ..new_style() }
 }
 
 pub(super) fn rejoin(member_id: &str) -> JoinRequest {
-    JoinRequest {
-        member_id: member_id.to_owned(),
-        ..new_style()
-    }
+    JoinRequest { member_id: member_id.to_owned(), ..new_style() }
 }
 
 pub(super) fn static_member(instance_id: &str) -> JoinRequest {
-    JoinRequest {
-        instance_id: Some(instance_id.to_owned()),
-        ..new_style()
-    }
+    JoinRequest { instance_id: Some(instance_id.to_owned()), ..new_style() }
 }
 
 pub(super) fn sync(member_id: &str, generation: i32) -> SyncRequest {
@@ -380,11 +323,7 @@ pub(super) fn commit(topic: &str, member_id: &str, generation: i32, offset: i64)
         leader_epoch: 3,
         metadata: Some("kept".to_owned()),
     }];
-    let topics = vec![CommitTopic {
-        topic: topic.to_owned(),
-        topic_id: Uuid::ZERO,
-        partitions,
-    }];
+    let topics = vec![CommitTopic { topic: topic.to_owned(), topic_id: Uuid::ZERO, partitions }];
     CommitRequest {
         group_id: GROUP.to_owned(),
         member_id: member_id.to_owned(),
@@ -395,9 +334,5 @@ pub(super) fn commit(topic: &str, member_id: &str, generation: i32, offset: i64)
 }
 
 pub(super) fn partitions() -> TopicPartitions {
-    TopicPartitions {
-        topic: "t".to_owned(),
-        topic_id: Uuid::ZERO,
-        partitions: vec![0],
-    }
+    TopicPartitions { topic: "t".to_owned(), topic_id: Uuid::ZERO, partitions: vec![0] }
 }

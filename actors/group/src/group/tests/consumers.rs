@@ -48,10 +48,7 @@ impl Consumer {
     }
 
     fn static_one(id: &str, instance_id: &str) -> Self {
-        Self {
-            instance_id: Some(instance_id.to_owned()),
-            ..Self::new(id, &["t"])
-        }
+        Self { instance_id: Some(instance_id.to_owned()), ..Self::new(id, &["t"]) }
     }
 
     /// What it says next: everything if it joins, and else what is new. What it works on, it does not say

@@ -7,18 +7,13 @@ use super::bench::{Bench, GROUP, commit, new_style};
 use crate::group::GroupConfig;
 
 fn bench(max: u64) -> Bench {
-    Bench::with(GroupConfig {
-        limit: Limit::new(max),
-        ..GroupConfig::default()
-    })
+    Bench::with(GroupConfig { limit: Limit::new(max), ..GroupConfig::default() })
 }
 
 fn commit_as(bench: &mut Bench, group: &str) -> Result<(), ErrorCode> {
     let mut request = commit("t", "", -1, 5);
     request.group_id = group.to_owned();
-    bench
-        .act(|groups, now, effects| groups.commit(now, request, effects))
-        .map(drop)
+    bench.act(|groups, now, effects| groups.commit(now, request, effects)).map(drop)
 }
 
 #[test]
@@ -28,10 +23,7 @@ fn new_groups_are_rejected_at_the_limit_until_one_is_deleted() {
     let created = ids.take_while(|id| commit_as(bench, id).is_ok()).count();
     assert!((5..15).contains(&created), "{created}");
     assert_eq!(commit_as(bench, "new"), Err(ErrorCode::PolicyViolation));
-    assert_eq!(
-        bench.join_now(new_style()).error,
-        ErrorCode::PolicyViolation
-    );
+    assert_eq!(bench.join_now(new_style()).error, ErrorCode::PolicyViolation);
     assert_eq!(bench.groups.len(), created);
     assert_eq!(commit_as(bench, "g0"), Ok(()));
     bench.act(|groups, now, effects| groups.delete(now, &["g1".to_owned()], effects));
@@ -67,14 +59,8 @@ fn groups_load_above_the_limit_with_the_same_estimate_and_still_take_members() {
     let used = std::mem::replace(&mut before.config.limit, Limit::new(1)).used();
     let mut after = before.reloaded();
     assert_eq!(after.config.limit.used(), used);
-    assert_eq!(
-        after.join_now(new_style()).error,
-        ErrorCode::MemberIdRequired
-    );
-    assert_eq!(
-        commit_as(&mut after, "new"),
-        Err(ErrorCode::PolicyViolation)
-    );
+    assert_eq!(after.join_now(new_style()).error, ErrorCode::MemberIdRequired);
+    assert_eq!(commit_as(&mut after, "new"), Err(ErrorCode::PolicyViolation));
 }
 
 #[test]
@@ -87,15 +73,9 @@ fn groups_that_fail_over_to_a_full_node_take_members() {
     failed.config.limit = full.config.limit.clone();
     let mut moved = failed.reloaded();
     for _ in 0..5 {
-        assert_eq!(
-            moved.join_now(new_style()).error,
-            ErrorCode::MemberIdRequired
-        );
+        assert_eq!(moved.join_now(new_style()).error, ErrorCode::MemberIdRequired);
     }
-    assert_eq!(
-        commit_as(&mut moved, "new"),
-        Err(ErrorCode::PolicyViolation)
-    );
+    assert_eq!(commit_as(&mut moved, "new"), Err(ErrorCode::PolicyViolation));
 }
 
 #[test]

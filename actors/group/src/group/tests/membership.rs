@@ -18,11 +18,7 @@ fn a_heartbeat_is_judged_by_the_table() {
         ("", 1, ErrorCode::UnknownMemberId),
     ];
     for (member, generation, wanted) in table {
-        assert_eq!(
-            bench.heartbeat(member, generation),
-            wanted,
-            "{member} {generation}"
-        );
+        assert_eq!(bench.heartbeat(member, generation), wanted, "{member} {generation}");
     }
 }
 
@@ -52,10 +48,7 @@ fn a_commit_shows_that_a_member_lives() {
 
 #[test]
 fn a_new_member_does_not_wait_for_ever_but_others_do() {
-    let config = GroupConfig {
-        new_member_join_timeout_ms: 20_000,
-        ..GroupConfig::default()
-    };
+    let config = GroupConfig { new_member_join_timeout_ms: 20_000, ..GroupConfig::default() };
     let mut bench = Bench::with(config);
     let ids = bench.stable_group(2);
     let rejoining = bench.join(rejoin(&ids[0]));
@@ -65,10 +58,7 @@ fn a_new_member_does_not_wait_for_ever_but_others_do() {
         bench.heartbeat(&ids[1], 1);
     }
     assert_eq!(bench.joined(new).error, ErrorCode::UnknownMemberId);
-    assert!(
-        bench.joins.is_empty(),
-        "the one that rejoins waits beyond its session"
-    );
+    assert!(bench.joins.is_empty(), "the one that rejoins waits beyond its session");
     bench.join(rejoin(&ids[1]));
     assert_eq!(bench.joined(rejoining).generation, 2);
 }
@@ -112,10 +102,7 @@ fn a_member_id_given_out_can_be_given_back() {
     bench.stable_group(1);
     let id = bench.join_now(new_style()).member_id;
     assert_eq!(bench.leave(&id, None), ErrorCode::None);
-    assert_eq!(
-        bench.join_now(rejoin(&id)).error,
-        ErrorCode::UnknownMemberId
-    );
+    assert_eq!(bench.join_now(rejoin(&id)).error, ErrorCode::UnknownMemberId);
     assert_eq!(bench.state(), GroupState::Stable, "nobody else noticed");
 }
 
@@ -123,18 +110,10 @@ fn a_member_id_given_out_can_be_given_back() {
 fn an_unknown_groups_members_are_unknown_each() {
     let mut bench = Bench::new();
     let members = vec![LeavingMember::default(), LeavingMember::default()];
-    let request = LeaveRequest {
-        group_id: "nope".to_owned(),
-        members,
-    };
-    let left = bench
-        .act(|groups, now, effects| groups.leave(now, request, effects))
-        .unwrap();
+    let request = LeaveRequest { group_id: "nope".to_owned(), members };
+    let left = bench.act(|groups, now, effects| groups.leave(now, request, effects)).unwrap();
     assert_eq!(left.len(), 2);
-    assert!(
-        left.iter()
-            .all(|member| member.error == ErrorCode::UnknownMemberId)
-    );
+    assert!(left.iter().all(|member| member.error == ErrorCode::UnknownMemberId));
     let request = LeaveRequest::default();
     let refused = bench.act(|groups, now, effects| groups.leave(now, request, effects));
     assert_eq!(refused, Err(ErrorCode::InvalidGroupId));
@@ -144,16 +123,10 @@ fn an_unknown_groups_members_are_unknown_each() {
 fn a_group_is_described_in_full_only_while_it_is_stable() {
     let mut bench = Bench::new();
     let unknown = bench.groups.describe(GROUP);
-    assert_eq!(
-        (unknown.error, unknown.state),
-        (ErrorCode::GroupIdNotFound, GroupState::Dead)
-    );
+    assert_eq!((unknown.error, unknown.state), (ErrorCode::GroupIdNotFound, GroupState::Dead));
     let ids = bench.stable_group(1);
     let stable = bench.groups.describe(GROUP);
-    assert_eq!(
-        (&*stable.protocol_type, &*stable.protocol),
-        ("consumer", "range")
-    );
+    assert_eq!((&*stable.protocol_type, &*stable.protocol), ("consumer", "range"));
     assert_eq!(stable.members[0].member_id, ids[0]);
     assert_eq!(stable.members[0].assignment, share_of(&ids[0]));
     assert_eq!(stable.members[0].metadata, subscription("t"));
@@ -161,12 +134,7 @@ fn a_group_is_described_in_full_only_while_it_is_stable() {
     bench.join(old_style());
     let preparing = bench.groups.describe(GROUP);
     assert_eq!(preparing.protocol, "");
-    assert!(
-        preparing
-            .members
-            .iter()
-            .all(|member| member.assignment.is_empty())
-    );
+    assert!(preparing.members.iter().all(|member| member.assignment.is_empty()));
 }
 
 #[test]
@@ -175,9 +143,7 @@ fn groups_are_listed_by_state_and_type() {
     bench.stable_group(1);
     let mut simple = commit("t", "", -1, 1);
     simple.group_id = "simple".to_owned();
-    bench
-        .act(|groups, now, effects| groups.commit(now, simple, effects))
-        .unwrap();
+    bench.act(|groups, now, effects| groups.commit(now, simple, effects)).unwrap();
     let table: [(&[&str], &[&str], &[&str]); 6] = [
         (&[], &[], &["g", "simple"]),
         (&["stable"], &[], &["g"]),
@@ -188,16 +154,9 @@ fn groups_are_listed_by_state_and_type() {
     ];
     let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     for (states, types, wanted) in table {
-        let filter = ListFilter {
-            states: owned(states),
-            types: owned(types),
-        };
-        let listed: Vec<String> = bench
-            .groups
-            .list(&filter)
-            .into_iter()
-            .map(|group| group.group_id)
-            .collect();
+        let filter = ListFilter { states: owned(states), types: owned(types) };
+        let listed: Vec<String> =
+            bench.groups.list(&filter).into_iter().map(|group| group.group_id).collect();
         assert_eq!(listed, wanted, "{states:?} {types:?}");
     }
 }
@@ -216,11 +175,7 @@ fn only_a_group_without_members_is_deleted() {
     let before = bench.log.len();
     assert_eq!(delete(&mut bench), ErrorCode::None);
     assert_eq!(bench.log.len() - before, 2);
-    assert!(
-        bench.log[before..]
-            .iter()
-            .all(|record| record.value.is_none())
-    );
+    assert!(bench.log[before..].iter().all(|record| record.value.is_none()));
     assert!(bench.groups.is_empty());
     assert!(bench.reloaded().groups.is_empty());
     assert_eq!(delete(&mut bench), ErrorCode::GroupIdNotFound);

@@ -16,11 +16,8 @@ use crate::producer_ids::Producer;
 fn bench(state: MirrorState) -> Bench {
     let mut bench = Bench::new();
     for name in ["share.version", "streams.version"] {
-        let level = FeatureLevelRecord {
-            name: name.to_owned(),
-            feature_level: 1,
-            ..Default::default()
-        };
+        let level =
+            FeatureLevelRecord { name: name.to_owned(), feature_level: 1, ..Default::default() };
         bench.change([level.into()]);
     }
     bench.grow_topic("t", 1);
@@ -40,10 +37,7 @@ fn set_state(bench: &mut Bench, state: MirrorState) {
 }
 
 fn commit_as(bench: &mut Bench, mirror: Option<MirrorState>, offset: i64) -> Result<(), ErrorCode> {
-    let request = CommitRequest {
-        mirror,
-        ..commit("t", "", -1, offset)
-    };
+    let request = CommitRequest { mirror, ..commit("t", "", -1, offset) };
     bench.act(|groups, now, effects| groups.commit(now, request, effects).map(drop))
 }
 
@@ -64,11 +58,7 @@ fn share_beat(bench: &mut Bench, member_epoch: i32) -> Option<ErrorCode> {
 }
 
 fn share_state(bench: &mut Bench, request: StateRequest) -> StateReply {
-    let key = ShareKey {
-        group: GROUP.into(),
-        topic_id: topic_id("t"),
-        partition: 0,
-    };
+    let key = ShareKey { group: GROUP.into(), topic_id: topic_id("t"), partition: 0 };
     bench.act(|groups, now, effects| groups.share_state(now, &key, request, effects))
 }
 
@@ -76,14 +66,9 @@ fn share_state(bench: &mut Bench, request: StateRequest) -> StateReply {
 fn no_kind_of_member_joins_and_no_transaction_commits_before_the_promotion() {
     for state in [Copying, Sealed] {
         let mut bench = bench(state);
-        let consumer = ConsumerHeartbeatRequest {
-            group_id: GROUP.to_owned(),
-            ..Default::default()
-        };
-        let streams = StreamsHeartbeat {
-            group_id: GROUP.to_owned(),
-            ..Default::default()
-        };
+        let consumer =
+            ConsumerHeartbeatRequest { group_id: GROUP.to_owned(), ..Default::default() };
+        let streams = StreamsHeartbeat { group_id: GROUP.to_owned(), ..Default::default() };
         let (offsets, producer) = (commit("t", "", -1, 5), Producer::new(1, 0));
         let within = (producer, bench.groups.begin_offsets(producer).unwrap());
         let errors = [
@@ -123,10 +108,7 @@ fn positions_are_written_only_by_the_writer_of_the_current_state() {
             assert_eq!(queue.log.is_empty(), expected.is_err());
         }
     }
-    assert_eq!(
-        commit_as(&mut Bench::new(), Some(Copying), 7),
-        Err(WRONG_STATE)
-    );
+    assert_eq!(commit_as(&mut Bench::new(), Some(Copying), 7), Err(WRONG_STATE));
 }
 
 #[test]

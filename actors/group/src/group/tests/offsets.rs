@@ -35,18 +35,8 @@ fn a_commit_is_judged_by_state_generation_and_member() {
         (Stable, false, None, unknown),
         (PreparingRebalance, true, Some(0), ErrorCode::None),
         (PreparingRebalance, false, None, unknown),
-        (
-            CompletingRebalance,
-            true,
-            Some(0),
-            ErrorCode::RebalanceInProgress,
-        ),
-        (
-            CompletingRebalance,
-            true,
-            Some(-1),
-            ErrorCode::IllegalGeneration,
-        ),
+        (CompletingRebalance, true, Some(0), ErrorCode::RebalanceInProgress),
+        (CompletingRebalance, true, Some(-1), ErrorCode::IllegalGeneration),
         (CompletingRebalance, false, None, unknown),
     ];
     for (state, known, generation, wanted) in table {
@@ -69,18 +59,10 @@ fn a_commit_is_judged_by_state_generation_and_member() {
         }
         assert_eq!(bench.state(), state);
         if !known {
-            member = if generation.is_none() {
-                String::new()
-            } else {
-                "nobody".to_owned()
-            };
+            member = if generation.is_none() { String::new() } else { "nobody".to_owned() };
         }
         let generation = generation.map_or(-1, |relative| current + relative);
-        assert_eq!(
-            bench.commit(&member, generation),
-            wanted,
-            "{state:?} {known} {generation}"
-        );
+        assert_eq!(bench.commit(&member, generation), wanted, "{state:?} {known} {generation}");
         let kept = bench.fetch("t");
         assert_eq!(kept, if wanted == ErrorCode::None { 5 } else { -1 });
     }
@@ -93,17 +75,10 @@ fn a_client_without_a_group_makes_one_that_only_keeps_offsets() {
     assert!(bench.groups.is_empty());
     assert_eq!(bench.commit("", -1), ErrorCode::None);
     let described = bench.groups.describe(GROUP);
-    assert_eq!(
-        (described.state, &*described.protocol_type),
-        (GroupState::Empty, "")
-    );
+    assert_eq!((described.state, &*described.protocol_type), (GroupState::Empty, ""));
     let mut anonymous = commit("t", "", -1, 1);
     anonymous.group_id = String::new();
-    assert_eq!(
-        send(&mut bench, anonymous),
-        ErrorCode::None,
-        "the empty group id may commit"
-    );
+    assert_eq!(send(&mut bench, anonymous), ErrorCode::None, "the empty group id may commit");
 }
 
 #[test]
@@ -123,41 +98,23 @@ fn what_was_committed_comes_back_also_after_a_reload() {
         ..FetchRequest::default()
     };
     for bench in [&bench, &bench.reloaded()] {
-        let all = FetchRequest {
-            group_id: GROUP.to_owned(),
-            ..FetchRequest::default()
-        };
+        let all = FetchRequest { group_id: GROUP.to_owned(), ..FetchRequest::default() };
         for request in [ask(Uuid::ONE, 0), ask(Uuid::ZERO, 0), all] {
             let topics = bench.groups.fetch(&request).unwrap();
             let fetched = &topics[0].partitions[0];
             assert_eq!((fetched.offset, fetched.leader_epoch), (77, 3));
-            assert_eq!(
-                (&*fetched.metadata, fetched.error),
-                ("kept", ErrorCode::None)
-            );
+            assert_eq!((&*fetched.metadata, fetched.error), ("kept", ErrorCode::None));
         }
         // Another partition, and another topic of the same name.
         for request in [ask(Uuid::ONE, 1), ask(Uuid([9; 16]), 0)] {
             let topics = bench.groups.fetch(&request).unwrap();
             let fetched = &topics[0].partitions[0];
-            assert_eq!(
-                (fetched.offset, fetched.leader_epoch, &*fetched.metadata),
-                (-1, -1, "")
-            );
+            assert_eq!((fetched.offset, fetched.leader_epoch, &*fetched.metadata), (-1, -1, ""));
         }
     }
-    let unknown = FetchRequest {
-        group_id: "nope".to_owned(),
-        ..ask(Uuid::ZERO, 0)
-    };
-    assert_eq!(
-        bench.groups.fetch(&unknown).unwrap()[0].partitions[0].offset,
-        -1
-    );
-    let unknown = FetchRequest {
-        topics: None,
-        ..unknown
-    };
+    let unknown = FetchRequest { group_id: "nope".to_owned(), ..ask(Uuid::ZERO, 0) };
+    assert_eq!(bench.groups.fetch(&unknown).unwrap()[0].partitions[0].offset, -1);
+    let unknown = FetchRequest { topics: None, ..unknown };
     assert_eq!(bench.groups.fetch(&unknown).unwrap(), []);
 }
 
@@ -166,28 +123,17 @@ fn metadata_too_large_is_refused_for_its_partition_only() {
     let mut bench = Bench::new();
     let mut request = commit("t", "", -1, 1);
     let metadata = |text: String| Some(text);
-    let at = |partition, metadata| CommitPartition {
-        partition,
-        offset: 1,
-        leader_epoch: -1,
-        metadata,
-    };
+    let at =
+        |partition, metadata| CommitPartition { partition, offset: 1, leader_epoch: -1, metadata };
     request.topics[0].partitions = vec![
         at(0, metadata("x".repeat(4_096))),
         at(1, metadata("x".repeat(4_097))),
         at(2, metadata("é".repeat(4_096))),
         at(3, None),
     ];
-    let topics = bench
-        .act(|groups, now, fx| groups.commit(now, request, fx))
-        .unwrap();
+    let topics = bench.act(|groups, now, fx| groups.commit(now, request, fx)).unwrap();
     let too_large = ErrorCode::OffsetMetadataTooLarge;
-    let wanted = [
-        (0, ErrorCode::None),
-        (1, too_large),
-        (2, ErrorCode::None),
-        (3, ErrorCode::None),
-    ];
+    let wanted = [(0, ErrorCode::None), (1, too_large), (2, ErrorCode::None), (3, ErrorCode::None)];
     assert_eq!(topics[0].partitions, wanted);
     assert_eq!(bench.log.len(), 3);
 }
@@ -199,33 +145,16 @@ fn offsets_of_subscribed_topics_are_not_deleted() {
     bench.commit_to("t", &ids[0], 1);
     bench.commit_to("other", &ids[0], 1);
     let topics = ["t", "other", "never"]
-        .map(|topic| TopicPartitions {
-            topic: topic.to_owned(),
-            ..partitions()
-        })
+        .map(|topic| TopicPartitions { topic: topic.to_owned(), ..partitions() })
         .to_vec();
-    let mut request = OffsetDeleteRequest {
-        group_id: GROUP.to_owned(),
-        topics,
-    };
-    let deleted = bench
-        .act(|groups, now, fx| groups.delete_offsets(now, &request, fx))
-        .unwrap();
+    let mut request = OffsetDeleteRequest { group_id: GROUP.to_owned(), topics };
+    let deleted = bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx)).unwrap();
     let errors: Vec<ErrorCode> = deleted.iter().map(|topic| topic.partitions[0].1).collect();
-    assert_eq!(
-        errors,
-        [
-            ErrorCode::GroupSubscribedToTopic,
-            ErrorCode::None,
-            ErrorCode::None
-        ]
-    );
+    assert_eq!(errors, [ErrorCode::GroupSubscribedToTopic, ErrorCode::None, ErrorCode::None]);
     assert_eq!((bench.fetch("t"), bench.fetch("other")), (5, -1));
     assert_eq!(bench.reloaded().fetch("other"), -1);
     bench.leave(&ids[0], None);
-    bench
-        .act(|groups, now, fx| groups.delete_offsets(now, &request, fx))
-        .unwrap();
+    bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx)).unwrap();
     assert_eq!(bench.fetch("t"), -1);
     request.group_id = "nope".to_owned();
     let refused = bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
@@ -238,10 +167,7 @@ fn a_group_that_is_not_of_consumers_must_be_empty_to_lose_offsets() {
     let mut request = old_style();
     request.protocol_type = "connect".to_owned();
     bench.join(request);
-    let request = OffsetDeleteRequest {
-        group_id: GROUP.to_owned(),
-        topics: vec![partitions()],
-    };
+    let request = OffsetDeleteRequest { group_id: GROUP.to_owned(), topics: vec![partitions()] };
     let refused = bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
     assert_eq!(refused, Err(ErrorCode::NonEmptyGroup));
 }
@@ -311,11 +237,7 @@ fn a_topic_that_was_made_anew_has_no_offsets_of_its_predecessor() {
     request.topics[0].topic_id = Uuid([9; 16]);
     assert_eq!(send(&mut bench, request), ErrorCode::None);
     assert_eq!(bench.fetch("t"), -1);
-    let all = FetchRequest {
-        group_id: GROUP.to_owned(),
-        topics: None,
-        ..FetchRequest::default()
-    };
+    let all = FetchRequest { group_id: GROUP.to_owned(), topics: None, ..FetchRequest::default() };
     assert!(bench.groups.fetch(&all).unwrap().is_empty());
     bench.commit_to("t", "", -1);
     assert_eq!(bench.fetch("t"), 5);

@@ -10,38 +10,17 @@ use odeon_model::ErrorCode;
 /// What a client may do; members are picked among all ids ever given out.
 #[derive(Debug, Clone)]
 enum Event {
-    Join {
-        instance: Option<u8>,
-        known: bool,
-        sticky: bool,
-    },
-    Rejoin {
-        member: usize,
-        other_topic: bool,
-    },
-    Sync {
-        member: usize,
-        stale: bool,
-    },
-    Heartbeat {
-        member: usize,
-    },
-    Leave {
-        member: usize,
-    },
-    LeaveInstance {
-        instance: u8,
-    },
-    Commit {
-        member: usize,
-        topic: bool,
-    },
+    Join { instance: Option<u8>, known: bool, sticky: bool },
+    Rejoin { member: usize, other_topic: bool },
+    Sync { member: usize, stale: bool },
+    Heartbeat { member: usize },
+    Leave { member: usize },
+    LeaveInstance { instance: u8 },
+    Commit { member: usize, topic: bool },
     SimpleCommit,
     DeleteGroup,
     DeleteOffsets,
-    Pass {
-        ms: i64,
-    },
+    Pass { ms: i64 },
     Reload,
 }
 
@@ -97,10 +76,7 @@ impl World {
             };
             match reply.error {
                 ErrorCode::None => {
-                    let known = self
-                        .members
-                        .iter_mut()
-                        .find(|(id, _, _)| *id == reply.member_id);
+                    let known = self.members.iter_mut().find(|(id, _, _)| *id == reply.member_id);
                     match known {
                         Some(known) => known.1 = reply.generation,
                         None => {
@@ -123,8 +99,7 @@ impl World {
                 _ => {}
             }
         }
-        self.synced
-            .retain(|token| self.bench.syncs.remove(token).is_none());
+        self.synced.retain(|token| self.bench.syncs.remove(token).is_none());
         // Every request is parked or answered.
         let mut parked = self.bench.groups.parked();
         let mut waiting: Vec<Token> = self.asked.iter().map(|(token, _)| *token).collect();
@@ -141,49 +116,29 @@ impl World {
     }
 
     fn sync(&mut self, id: &str, generation: i32, instance_id: Option<String>) {
-        let assignments = self
-            .members
-            .iter()
-            .map(|(id, _, _)| (id.clone(), share_of(id)))
-            .collect();
-        let request = SyncRequest {
-            assignments,
-            instance_id,
-            ..sync(id, generation)
-        };
+        let assignments =
+            self.members.iter().map(|(id, _, _)| (id.clone(), share_of(id))).collect();
+        let request = SyncRequest { assignments, instance_id, ..sync(id, generation) };
         let token = self.bench.sync(request);
         self.synced.push(token);
     }
 
     fn happen(&mut self, event: Event) {
         match event {
-            Event::Join {
-                instance,
-                known,
-                sticky,
-            } => {
+            Event::Join { instance, known, sticky } => {
                 let mut request = if known { new_style() } else { old_style() };
                 request.instance_id = instance.map(|instance| format!("i{instance}"));
                 request.supports_skip_assignment = sticky;
                 if sticky {
-                    request
-                        .protocols
-                        .insert(0, ("sticky".to_owned(), subscription("t")));
+                    request.protocols.insert(0, ("sticky".to_owned(), subscription("t")));
                 }
                 self.join(request);
             }
-            Event::Rejoin {
-                member,
-                other_topic,
-            } => {
+            Event::Rejoin { member, other_topic } => {
                 let (id, _, instance_id) = self.pick(member);
                 let topic = if other_topic { "u" } else { "t" };
                 let protocols = vec![("range".to_owned(), subscription(topic))];
-                self.join(JoinRequest {
-                    instance_id,
-                    protocols,
-                    ..rejoin(&id)
-                });
+                self.join(JoinRequest { instance_id, protocols, ..rejoin(&id) });
             }
             Event::Sync { member, stale } => {
                 let (id, generation, instance) = self.pick(member);
@@ -213,21 +168,15 @@ impl World {
             }
             Event::DeleteGroup => {
                 let names = [GROUP.to_owned()];
-                let gone = self
-                    .bench
-                    .act(|groups, now, fx| groups.delete(now, &names, fx));
+                let gone = self.bench.act(|groups, now, fx| groups.delete(now, &names, fx));
                 if gone[0].1 == ErrorCode::None {
                     self.leaders.clear();
                 }
             }
             Event::DeleteOffsets => {
-                let request = OffsetDeleteRequest {
-                    group_id: GROUP.to_owned(),
-                    topics: vec![partitions()],
-                };
-                let _ = self
-                    .bench
-                    .act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
+                let request =
+                    OffsetDeleteRequest { group_id: GROUP.to_owned(), topics: vec![partitions()] };
+                let _ = self.bench.act(|groups, now, fx| groups.delete_offsets(now, &request, fx));
             }
             Event::Pass { ms } => self.bench.pass_ms(ms),
             Event::Reload => {

@@ -32,10 +32,7 @@ fn a_member_id_that_does_not_come_back_is_forgotten_and_so_is_its_group() {
     bench.pass_ms(10_000);
     assert!(bench.groups.is_empty());
     assert!(bench.log.is_empty());
-    assert_eq!(
-        bench.join_now(rejoin(&id)).error,
-        ErrorCode::UnknownMemberId
-    );
+    assert_eq!(bench.join_now(rejoin(&id)).error, ErrorCode::UnknownMemberId);
 }
 
 #[test]
@@ -54,10 +51,7 @@ fn the_first_rebalance_waits_longer_when_members_keep_coming() {
 #[test]
 fn the_first_rebalance_never_waits_longer_than_the_rebalance_timeout() {
     let mut bench = Bench::new();
-    let short = JoinRequest {
-        rebalance_timeout_ms: 7_000,
-        ..old_style()
-    };
+    let short = JoinRequest { rebalance_timeout_ms: 7_000, ..old_style() };
     let first = bench.join(short.clone());
     for _ in 0..7 {
         assert!(bench.joins.is_empty());
@@ -71,54 +65,24 @@ fn the_first_rebalance_never_waits_longer_than_the_rebalance_timeout() {
 #[test]
 fn a_refused_join_changes_nothing() {
     let table = [
+        (JoinRequest { group_id: String::new(), ..old_style() }, ErrorCode::InvalidGroupId),
+        (JoinRequest { group_id: "g".repeat(40_000), ..old_style() }, ErrorCode::InvalidGroupId),
         (
-            JoinRequest {
-                group_id: String::new(),
-                ..old_style()
-            },
-            ErrorCode::InvalidGroupId,
-        ),
-        (
-            JoinRequest {
-                group_id: "g".repeat(40_000),
-                ..old_style()
-            },
-            ErrorCode::InvalidGroupId,
-        ),
-        (
-            JoinRequest {
-                session_timeout_ms: 5_999,
-                ..old_style()
-            },
+            JoinRequest { session_timeout_ms: 5_999, ..old_style() },
             ErrorCode::InvalidSessionTimeout,
         ),
         (
-            JoinRequest {
-                session_timeout_ms: 1_800_001,
-                ..old_style()
-            },
+            JoinRequest { session_timeout_ms: 1_800_001, ..old_style() },
             ErrorCode::InvalidSessionTimeout,
         ),
+        (JoinRequest { protocols: vec![], ..old_style() }, ErrorCode::InconsistentGroupProtocol),
         (
-            JoinRequest {
-                protocols: vec![],
-                ..old_style()
-            },
-            ErrorCode::InconsistentGroupProtocol,
-        ),
-        (
-            JoinRequest {
-                protocol_type: String::new(),
-                ..old_style()
-            },
+            JoinRequest { protocol_type: String::new(), ..old_style() },
             ErrorCode::InconsistentGroupProtocol,
         ),
         (rejoin("nobody"), ErrorCode::UnknownMemberId),
         (
-            JoinRequest {
-                instance_id: Some("i".repeat(2_000)),
-                ..old_style()
-            },
+            JoinRequest { instance_id: Some("i".repeat(2_000)), ..old_style() },
             ErrorCode::InvalidRequest,
         ),
     ];
@@ -133,32 +97,17 @@ fn a_refused_join_changes_nothing() {
 fn a_member_that_shares_no_strategy_or_type_is_refused() {
     let mut bench = Bench::new();
     bench.stable_group(1);
-    let other = JoinRequest {
-        protocols: vec![("sticky".to_owned(), Bytes::new())],
-        ..old_style()
-    };
-    assert_eq!(
-        bench.join_now(other).error,
-        ErrorCode::InconsistentGroupProtocol
-    );
-    let other = JoinRequest {
-        protocol_type: "connect".to_owned(),
-        ..old_style()
-    };
-    assert_eq!(
-        bench.join_now(other).error,
-        ErrorCode::InconsistentGroupProtocol
-    );
+    let other = JoinRequest { protocols: vec![("sticky".to_owned(), Bytes::new())], ..old_style() };
+    assert_eq!(bench.join_now(other).error, ErrorCode::InconsistentGroupProtocol);
+    let other = JoinRequest { protocol_type: "connect".to_owned(), ..old_style() };
+    assert_eq!(bench.join_now(other).error, ErrorCode::InconsistentGroupProtocol);
     assert_eq!(bench.state(), GroupState::Stable);
 }
 
 #[test]
 fn the_strategy_most_prefer_is_chosen_among_those_all_know() {
     let with = |names: &[&str]| JoinRequest {
-        protocols: names
-            .iter()
-            .map(|name| ((*name).to_owned(), subscription("t")))
-            .collect(),
+        protocols: names.iter().map(|name| ((*name).to_owned(), subscription("t"))).collect(),
         ..old_style()
     };
     let mut bench = Bench::new();
@@ -180,11 +129,7 @@ fn only_the_leader_sees_the_members() {
     bench.pass_ms(10_000);
     let replies = tokens.map(|token| bench.joined(token));
     for reply in &replies {
-        let wanted = if reply.leader == reply.member_id {
-            2
-        } else {
-            0
-        };
+        let wanted = if reply.leader == reply.member_id { 2 } else { 0 };
         assert_eq!(reply.members.len(), wanted);
     }
     assert_eq!(replies[0].leader, replies[1].leader);
@@ -192,21 +137,12 @@ fn only_the_leader_sees_the_members() {
 
 #[test]
 fn a_group_that_is_full_refuses_the_next_member() {
-    let mut bench = Bench::with(GroupConfig {
-        max_size: 2,
-        ..GroupConfig::default()
-    });
+    let mut bench = Bench::with(GroupConfig { max_size: 2, ..GroupConfig::default() });
     let (first, second) = (bench.join(old_style()), bench.join(old_style()));
-    assert_eq!(
-        bench.join_now(old_style()).error,
-        ErrorCode::GroupMaxSizeReached
-    );
+    assert_eq!(bench.join_now(old_style()).error, ErrorCode::GroupMaxSizeReached);
     bench.pass_ms(10_000);
     let ids = bench.finish(&[first, second]);
-    assert_eq!(
-        bench.join_now(new_style()).error,
-        ErrorCode::GroupMaxSizeReached
-    );
+    assert_eq!(bench.join_now(new_style()).error, ErrorCode::GroupMaxSizeReached);
     assert_eq!(bench.state(), GroupState::Stable);
     let again = bench.join(rejoin(&ids[0]));
     bench.join(rejoin(&ids[1]));
@@ -221,10 +157,7 @@ fn a_group_loaded_above_its_limit_expels_the_last_to_rejoin() {
     let mut bench = bench.reloaded();
     assert_eq!(bench.state(), GroupState::PreparingRebalance);
     let kept = [bench.join(rejoin(&ids[1])), bench.join(rejoin(&ids[2]))];
-    assert_eq!(
-        bench.join_now(rejoin(&ids[0])).error,
-        ErrorCode::GroupMaxSizeReached
-    );
+    assert_eq!(bench.join_now(rejoin(&ids[0])).error, ErrorCode::GroupMaxSizeReached);
     for token in kept {
         assert_eq!(bench.joined(token).generation, 2);
     }
@@ -263,10 +196,8 @@ fn a_member_that_does_not_rejoin_in_time_is_out() {
 fn a_leader_that_does_not_rejoin_is_replaced() {
     let mut bench = Bench::new();
     let ids = bench.stable_group(2);
-    let changed = JoinRequest {
-        protocols: vec![("range".to_owned(), subscription("u"))],
-        ..rejoin(&ids[1])
-    };
+    let changed =
+        JoinRequest { protocols: vec![("range".to_owned(), subscription("u"))], ..rejoin(&ids[1]) };
     let token = bench.join(changed);
     bench.pass_ms(60_000);
     assert_eq!(bench.joined(token).leader, ids[1]);
@@ -278,28 +209,16 @@ fn members_that_do_not_sync_in_time_are_out() {
     let tokens = [bench.join(old_style()), bench.join(old_style())];
     bench.pass_ms(6_000);
     let replies = tokens.map(|token| bench.joined(token));
-    let leader = replies
-        .iter()
-        .find(|reply| !reply.members.is_empty())
-        .unwrap();
-    let other = replies
-        .iter()
-        .find(|reply| reply.members.is_empty())
-        .unwrap();
+    let leader = replies.iter().find(|reply| !reply.members.is_empty()).unwrap();
+    let other = replies.iter().find(|reply| reply.members.is_empty()).unwrap();
     let waiting = bench.sync(sync(&other.member_id, 1));
     for _ in 0..12 {
         assert_eq!(bench.heartbeat(&leader.member_id, 1), ErrorCode::None);
         bench.pass_ms(5_000);
     }
     assert_eq!(bench.synced(waiting).error, ErrorCode::RebalanceInProgress);
-    assert_eq!(
-        bench.heartbeat(&leader.member_id, 1),
-        ErrorCode::UnknownMemberId
-    );
-    assert_eq!(
-        bench.heartbeat(&other.member_id, 1),
-        ErrorCode::RebalanceInProgress
-    );
+    assert_eq!(bench.heartbeat(&leader.member_id, 1), ErrorCode::UnknownMemberId);
+    assert_eq!(bench.heartbeat(&other.member_id, 1), ErrorCode::RebalanceInProgress);
 }
 
 #[test]
@@ -315,30 +234,12 @@ fn a_sync_is_judged_by_the_table() {
     let table = [
         (good.clone(), ErrorCode::None),
         (named("consumer", "range"), ErrorCode::None),
-        (
-            named("connect", "range"),
-            ErrorCode::InconsistentGroupProtocol,
-        ),
-        (
-            named("consumer", "sticky"),
-            ErrorCode::InconsistentGroupProtocol,
-        ),
+        (named("connect", "range"), ErrorCode::InconsistentGroupProtocol),
+        (named("consumer", "sticky"), ErrorCode::InconsistentGroupProtocol),
         (sync(&ids[0], 0), ErrorCode::IllegalGeneration),
         (sync("nobody", 1), ErrorCode::UnknownMemberId),
-        (
-            SyncRequest {
-                group_id: "other".to_owned(),
-                ..good.clone()
-            },
-            ErrorCode::UnknownMemberId,
-        ),
-        (
-            SyncRequest {
-                group_id: String::new(),
-                ..good.clone()
-            },
-            ErrorCode::InvalidGroupId,
-        ),
+        (SyncRequest { group_id: "other".to_owned(), ..good.clone() }, ErrorCode::UnknownMemberId),
+        (SyncRequest { group_id: String::new(), ..good.clone() }, ErrorCode::InvalidGroupId),
     ];
     for (request, wanted) in table {
         assert_eq!(bench.sync_now(request.clone()).error, wanted, "{request:?}");
@@ -353,10 +254,7 @@ fn a_rebalance_answers_those_who_wait_for_an_assignment() {
     let tokens = [bench.join(old_style()), bench.join(old_style())];
     bench.pass_ms(10_000);
     let replies = tokens.map(|token| bench.joined(token));
-    let other = replies
-        .iter()
-        .find(|reply| reply.members.is_empty())
-        .unwrap();
+    let other = replies.iter().find(|reply| reply.members.is_empty()).unwrap();
     let waiting = bench.sync(sync(&other.member_id, 1));
     bench.join(old_style());
     assert_eq!(bench.synced(waiting).error, ErrorCode::RebalanceInProgress);
@@ -364,18 +262,12 @@ fn a_rebalance_answers_those_who_wait_for_an_assignment() {
 
 #[test]
 fn an_assignment_too_large_for_the_log_is_refused() {
-    let mut bench = Bench::with(GroupConfig {
-        max_batch_bytes: 1_000,
-        ..GroupConfig::default()
-    });
+    let mut bench = Bench::with(GroupConfig { max_batch_bytes: 1_000, ..GroupConfig::default() });
     let token = bench.join(old_style());
     bench.pass_ms(10_000);
     let id = bench.joined(token).member_id;
     let assignments = vec![(id.clone(), Bytes::from(vec![0; 2_000]))];
-    let reply = bench.sync_now(SyncRequest {
-        assignments,
-        ..sync(&id, 1)
-    });
+    let reply = bench.sync_now(SyncRequest { assignments, ..sync(&id, 1) });
     assert_eq!(reply.error, ErrorCode::UnknownServerError);
     assert!(bench.log.is_empty());
     assert_eq!(bench.state(), GroupState::PreparingRebalance);
@@ -403,10 +295,7 @@ fn a_repeated_join_is_answered_by_the_table() {
     assert_eq!((reply.generation, reply.members.len()), (2, 2));
     // Something else is a rebalance.
     let protocols = vec![("range".to_owned(), subscription("u"))];
-    bench.join(JoinRequest {
-        protocols,
-        ..rejoin(&ids[0])
-    });
+    bench.join(JoinRequest { protocols, ..rejoin(&ids[0]) });
     assert_eq!(bench.state(), GroupState::PreparingRebalance);
 }
 
@@ -416,10 +305,7 @@ fn a_reloaded_group_is_stable_and_its_members_must_show_that_they_live() {
     let ids = bench.stable_group(2);
     let mut bench = bench.reloaded();
     assert_eq!(bench.state(), GroupState::Stable);
-    assert_eq!(
-        bench.sync_now(sync(&ids[1], 1)).assignment,
-        share_of(&ids[1])
-    );
+    assert_eq!(bench.sync_now(sync(&ids[1], 1)).assignment, share_of(&ids[1]));
     bench.pass_ms(9_000);
     assert_eq!(bench.heartbeat(&ids[0], 1), ErrorCode::None);
     bench.pass_ms(2_000);

@@ -20,10 +20,7 @@ use crate::group::{GroupConfig, describe_record};
 
 /// A coordinator for groups of at most three members, and the topic `t` with two partitions.
 fn bench() -> Bench {
-    let mut bench = Bench::with(GroupConfig {
-        share_max_size: 3,
-        ..GroupConfig::default()
-    });
+    let mut bench = Bench::with(GroupConfig { share_max_size: 3, ..GroupConfig::default() });
     let level = FeatureLevelRecord {
         name: "share.version".to_owned(),
         feature_level: 1,
@@ -55,11 +52,7 @@ fn join(bench: &mut Bench, member: &str) -> Result<ConsumerHeartbeatReply, Error
 }
 
 fn key(partition: i32) -> ShareKey {
-    ShareKey {
-        group: GROUP.into(),
-        topic_id: topic_id("t"),
-        partition,
-    }
+    ShareKey { group: GROUP.into(), topic_id: topic_id("t"), partition }
 }
 
 fn state(start: i64, accepted: &[(i64, i64)]) -> ShareState {
@@ -69,10 +62,7 @@ fn state(start: i64, accepted: &[(i64, i64)]) -> ShareState {
         state: DeliveryState::Acknowledged,
         delivery_count: 0,
     });
-    ShareState {
-        start_offset: Some(start),
-        ranges: ranges.collect(),
-    }
+    ShareState { start_offset: Some(start), ranges: ranges.collect() }
 }
 
 fn load(
@@ -88,17 +78,14 @@ fn load(
 
 fn write(bench: &mut Bench, version: StateVersion, state: ShareState) -> Result<(), ErrorCode> {
     let request = StateRequest::Write(version, state);
-    bench
-        .act(|groups, now, effects| groups.share_state(now, &key(0), request, effects))
-        .map(drop)
+    bench.act(|groups, now, effects| groups.share_state(now, &key(0), request, effects)).map(drop)
 }
 
 fn reset(bench: &mut Bench, offset: i64) -> Result<(), ErrorCode> {
     let offsets = StartOffsets::from([((topic_id("t"), 0), Some(offset))]);
     bench.act(|groups, now, effects| {
-        groups.with_share_group(GROUP, true, now, effects, |group, turn| {
-            group.reset(turn, &offsets)
-        })
+        groups
+            .with_share_group(GROUP, true, now, effects, |group, turn| group.reset(turn, &offsets))
     })
 }
 
@@ -110,9 +97,7 @@ fn delete(bench: &mut Bench) -> ErrorCode {
 fn compact(bench: &mut Bench) {
     let mut seen = BTreeSet::new();
     bench.log.reverse();
-    bench
-        .log
-        .retain(|record| seen.insert(record.key.clone()) && record.value.is_some());
+    bench.log.retain(|record| seen.insert(record.key.clone()) && record.value.is_some());
     bench.log.reverse();
 }
 
@@ -126,10 +111,7 @@ fn members_get_partitions_without_revocation_and_expire() {
     assert_eq!(join(bench, "b").unwrap().assignment, assigned(&[1]));
     // The second heartbeat is the retry after a lost response.
     for _ in 0..2 {
-        assert_eq!(
-            beat(bench, "a", 2, None).unwrap().assignment,
-            assigned(&[0])
-        );
+        assert_eq!(beat(bench, "a", 2, None).unwrap().assignment, assigned(&[0]));
     }
     assert_eq!(beat(bench, "a", 9, None), Err(ErrorCode::FencedMemberEpoch));
     assert_eq!(join(bench, "c").unwrap().assignment, Some(Vec::new()));
@@ -142,10 +124,7 @@ fn members_get_partitions_without_revocation_and_expire() {
     beat(bench, "a", 3, None).unwrap();
     bench.pass_ms(1_000);
     assert_eq!(beat(bench, "b", 3, None), Err(ErrorCode::UnknownMemberId));
-    assert_eq!(
-        beat(bench, "a", 4, None).unwrap().assignment,
-        assigned(&[0, 1])
-    );
+    assert_eq!(beat(bench, "a", 4, None).unwrap().assignment, assigned(&[0, 1]));
 }
 
 #[test]
@@ -154,14 +133,8 @@ fn rejected_requests_write_nothing() {
     assert_eq!(join(&mut disabled, "a"), Err(ErrorCode::UnsupportedVersion));
     assert_eq!(reset(&mut disabled, 0), Err(ErrorCode::UnsupportedVersion));
     let mut bench = bench();
-    assert_eq!(
-        join(&mut bench, &"a".repeat(1_025)),
-        Err(ErrorCode::InvalidRequest)
-    );
-    assert_eq!(
-        beat(&mut bench, "a", JOINING, None),
-        Err(ErrorCode::InvalidRequest)
-    );
+    assert_eq!(join(&mut bench, &"a".repeat(1_025)), Err(ErrorCode::InvalidRequest));
+    assert_eq!(beat(&mut bench, "a", JOINING, None), Err(ErrorCode::InvalidRequest));
     assert_eq!(load(&mut bench, 0, 0), Err(GroupIdNotFound));
     bench.grow_topic("t", MAX_GROUP_PARTITIONS as i32 + 1);
     assert_eq!(join(&mut bench, "a"), Err(ErrorCode::GroupMaxSizeReached));
@@ -175,10 +148,7 @@ fn an_id_belongs_to_one_kind_of_group() {
     let (mut share, mut classic) = (bench(), bench());
     reset(&mut share, 0).unwrap();
     assert_eq!(share.commit("", -1), GroupIdNotFound);
-    assert_eq!(
-        share.join_now(new_style()).error,
-        ErrorCode::InconsistentGroupProtocol
-    );
+    assert_eq!(share.join_now(new_style()).error, ErrorCode::InconsistentGroupProtocol);
     assert_eq!(classic.commit("", -1), ErrorCode::None);
     assert_eq!(join(&mut classic, "a"), Err(GroupIdNotFound));
     // An older release ignored an imported share group, and accepted commits under its id.
@@ -219,25 +189,16 @@ fn delayed_and_fenced_writes_never_replace_a_newer_state() {
     let bench = &mut bench.reloaded();
     write(bench, delayed, state(1, &[])).unwrap();
     assert_eq!(load(bench, 0, 1).unwrap().1, state(5, &[(7, 8)]));
-    assert_eq!(
-        write(bench, old.advance(), state(9, &[])),
-        Err(FencedStateEpoch)
-    );
+    assert_eq!(write(bench, old.advance(), state(9, &[])), Err(FencedStateEpoch));
     load(bench, 0, 2).unwrap();
     assert_eq!(load(bench, 0, 1), Err(FencedLeaderEpoch));
-    assert_eq!(
-        write(bench, old.advance(), state(9, &[])),
-        Err(FencedLeaderEpoch)
-    );
+    assert_eq!(write(bench, old.advance(), state(9, &[])), Err(FencedLeaderEpoch));
 
     // The new group's state epoch reaches that of the old writer again.
     assert_eq!(delete(bench), ErrorCode::None);
     for _ in 0..3 {
         reset(bench, 0).unwrap();
-        assert_eq!(
-            write(bench, old.advance(), state(9, &[])),
-            Err(FencedStateEpoch)
-        );
+        assert_eq!(write(bench, old.advance(), state(9, &[])), Err(FencedStateEpoch));
     }
 }
 
@@ -246,19 +207,10 @@ fn the_largest_state_fits_and_invalid_ones_are_rejected() {
     let bench = &mut bench();
     reset(bench, 0).unwrap();
     let mut version = load(bench, 0, 0).unwrap().0;
-    let ranges: Vec<_> = ((1_i64 << 60)..)
-        .map(|offset| (offset, offset))
-        .take(MAX_STATE_RANGES + 1)
-        .collect();
-    for invalid in [
-        state(0, &ranges),
-        state(5, &[(4, 6)]),
-        state(0, &[(1, 3), (3, 4)]),
-    ] {
-        assert_eq!(
-            write(bench, version.advance(), invalid),
-            Err(ErrorCode::UnknownServerError)
-        );
+    let ranges: Vec<_> =
+        ((1_i64 << 60)..).map(|offset| (offset, offset)).take(MAX_STATE_RANGES + 1).collect();
+    for invalid in [state(0, &ranges), state(5, &[(4, 6)]), state(0, &[(1, 3), (3, 4)])] {
+        assert_eq!(write(bench, version.advance(), invalid), Err(ErrorCode::UnknownServerError));
     }
     let largest = state(0, &ranges[1..]);
     odeon_mesh::encode(&largest, odeon_mesh::MAX_MESSAGE_BYTES - 4_096).unwrap();
@@ -272,24 +224,13 @@ fn the_stored_state_keeps_its_format() {
     let mut version = load(bench, 0, 3).unwrap().0;
     write(bench, version.advance(), state(5, &[(7, 8)])).unwrap();
     let record = bench.log.last().unwrap();
-    assert_eq!(
-        format!("{:x}", record.key),
-        "27100001677400000000000000000000000000000000000000"
-    );
+    assert_eq!(format!("{:x}", record.key), "27100001677400000000000000000000000000000000000000");
     // The version; the sequence and two epochs; the start offset; two unused timestamps; one range.
     let value = "0000 00000001 00000001 00000003 0000000000000005 0000000000000000 0000000000000000 \
                  02 0000000000000007 0000000000000008 02 0000 00 00";
-    assert_eq!(
-        format!("{:x}", record.value.clone().unwrap()),
-        value.replace(' ', "")
-    );
-    let text = describe_record(&record.key, record.value.as_ref())
-        .unwrap()
-        .unwrap();
-    assert!(
-        text.ends_with("-0: startOffset=5 stateEpoch=1 7-8=Acknowledged(0)"),
-        "{text}"
-    );
+    assert_eq!(format!("{:x}", record.value.clone().unwrap()), value.replace(' ', ""));
+    let text = describe_record(&record.key, record.value.as_ref()).unwrap().unwrap();
+    assert!(text.ends_with("-0: startOffset=5 stateEpoch=1 7-8=Acknowledged(0)"), "{text}");
 }
 
 #[test]
@@ -301,31 +242,15 @@ fn a_compacted_log_restores_the_group_and_deletions_leave_nothing() {
         let (epoch, topic) =
             [(JOINING, "t"), (JOINING, "u"), (LEAVING, "t")][usize::from(action % 3)];
         if let Ok(reply) = beat(bench, &(member % 4).to_string(), epoch, Some(topic)) {
-            assert!(
-                reply
-                    .assignment
-                    .iter()
-                    .flatten()
-                    .all(|(id, _)| *id == topic_id(topic))
-            );
+            assert!(reply.assignment.iter().flatten().all(|(id, _)| *id == topic_id(topic)));
         }
         bench.pass_ms(i64::from(delay) * 20);
         compact(bench);
         let other = bench.reloaded().groups;
-        assert_eq!(
-            other.describe_share_group(GROUP),
-            bench.groups.describe_share_group(GROUP)
-        );
-        assert_eq!(
-            other.share_offsets(GROUP),
-            bench.groups.share_offsets(GROUP)
-        );
+        assert_eq!(other.describe_share_group(GROUP), bench.groups.describe_share_group(GROUP));
+        assert_eq!(other.share_offsets(GROUP), bench.groups.share_offsets(GROUP));
     }
-    bench.change([RemoveTopicRecord {
-        topic_id: topic_id("t"),
-        ..Default::default()
-    }
-    .into()]);
+    bench.change([RemoveTopicRecord { topic_id: topic_id("t"), ..Default::default() }.into()]);
     bench.act(|groups, now, effects| groups.topics_deleted(now, &["t".to_owned()], effects));
     assert_eq!(load(bench, 0, 0), Err(ErrorCode::UnknownTopicOrPartition));
     bench.pass_ms(45_000);
@@ -337,30 +262,15 @@ fn a_compacted_log_restores_the_group_and_deletions_leave_nothing() {
 
 #[test]
 fn kafkas_snapshots_and_updates_are_merged_and_corrupt_ones_give_no_invalid_state() {
-    let fields = ShareSnapshotKey {
-        group_id: GROUP.to_owned(),
-        topic_id: topic_id("t"),
-        partition: 0,
-    };
+    let fields =
+        ShareSnapshotKey { group_id: GROUP.to_owned(), topic_id: topic_id("t"), partition: 0 };
     let [snapshot_key, update_key] =
         [0, 1].map(|key_type| versioned(key_type, &fields, 0).unwrap());
     let update = |start_offset: i64, first_offset: i64, last_offset: i64, delivery_state: i8| {
-        let state_batches = vec![StateBatch {
-            first_offset,
-            last_offset,
-            delivery_state,
-            ..Default::default()
-        }];
-        versioned(
-            0,
-            &ShareUpdateValue {
-                start_offset,
-                state_batches,
-                ..Default::default()
-            },
-            0,
-        )
-        .unwrap()
+        let state_batches =
+            vec![StateBatch { first_offset, last_offset, delivery_state, ..Default::default() }];
+        versioned(0, &ShareUpdateValue { start_offset, state_batches, ..Default::default() }, 0)
+            .unwrap()
     };
     let snapshot = versioned(0, &ShareSnapshotValue::default(), 0).unwrap();
     let mut kafka = KafkaShareState::default();

@@ -43,11 +43,7 @@ fn configure(bench: &mut Bench, name: &str, value: &str) {
 }
 
 fn internal(name: &str, partitions: i32) -> TopicInfo {
-    TopicInfo {
-        name: name.to_owned(),
-        partitions,
-        ..Default::default()
-    }
+    TopicInfo { name: name.to_owned(), partitions, ..Default::default() }
 }
 
 fn reading(id: &str, sources: &[&str]) -> Subtopology {
@@ -60,17 +56,11 @@ fn reading(id: &str, sources: &[&str]) -> Subtopology {
 
 /// A stateful subtopology that reads `t`.
 fn counting() -> Subtopology {
-    Subtopology {
-        state_changelog_topics: vec![internal("changelog", 0)],
-        ..reading("0", &["t"])
-    }
+    Subtopology { state_changelog_topics: vec![internal("changelog", 0)], ..reading("0", &["t"]) }
 }
 
 fn topology(subtopologies: Vec<Subtopology>) -> Result<Topology, Refusal> {
-    Topology::new(StreamsGroupTopologyValue {
-        subtopologies,
-        ..Default::default()
-    })
+    Topology::new(StreamsGroupTopologyValue { subtopologies, ..Default::default() })
 }
 
 fn send(bench: &mut Bench, request: &StreamsHeartbeat) -> Result<StreamsHeartbeatReply, ErrorCode> {
@@ -89,11 +79,7 @@ fn statuses(reply: &StreamsHeartbeatReply) -> Vec<Status> {
 
 /// Restarts the coordinator from a compacted log.
 fn compact_and_reload(bench: &mut Bench) {
-    let keys = bench
-        .log
-        .iter()
-        .enumerate()
-        .map(|(index, record)| (record.key.clone(), index));
+    let keys = bench.log.iter().enumerate().map(|(index, record)| (record.key.clone(), index));
     let latest: BTreeMap<_, _> = keys.collect();
     let log = std::mem::take(&mut bench.log).into_iter().enumerate();
     let kept =
@@ -130,13 +116,7 @@ impl Thread {
             owned: Some(Tasks::new()),
             ..Default::default()
         };
-        Self {
-            join,
-            epoch: 0,
-            running: Tasks::new(),
-            pending: None,
-            reported: None,
-        }
+        Self { join, epoch: 0, running: Tasks::new(), pending: None, reported: None }
     }
 
     fn request(&self) -> StreamsHeartbeat {
@@ -162,10 +142,7 @@ impl Thread {
         self.reported = request.owned.or(self.reported.take());
         if reply.assignment.is_some() {
             self.apply();
-            self.pending = reply
-                .assignment
-                .clone()
-                .filter(|tasks| *tasks != self.running);
+            self.pending = reply.assignment.clone().filter(|tasks| *tasks != self.running);
         }
         Ok(reply)
     }
@@ -177,11 +154,7 @@ impl Thread {
     }
 
     fn leave(&mut self, bench: &mut Bench) {
-        self.epoch = if self.join.instance_id.is_some() {
-            -2
-        } else {
-            -1
-        };
+        self.epoch = if self.join.instance_id.is_some() { -2 } else { -1 };
         let _ = send(bench, &self.request());
         self.reset();
     }
@@ -192,10 +165,7 @@ impl Thread {
     }
 
     fn partitions(&self, role: Role) -> Vec<i32> {
-        each(&self.running)
-            .filter(|(key, _)| key.0 == role)
-            .map(|(_, index)| index)
-            .collect()
+        each(&self.running).filter(|(key, _)| key.0 == role).map(|(_, index)| index).collect()
     }
 }
 
@@ -211,9 +181,7 @@ fn settle(bench: &mut Bench, threads: &mut [Thread]) {
         let group = describe(bench);
         if group.state == "Stable"
             && group.members.len() == threads.len()
-            && threads
-                .iter()
-                .all(|thread| thread.epoch == group.group_epoch)
+            && threads.iter().all(|thread| thread.epoch == group.group_epoch)
         {
             return;
         }

@@ -53,8 +53,5 @@ impl Turn<'_> {
 /// Whether an error follows from the id's state, and ends a transaction or its producer.
 fn is_final(code: ErrorCode) -> bool {
     use ErrorCode::*;
-    matches!(
-        code,
-        ProducerFenced | InvalidTxnState | InvalidProducerIdMapping
-    )
+    matches!(code, ProducerFenced | InvalidTxnState | InvalidProducerIdMapping)
 }

@@ -68,10 +68,7 @@ impl Transaction {
             CompleteAbort => self.state == PrepareAbort,
             Dead | PrepareEpochFence => false,
         };
-        assert!(
-            is_legal,
-            "a transaction cannot change to {next:?}: {self:?}"
-        );
+        assert!(is_legal, "a transaction cannot change to {next:?}: {self:?}");
         self.state = next;
     }
 
@@ -161,9 +158,7 @@ impl Transaction {
         let requested = request.partitions.iter();
         let requested =
             requested.map(|(topic, partition)| TopicPartition::new(topic.clone(), *partition));
-        Ok(requested
-            .filter(|partition| !self.partitions.contains(partition))
-            .collect())
+        Ok(requested.filter(|partition| !self.partitions.contains(partition)).collect())
     }
 
     /// Adds partitions to the transaction, and starts one if none is open.

@@ -71,19 +71,8 @@ impl World {
         });
         let options = SupervisorOptions::new("coordinators", shared);
         let root = Supervisor::start_root(options, vec![spec]).await.unwrap();
-        let world = Self {
-            log,
-            clock,
-            cluster,
-            transactions,
-            _root: root,
-        };
-        while world
-            .transactions
-            .list(ListFilter::default())
-            .await
-            .is_err()
-        {
+        let world = Self { log, clock, cluster, transactions, _root: root };
+        while world.transactions.list(ListFilter::default()).await.is_err() {
             world.clock.advance_ms(10);
             tokio::task::yield_now().await;
         }
@@ -91,11 +80,8 @@ impl World {
     }
 
     async fn init(&self) -> Result<Producer, ErrorCode> {
-        let request = InitRequest {
-            transactional_id: ID.to_owned(),
-            timeout_ms: TIMEOUT_MS,
-            producer: None,
-        };
+        let request =
+            InitRequest { transactional_id: ID.to_owned(), timeout_ms: TIMEOUT_MS, producer: None };
         self.transactions.init(request).await
     }
 
@@ -162,10 +148,7 @@ async fn markers_are_written_once_the_decision_is_committed() {
         tokio::task::yield_now().await;
     }
     assert_eq!(world.cluster.asked.lock().unwrap()[0].1, 3);
-    assert_eq!(
-        world.add(next).await,
-        Err(ErrorCode::ConcurrentTransactions)
-    );
+    assert_eq!(world.add(next).await, Err(ErrorCode::ConcurrentTransactions));
     world.cluster.may_write.notify_one();
     world.until(TransactionState::CompleteCommit).await;
     world.add(next).await.unwrap();
@@ -230,12 +213,7 @@ async fn a_replaced_coordinator_gives_no_final_reply_from_its_stale_state() {
         producer.epoch += later_epochs;
         let send = async || match (request, id.to_owned()) {
             ("commit", transactional_id) => {
-                let end = EndRequest {
-                    transactional_id,
-                    producer,
-                    commit: true,
-                    version,
-                };
+                let end = EndRequest { transactional_id, producer, commit: true, version };
                 world.transactions.end(end).await.map(drop)
             }
             ("init", transactional_id) => {

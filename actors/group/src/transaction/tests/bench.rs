@@ -27,10 +27,7 @@ impl Bench {
     pub(super) fn new(version: TransactionVersion) -> Self {
         let mut bench = Self {
             transactions: Transactions::new(TransactionConfig::default()),
-            now: Now {
-                wall_ms: 1_000_000,
-                monotonic_ms: 50,
-            },
+            now: Now { wall_ms: 1_000_000, monotonic_ms: 50 },
             version,
             log: Vec::new(),
             endings: Vec::new(),
@@ -88,11 +85,8 @@ impl Bench {
     }
 
     pub(super) fn init(&mut self, producer: Option<Producer>) -> Result<Producer, ErrorCode> {
-        let request = InitRequest {
-            transactional_id: ID.to_owned(),
-            timeout_ms: TIMEOUT_MS,
-            producer,
-        };
+        let request =
+            InitRequest { transactional_id: ID.to_owned(), timeout_ms: TIMEOUT_MS, producer };
         self.ask(|transactions, turn| transactions.init(turn, &request))
     }
 
@@ -111,10 +105,7 @@ impl Bench {
         AddRequest {
             transactional_id: ID.to_owned(),
             producer,
-            partitions: partitions
-                .iter()
-                .map(|index| ("t".into(), *index))
-                .collect(),
+            partitions: partitions.iter().map(|index| ("t".into(), *index)).collect(),
             verify_only: false,
             version: self.version,
         }
@@ -133,20 +124,13 @@ impl Bench {
         producer: Producer,
         partitions: &[i32],
     ) -> Result<Vec<TopicPartition>, ErrorCode> {
-        let request = AddRequest {
-            verify_only: true,
-            ..self.request(producer, partitions)
-        };
+        let request = AddRequest { verify_only: true, ..self.request(producer, partitions) };
         self.act(|transactions, turn| transactions.add(turn, &request))
     }
 
     pub(super) fn end(&mut self, producer: Producer, commit: bool) -> Result<Producer, ErrorCode> {
-        let request = EndRequest {
-            transactional_id: ID.to_owned(),
-            producer,
-            commit,
-            version: self.version,
-        };
+        let request =
+            EndRequest { transactional_id: ID.to_owned(), producer, commit, version: self.version };
         self.ask(|transactions, turn| transactions.end(turn, &request))
     }
 

@@ -25,10 +25,7 @@ fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
         assert_eq!(bench.add(old, &[2]), Err(ErrorCode::ProducerFenced));
         assert_eq!(bench.end(old, true), Err(ErrorCode::ProducerFenced));
         let new = bench.take_over();
-        assert!(
-            new.epoch > markers.epoch,
-            "nobody has the epoch of the markers"
-        );
+        assert!(new.epoch > markers.epoch, "nobody has the epoch of the markers");
         assert_eq!(bench.end(old, true), Err(ErrorCode::ProducerFenced));
         bench.add(new, &[0]).unwrap();
     }
@@ -144,10 +141,7 @@ fn when_the_epochs_are_used_up_the_producer_gets_a_new_id() {
     bench.mark_all();
     // The client retries, because it may have missed the response with its new id.
     assert_eq!(bench.end(producer, true), Ok(next));
-    assert_eq!(
-        bench.init(Some(producer)).map(|again| again.id),
-        Ok(next.id)
-    );
+    assert_eq!(bench.init(Some(producer)).map(|again| again.id), Ok(next.id));
     bench.add(bench.described().producer, &[0]).unwrap();
 
     let mut classic = Bench::new(TransactionVersion::Classic);
@@ -171,11 +165,7 @@ fn the_next_coordinator_completes_a_prepared_transaction() {
             bench.fail_over();
             assert_eq!(bench.endings, decided);
             bench.mark_all();
-            let wanted = if commit {
-                CompleteCommit
-            } else {
-                CompleteAbort
-            };
+            let wanted = if commit { CompleteCommit } else { CompleteAbort };
             assert_eq!(bench.state(), wanted);
             bench.fail_over();
             assert!(bench.endings.is_empty());
@@ -211,48 +201,12 @@ fn ids_are_listed_by_state_producer_and_age() {
     bench.pass(5_000);
     let table = [
         (ListFilter::default(), 1),
-        (
-            ListFilter {
-                states: vec![Ongoing, Empty],
-                ..Default::default()
-            },
-            1,
-        ),
-        (
-            ListFilter {
-                states: vec![Empty],
-                ..Default::default()
-            },
-            0,
-        ),
-        (
-            ListFilter {
-                producer_ids: vec![producer.id],
-                ..Default::default()
-            },
-            1,
-        ),
-        (
-            ListFilter {
-                producer_ids: vec![producer.id + 1],
-                ..Default::default()
-            },
-            0,
-        ),
-        (
-            ListFilter {
-                duration_ms: Some(4_999),
-                ..Default::default()
-            },
-            1,
-        ),
-        (
-            ListFilter {
-                duration_ms: Some(5_000),
-                ..Default::default()
-            },
-            0,
-        ),
+        (ListFilter { states: vec![Ongoing, Empty], ..Default::default() }, 1),
+        (ListFilter { states: vec![Empty], ..Default::default() }, 0),
+        (ListFilter { producer_ids: vec![producer.id], ..Default::default() }, 1),
+        (ListFilter { producer_ids: vec![producer.id + 1], ..Default::default() }, 0),
+        (ListFilter { duration_ms: Some(4_999), ..Default::default() }, 1),
+        (ListFilter { duration_ms: Some(5_000), ..Default::default() }, 0),
     ];
     for (filter, count) in table {
         let listed = bench.transactions.list(bench.now, &filter);
@@ -270,10 +224,7 @@ fn a_producer_id_below_the_clusters_range_is_replaced_once() {
         assert_eq!(bench.init(names_itself.then_some(old)), Ok(new));
         let retried = names_itself.then_some(new).ok_or(ErrorCode::ProducerFenced);
         assert_eq!(bench.init(Some(old)), retried);
-        assert_eq!(
-            bench.add(old, &[0]),
-            Err(ErrorCode::InvalidProducerIdMapping)
-        );
+        assert_eq!(bench.add(old, &[0]), Err(ErrorCode::InvalidProducerIdMapping));
         assert_eq!(bench.take_over(), Producer::new(new.id, 1));
     }
 }

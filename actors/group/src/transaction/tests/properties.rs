@@ -50,11 +50,7 @@ fn run(version: TransactionVersion, steps: Vec<Step>) {
             Step::Renew(back) => given.extend(bench.init(Some(who(back)))),
             Step::Add(back, partition) => {
                 if bench.add(who(back), &[partition]).is_ok() {
-                    assert_eq!(
-                        who(back),
-                        newest,
-                        "a producer that was shut out added a partition"
-                    );
+                    assert_eq!(who(back), newest, "a producer that was shut out added a partition");
                 }
             }
             Step::End(back, commit) => {
@@ -76,11 +72,7 @@ fn run(version: TransactionVersion, steps: Vec<Step>) {
             Step::FailOver => {
                 let before = bench.described();
                 bench.fail_over();
-                assert_eq!(
-                    bench.described(),
-                    before,
-                    "the log knows less than its coordinator"
-                );
+                assert_eq!(bench.described(), before, "the log knows less than its coordinator");
             }
         }
         // Without an epoch of its own, the next transaction has markers of the same name.

@@ -31,13 +31,8 @@ fn records_are_told_in_words() {
     let producer = bench.init(None).unwrap();
     bench.add(producer, &[2, 5]).unwrap();
     let record = bench.log.last().unwrap();
-    let words = describe_record(&record.key, record.value.as_ref())
-        .unwrap()
-        .unwrap();
-    assert!(
-        words.contains("Ongoing") && words.contains("[t-2,t-5]"),
-        "{words}"
-    );
+    let words = describe_record(&record.key, record.value.as_ref()).unwrap().unwrap();
+    assert!(words.contains("Ongoing") && words.contains("[t-2,t-5]"), "{words}");
     let words = describe_record(&record.key, None).unwrap().unwrap();
     assert!(words.contains(ID) && words.contains("deleted"), "{words}");
 }

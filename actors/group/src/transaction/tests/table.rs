@@ -100,11 +100,7 @@ fn an_end_is_answered_by_the_table_of_version_2() {
             let (mut bench, current) = bench_in(state, TransactionVersion::EpochBump);
             let asked = Producer::new(current.id, current.epoch - behind);
             let ended = bench.end(asked, is_commit);
-            assert_eq!(
-                code(ended),
-                wanted,
-                "{state:?} {behind} behind, commit={is_commit}"
-            );
+            assert_eq!(code(ended), wanted, "{state:?} {behind} behind, commit={is_commit}");
             if let Ok(next) = ended {
                 // A repeated request gets the same answer, a new one the next epoch.
                 let epoch = current.epoch + 1 - behind;

@@ -16,10 +16,7 @@ pub(super) struct Room {
 
 impl Room {
     pub(super) fn new(capacity_bytes: u64) -> Self {
-        Self {
-            capacity_bytes,
-            used_bytes: AtomicU64::new(0),
-        }
+        Self { capacity_bytes, used_bytes: AtomicU64::new(0) }
     }
 
     pub(super) fn capacity_bytes(&self) -> u64 {
@@ -36,9 +33,7 @@ impl Room {
             let used = used.saturating_add(bytes as u64);
             (used <= self.capacity_bytes).then_some(used)
         };
-        let updated = self
-            .used_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken);
+        let updated = self.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken);
         let full = |_| io::Error::from(io::ErrorKind::StorageFull);
         updated.map(drop).map_err(full)
     }
@@ -57,11 +52,7 @@ pub(super) struct Content {
 
 impl Content {
     pub(super) fn new(room: Arc<Room>) -> Self {
-        Self {
-            room,
-            size_bytes: 0,
-            blocks: Vec::new(),
-        }
+        Self { room, size_bytes: 0, blocks: Vec::new() }
     }
 
     pub(super) fn size_bytes(&self) -> u64 {

@@ -55,9 +55,7 @@ fn a_full_disk_refuses_and_has_room_again_once_files_are_gone_and_closed() {
     disk.remove_file(Path::new("a")).unwrap();
     assert_eq!(open.len().unwrap(), 90_000);
     drop(open);
-    other
-        .write_all_at(&[IoSlice::new(&[2; 20_000])], 0)
-        .unwrap();
+    other.write_all_at(&[IoSlice::new(&[2; 20_000])], 0).unwrap();
     assert_eq!(disk.space_bytes(Path::new("b")).unwrap().0, 80_000);
 }
 

@@ -37,10 +37,7 @@ async fn time_runs_by_itself_while_all_wait() {
     let clock = SimClock::new(5);
     let guard = clock.run_by_itself();
     clock.sleep(SECOND * 3600).await;
-    assert_eq!(
-        (clock.monotonic(), clock.now_ms()),
-        (SECOND * 3600, 3_600_005)
-    );
+    assert_eq!((clock.monotonic(), clock.now_ms()), (SECOND * 3600, 3_600_005));
     clock.shift_wall_ms(-10);
     assert_eq!(clock.now_ms(), 3_599_995);
     drop(guard);

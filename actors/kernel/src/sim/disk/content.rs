@@ -103,11 +103,7 @@ impl Content {
             *byte ^= mask;
         }
         let index = offset / SECTOR_BYTES;
-        let versions = self
-            .unsynced
-            .get_mut(&index)
-            .into_iter()
-            .chain(self.stuck.get_mut(&index));
+        let versions = self.unsynced.get_mut(&index).into_iter().chain(self.stuck.get_mut(&index));
         for sector in versions.flatten().flatten() {
             sector[offset % SECTOR_BYTES] ^= mask;
         }

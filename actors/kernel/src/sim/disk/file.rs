@@ -20,9 +20,7 @@ impl DirLock for SimLock {}
 
 impl fmt::Debug for SimLock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimLock")
-            .field("inode", &self.inode)
-            .finish_non_exhaustive()
+        f.debug_struct("SimLock").field("inode", &self.inode).finish_non_exhaustive()
     }
 }
 
@@ -45,9 +43,7 @@ pub(super) struct SimFile {
 
 impl fmt::Debug for SimFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimFile")
-            .field("path", &self.path)
-            .finish_non_exhaustive()
+        f.debug_struct("SimFile").field("path", &self.path).finish_non_exhaustive()
     }
 }
 
@@ -88,10 +84,7 @@ impl SimFile {
     fn room(&self) -> io::Result<(u64, u64)> {
         let mut state = self.state()?;
         let (free, _) = state.writable_bytes();
-        Ok((
-            free,
-            state.tree.file(self.inode)?.content.bytes().len() as u64,
-        ))
+        Ok((free, state.tree.file(self.inode)?.content.bytes().len() as u64))
     }
 }
 

@@ -57,10 +57,7 @@ fn what_was_synced_survives_and_nothing_else_is_certain() {
     write(&file, b"new", 0);
     assert!(!disk.is_synced());
     let seen = outcomes(&disk, |disk| read(disk, "/d/a"));
-    assert_eq!(
-        seen,
-        BTreeSet::from([Some(b"old".to_vec()), Some(b"new".to_vec())])
-    );
+    assert_eq!(seen, BTreeSet::from([Some(b"old".to_vec()), Some(b"new".to_vec())]));
     let fork = disk.fork();
     fork.power_cut_losing_all();
     assert_eq!(read(&fork, "/d/a").unwrap(), b"old");
@@ -77,17 +74,11 @@ fn sectors_survive_one_by_one_and_intermediate_versions_too() {
     let seen = outcomes(&disk, |disk| {
         let bytes = read(disk, "/d/a").unwrap();
         for sector in bytes.chunks(SECTOR_BYTES) {
-            assert!(
-                sector.iter().all(|byte| *byte == sector[0]),
-                "a sector is never torn"
-            );
+            assert!(sector.iter().all(|byte| *byte == sector[0]), "a sector is never torn");
         }
         (bytes[0], bytes[SECTOR_BYTES])
     });
-    assert_eq!(
-        seen,
-        BTreeSet::from([(0, 0), (0, 1), (1, 0), (1, 1), (2, 0), (2, 1)])
-    );
+    assert_eq!(seen, BTreeSet::from([(0, 0), (0, 1), (1, 0), (1, 1), (2, 0), (2, 1)]));
 }
 
 #[test]
@@ -111,11 +102,7 @@ fn an_unsynced_truncation_may_come_undone_with_its_bytes() {
     file.set_len(10).unwrap();
     let seen = outcomes(&disk, |disk| {
         let bytes = read(disk, "/d/a").unwrap();
-        assert!(
-            bytes[SECTOR_BYTES.min(bytes.len())..]
-                .iter()
-                .all(|byte| *byte == 5)
-        );
+        assert!(bytes[SECTOR_BYTES.min(bytes.len())..].iter().all(|byte| *byte == 5));
         bytes.len()
     });
     assert_eq!(seen, BTreeSet::from([10, 3 * SECTOR_BYTES]));
@@ -136,24 +123,12 @@ fn a_rename_is_atomic_and_durable_after_a_directory_sync() {
     let disk = disk();
     durable(&disk, "/d/a", b"old");
     durable(&disk, "/d/a.tmp", b"new");
-    disk.rename(Path::new("/d/a.tmp"), Path::new("/d/a"))
-        .unwrap();
-    let look = |disk: &SimDisk| {
-        (
-            read(disk, "/d/a").unwrap(),
-            disk.exists(Path::new("/d/a.tmp")),
-        )
-    };
+    disk.rename(Path::new("/d/a.tmp"), Path::new("/d/a")).unwrap();
+    let look = |disk: &SimDisk| (read(disk, "/d/a").unwrap(), disk.exists(Path::new("/d/a.tmp")));
     let seen = outcomes(&disk, look);
-    assert_eq!(
-        seen,
-        BTreeSet::from([(b"old".to_vec(), true), (b"new".to_vec(), false)])
-    );
+    assert_eq!(seen, BTreeSet::from([(b"old".to_vec(), true), (b"new".to_vec(), false)]));
     disk.sync_dir(Path::new("/d")).unwrap();
-    assert_eq!(
-        outcomes(&disk, look),
-        BTreeSet::from([(b"new".to_vec(), false)])
-    );
+    assert_eq!(outcomes(&disk, look), BTreeSet::from([(b"new".to_vec(), false)]));
 }
 
 #[test]
@@ -171,14 +146,8 @@ fn write_atomic_leaves_the_old_or_the_new_and_ignored_syncs_are_noticed() {
     };
     let (old, new) = (Some(b"old".to_vec()), Some(b"new".to_vec()));
     assert_eq!(run(None), BTreeSet::from([new.clone()]));
-    assert_eq!(
-        run(Some(IgnoredSync::Dirs)),
-        BTreeSet::from([old.clone(), new.clone()])
-    );
-    assert_eq!(
-        run(Some(IgnoredSync::Renames)),
-        BTreeSet::from([old, new.clone()])
-    );
+    assert_eq!(run(Some(IgnoredSync::Dirs)), BTreeSet::from([old.clone(), new.clone()]));
+    assert_eq!(run(Some(IgnoredSync::Renames)), BTreeSet::from([old, new.clone()]));
     let torn = run(Some(IgnoredSync::Files));
     assert!(torn.len() > 1 && torn.contains(&new), "{torn:?}");
 }
@@ -191,17 +160,9 @@ fn what_happened_later_to_a_file_does_not_survive_what_happened_earlier() {
     disk.rename(Path::new("/d/b"), Path::new("/d/c")).unwrap();
     let seen = outcomes(&disk, |disk| {
         let names = disk.read_dir(Path::new("/d")).unwrap();
-        names
-            .into_iter()
-            .map(|entry| entry.name)
-            .collect::<Vec<_>>()
+        names.into_iter().map(|entry| entry.name).collect::<Vec<_>>()
     });
-    let expected = [
-        vec![],
-        vec!["a".to_owned()],
-        vec!["b".to_owned()],
-        vec!["c".to_owned()],
-    ];
+    let expected = [vec![], vec!["a".to_owned()], vec!["b".to_owned()], vec!["c".to_owned()]];
     assert_eq!(seen, BTreeSet::from(expected));
 }
 
@@ -214,11 +175,7 @@ fn a_failed_sync_is_not_repaired_by_the_next_one() {
     assert!(file.sync_data().is_err());
     file.sync_data().unwrap();
     assert_eq!(read(&disk, "/d/a").unwrap(), b"new", "it is readable");
-    assert_eq!(
-        outcomes(&disk, |disk| read(disk, "/d/a")).len(),
-        2,
-        "but not durable"
-    );
+    assert_eq!(outcomes(&disk, |disk| read(disk, "/d/a")).len(), 2, "but not durable");
     write(&file, b"new", 0);
     file.sync_data().unwrap();
     assert_eq!(outcomes(&disk, |disk| read(disk, "/d/a")).len(), 1);
@@ -237,14 +194,10 @@ fn faults_hit_the_operation_they_are_meant_for() {
         ..DiskFault::next(DiskOp::Write)
     });
     let attempt = |file: &Arc<dyn DiskFile>| {
-        file.write_all_at(&[IoSlice::new(b"abcd")], 0)
-            .map_err(|error| error.kind())
+        file.write_all_at(&[IoSlice::new(b"abcd")], 0).map_err(|error| error.kind())
     };
     let full = Err(io::ErrorKind::StorageFull);
-    assert_eq!(
-        [attempt(&file), attempt(&other), attempt(&file)],
-        [Ok(()), Ok(()), full]
-    );
+    assert_eq!([attempt(&file), attempt(&other), attempt(&file)], [Ok(()), Ok(()), full]);
     assert_eq!([attempt(&file), attempt(&file)], [full, Ok(())]);
     assert_eq!(disk.count(DiskOp::Write), 2 + 5);
     let blocked = Arc::new(Mutex::new(Vec::new()));
@@ -253,14 +206,8 @@ fn faults_hit_the_operation_they_are_meant_for() {
         log.lock().unwrap().push((op, path.to_owned()));
         Err(io::ErrorKind::TimedOut.into())
     }));
-    assert_eq!(
-        file.sync_data().unwrap_err().kind(),
-        io::ErrorKind::TimedOut
-    );
-    assert_eq!(
-        *blocked.lock().unwrap(),
-        [(DiskOp::SyncData, PathBuf::from("/d/a"))]
-    );
+    assert_eq!(file.sync_data().unwrap_err().kind(), io::ErrorKind::TimedOut);
+    assert_eq!(*blocked.lock().unwrap(), [(DiskOp::SyncData, PathBuf::from("/d/a"))]);
 }
 
 #[test]
@@ -268,9 +215,7 @@ fn a_full_disk_takes_a_part_and_has_room_again_after_a_removal() {
     let disk = disk();
     disk.set_capacity_bytes(10);
     let file = create(&disk, "/d/a", b"12345678");
-    let error = file
-        .write_all_at(&[IoSlice::new(b"abcdef")], 6)
-        .unwrap_err();
+    let error = file.write_all_at(&[IoSlice::new(b"abcdef")], 6).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     assert_eq!(read(&disk, "/d/a").unwrap(), b"123456abcd");
     assert_eq!(disk.space_bytes(Path::new("/d")).unwrap(), (0, 10));
@@ -283,22 +228,13 @@ fn a_full_disk_takes_a_part_and_has_room_again_after_a_removal() {
 #[test]
 fn locks_and_open_files_die_with_the_process() {
     let disk = disk();
-    let (lock, path) = (
-        disk.lock(Path::new("/d/.lock")).unwrap(),
-        Path::new("/d/.lock"),
-    );
-    assert_eq!(
-        disk.lock(path).unwrap_err().kind(),
-        io::ErrorKind::WouldBlock
-    );
+    let (lock, path) = (disk.lock(Path::new("/d/.lock")).unwrap(), Path::new("/d/.lock"));
+    assert_eq!(disk.lock(path).unwrap_err().kind(), io::ErrorKind::WouldBlock);
     let file = create(&disk, "/d/a", b"x");
     disk.kill_process();
     let _again = disk.lock(path).unwrap();
     drop(lock);
-    assert!(
-        disk.lock(path).is_err(),
-        "an old lock's end does not free the new one"
-    );
+    assert!(disk.lock(path).is_err(), "an old lock's end does not free the new one");
     assert!(file.read_at(&mut [0], 0).is_err());
     assert_eq!(read(&disk, "/d/a").unwrap(), b"x", "no change is lost");
 }
@@ -310,48 +246,23 @@ fn directories_behave_like_directories() {
     disk.create_dir_all(Path::new("/d/x/y")).unwrap();
     create(&disk, "/d/x/y/f", b"1");
     let names = disk.read_dir(Path::new("/d/x")).unwrap();
-    assert_eq!(
-        names,
-        [DirEntry {
-            name: "y".into(),
-            is_dir: true
-        }]
-    );
-    assert!(
-        disk.open(Path::new("/d/nowhere/f"), OpenMode::Create)
-            .is_err()
-    );
+    assert_eq!(names, [DirEntry { name: "y".into(), is_dir: true }]);
+    assert!(disk.open(Path::new("/d/nowhere/f"), OpenMode::Create).is_err());
     assert!(disk.open(Path::new("/d/x"), OpenMode::Read).is_err());
-    assert!(
-        disk.open(Path::new("/d/x/y/f"), OpenMode::CreateNew)
-            .is_err()
-    );
-    assert_eq!(
-        kind(disk.remove_file(Path::new("/d/x"))),
-        io::ErrorKind::IsADirectory
-    );
-    assert_eq!(
-        kind(disk.create_dir_all(Path::new("/d/x/y/f/g"))),
-        io::ErrorKind::NotADirectory
-    );
+    assert!(disk.open(Path::new("/d/x/y/f"), OpenMode::CreateNew).is_err());
+    assert_eq!(kind(disk.remove_file(Path::new("/d/x"))), io::ErrorKind::IsADirectory);
+    assert_eq!(kind(disk.create_dir_all(Path::new("/d/x/y/f/g"))), io::ErrorKind::NotADirectory);
     disk.rename(Path::new("/d/x"), Path::new("/d/z")).unwrap();
     assert_eq!(read(&disk, "/d/z/y/f").unwrap(), b"1");
     let reader = disk.open(Path::new("d/z/y/f"), OpenMode::Read).unwrap();
     assert_eq!(
-        reader
-            .write_all_at(&[IoSlice::new(b"2")], 0)
-            .unwrap_err()
-            .kind(),
+        reader.write_all_at(&[IoSlice::new(b"2")], 0).unwrap_err().kind(),
         io::ErrorKind::PermissionDenied
     );
     disk.remove_dir_all(Path::new("/d/z")).unwrap();
     assert!(!disk.exists(Path::new("/d/z")));
     let mut one = [0];
-    assert_eq!(
-        reader.read_at(&mut one, 0).unwrap(),
-        1,
-        "an open file outlives its name"
-    );
+    assert_eq!(reader.read_at(&mut one, 0).unwrap(), 1, "an open file outlives its name");
 }
 
 #[test]
@@ -437,16 +348,10 @@ proptest! {
 #[test]
 fn a_planted_missing_sync_spares_the_other_paths() {
     let disk = disk();
-    for (what, of) in [
-        (IgnoredSync::Files, "/d/bad"),
-        (IgnoredSync::Renames, "/d/new-bad"),
-    ] {
+    for (what, of) in [(IgnoredSync::Files, "/d/bad"), (IgnoredSync::Renames, "/d/new-bad")] {
         disk.ignore_sync_of(what, Arc::new(move |path| path == Path::new(of)));
     }
-    let (good, bad) = (
-        durable(&disk, "/d/good", b"1"),
-        durable(&disk, "/d/bad", b"1"),
-    );
+    let (good, bad) = (durable(&disk, "/d/good", b"1"), durable(&disk, "/d/bad", b"1"));
     for file in [good, bad] {
         write(&file, b"2", 0);
         file.sync_data().unwrap();

@@ -21,10 +21,7 @@ pub(super) struct FileInode {
 #[derive(Debug, Clone)]
 enum Inode {
     File(FileInode),
-    Dir {
-        now: BTreeMap<String, InodeId>,
-        durable: BTreeMap<String, InodeId>,
-    },
+    Dir { now: BTreeMap<String, InodeId>, durable: BTreeMap<String, InodeId> },
 }
 
 /// A creation, removal or rename that no sync has made durable.
@@ -46,10 +43,7 @@ pub(super) struct Tree {
 }
 
 fn not_found(path: &Path) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::NotFound,
-        format!("{} does not exist", path.display()),
-    )
+    io::Error::new(io::ErrorKind::NotFound, format!("{} does not exist", path.display()))
 }
 
 fn error(kind: io::ErrorKind, path: &Path) -> io::Error {
@@ -59,19 +53,8 @@ fn error(kind: io::ErrorKind, path: &Path) -> io::Error {
 impl Tree {
     pub(super) fn new() -> Self {
         let mut inodes = HashMap::new();
-        inodes.insert(
-            ROOT,
-            Inode::Dir {
-                now: BTreeMap::new(),
-                durable: BTreeMap::new(),
-            },
-        );
-        Self {
-            inodes,
-            next_inode: 1,
-            pending: Vec::new(),
-            used_bytes: 0,
-        }
+        inodes.insert(ROOT, Inode::Dir { now: BTreeMap::new(), durable: BTreeMap::new() });
+        Self { inodes, next_inode: 1, pending: Vec::new(), used_bytes: 0 }
     }
 
     pub(super) fn find(&self, path: &Path) -> io::Result<InodeId> {
@@ -90,9 +73,7 @@ impl Tree {
 
     /// The directory that holds the last name of `path`, and that name.
     fn parent(&self, path: &Path) -> io::Result<(InodeId, String)> {
-        let name = path
-            .file_name()
-            .ok_or_else(|| error(io::ErrorKind::InvalidInput, path))?;
+        let name = path.file_name().ok_or_else(|| error(io::ErrorKind::InvalidInput, path))?;
         let parent = self.find(path.parent().unwrap_or(Path::new("")))?;
         self.entries(parent, path)?;
         Ok((parent, name.to_string_lossy().into_owned()))
@@ -121,10 +102,7 @@ impl Tree {
 
     pub(super) fn list(&self, path: &Path) -> io::Result<Vec<(String, bool)>> {
         let entries = self.entries(self.find(path)?, path)?;
-        Ok(entries
-            .iter()
-            .map(|(name, id)| (name.clone(), self.is_dir(*id)))
-            .collect())
+        Ok(entries.iter().map(|(name, id)| (name.clone(), self.is_dir(*id))).collect())
     }
 
     pub(super) fn file(&mut self, inode: InodeId) -> io::Result<&mut FileInode> {
@@ -155,10 +133,7 @@ impl Tree {
         let id = self.next_inode;
         self.next_inode += 1;
         self.inodes.insert(id, inode);
-        self.apply(NameOp {
-            changes: vec![(dir, name, Some(id))],
-            subject: id,
-        });
+        self.apply(NameOp { changes: vec![(dir, name, Some(id))], subject: id });
         Ok(id)
     }
 
@@ -180,10 +155,7 @@ impl Tree {
             match self.find(ancestor) {
                 Ok(inode) => drop(self.entries(inode, ancestor)?),
                 Err(_) => {
-                    let dir = Inode::Dir {
-                        now: BTreeMap::new(),
-                        durable: BTreeMap::new(),
-                    };
+                    let dir = Inode::Dir { now: BTreeMap::new(), durable: BTreeMap::new() };
                     self.create(ancestor, dir)?;
                 }
             }
@@ -193,9 +165,7 @@ impl Tree {
 
     fn forget_bytes(&mut self, inode: InodeId) {
         if let Some(Inode::File(file)) = self.inodes.get(&inode) {
-            self.used_bytes = self
-                .used_bytes
-                .saturating_sub(file.content.bytes().len() as u64);
+            self.used_bytes = self.used_bytes.saturating_sub(file.content.bytes().len() as u64);
         }
     }
 
@@ -210,10 +180,7 @@ impl Tree {
         }
         let (dir, name) = self.parent(path)?;
         self.forget_bytes(inode);
-        self.apply(NameOp {
-            changes: vec![(dir, name, None)],
-            subject: inode,
-        });
+        self.apply(NameOp { changes: vec![(dir, name, None)], subject: inode });
         Ok(())
     }
 
@@ -249,10 +216,7 @@ impl Tree {
             return Err(error(io::ErrorKind::InvalidInput, to));
         }
         let changes = vec![(from_dir, from_name, None), (to_dir, to_name, Some(inode))];
-        self.apply(NameOp {
-            changes,
-            subject: inode,
-        });
+        self.apply(NameOp { changes, subject: inode });
         Ok(())
     }
 

@@ -134,9 +134,7 @@ impl Shell {
             return;
         };
         if let (Some(stalls), Some(child)) = (&self.options.stalls, self.machine.child(key)) {
-            let stall = entry
-                .stall
-                .get_or_insert_with(|| Box::new(stalls.track(&RESTARTS)));
+            let stall = entry.stall.get_or_insert_with(|| Box::new(stalls.track(&RESTARTS)));
             let path = format_args!("{}/{}", self.options.name, child.name);
             stall.fail(path, child.last_exit.as_deref().unwrap_or("ended"));
         }
@@ -154,16 +152,10 @@ impl Shell {
         if let Some(cell) = entry.cell {
             self.by_actor.remove(&cell.get_id());
         }
-        entry
-            .removed
-            .into_iter()
-            .for_each(|reply| drop(reply.send(true)));
+        entry.removed.into_iter().for_each(|reply| drop(reply.send(true)));
         if let Some(added) = entry.added {
             let reason = "the actor was removed before it started".to_owned();
-            drop(added.send(Err(AddChildError::StartFailed {
-                reason,
-                retrying: false,
-            })));
+            drop(added.send(Err(AddChildError::StartFailed { reason, retrying: false })));
         }
     }
 
@@ -172,10 +164,7 @@ impl Shell {
         let keys: Vec<Key> = self.machine.children().map(|(key, _)| key).rev().collect();
         let mut jobs = Vec::new();
         for key in keys {
-            let under_way = self
-                .entries
-                .get_mut(&key)
-                .and_then(|entry| entry.stopping.take());
+            let under_way = self.entries.get_mut(&key).and_then(|entry| entry.stopping.take());
             let Some(job) = self.stop_job(key) else {
                 continue;
             };

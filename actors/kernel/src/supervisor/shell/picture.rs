@@ -14,11 +14,7 @@ use crate::clock::{Clock, timeout};
 
 impl Shell {
     pub(crate) fn children(&self, limit: usize) -> (Vec<ChildInfo>, usize) {
-        let infos = self
-            .machine
-            .children()
-            .take(limit)
-            .map(|(key, _)| self.info(key));
+        let infos = self.machine.children().take(limit).map(|(key, _)| self.info(key));
         (infos.flatten().collect(), self.machine.len())
     }
 
@@ -108,10 +104,7 @@ async fn assemble(
     for (mut node, nested) in nodes {
         if let Some(nested) = nested {
             let (port, answer) = tokio::sync::oneshot::channel();
-            drop(nested.cast(SupervisorMsg(Msg::Tree {
-                limit,
-                reply: port.into(),
-            })));
+            drop(nested.cast(SupervisorMsg(Msg::Tree { limit, reply: port.into() })));
             match timeout(clock, TIMEOUT, answer).await {
                 Ok(Ok(below)) => {
                     (node.children, node.omitted) = (below.children, below.omitted);

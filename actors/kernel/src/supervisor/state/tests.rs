@@ -12,22 +12,14 @@ fn failure() -> Exit {
 }
 
 fn machine(strategy: Strategy, max_restarts: u32) -> Machine {
-    Machine::new(
-        strategy,
-        Intensity {
-            max_restarts,
-            window: at(10),
-        },
-    )
+    Machine::new(strategy, Intensity { max_restarts, window: at(10) })
 }
 
 /// Four permanent children that are up.
 fn four(strategy: Strategy) -> Machine {
     let mut machine = machine(strategy, 3);
     for name in NAMES {
-        machine
-            .add(&name.into(), Restart::Permanent, None, false)
-            .unwrap();
+        machine.add(&name.into(), Restart::Permanent, None, false).unwrap();
     }
     for key in 0..4 {
         machine.bring_up(key);
@@ -73,10 +65,7 @@ fn each_strategy_takes_along_whom_it_should_in_reverse_and_back_in_order() {
     let table: [(Strategy, &[&str]); 3] = [
         (Strategy::OneForOne, &["+1"]),
         (Strategy::RestForOne, &["-3", "-2", "+1", "+2", "+3"]),
-        (
-            Strategy::OneForAll,
-            &["-3", "-2", "-0", "+0", "+1", "+2", "+3"],
-        ),
+        (Strategy::OneForAll, &["-3", "-2", "-0", "+0", "+1", "+2", "+3"]),
     ];
     for (strategy, expected) in table {
         let mut machine = four(strategy);
@@ -91,18 +80,9 @@ fn each_strategy_takes_along_whom_it_should_in_reverse_and_back_in_order() {
 #[test]
 fn the_kind_of_child_and_of_exit_decide_about_a_restart() {
     use Restart::{Permanent, Temporary, Transient};
-    for strategy in [
-        Strategy::OneForOne,
-        Strategy::RestForOne,
-        Strategy::OneForAll,
-    ] {
+    for strategy in [Strategy::OneForOne, Strategy::RestForOne, Strategy::OneForAll] {
         for (restart, exit, dynamic, expected) in [
-            (
-                Permanent,
-                Exit::Normal(None),
-                false,
-                Some(ChildState::Running),
-            ),
+            (Permanent, Exit::Normal(None), false, Some(ChildState::Running)),
             (Permanent, failure(), false, Some(ChildState::Running)),
             (Transient, Exit::Normal(None), false, Some(ChildState::Done)),
             (Transient, Exit::Normal(None), true, None),
@@ -117,10 +97,7 @@ fn the_kind_of_child_and_of_exit_decide_about_a_restart() {
             machine.exited(key, &exit, at(1));
             settle(&mut machine, at(1));
             let state = machine.child(key).map(ChildRecord::state);
-            assert_eq!(
-                state, expected,
-                "{strategy:?} {restart:?} {exit:?} {dynamic}"
-            );
+            assert_eq!(state, expected, "{strategy:?} {restart:?} {exit:?} {dynamic}");
         }
     }
 }
@@ -135,11 +112,7 @@ fn one_restart_too_many_within_the_window_escalates() {
     machine.exited(0, &failure(), at(11));
     assert!(matches!(&machine.effects()[..], [Effect::Escalate(why)] if why.contains("'a': boom")));
     machine.exited(1, &failure(), at(11));
-    assert_eq!(
-        machine.effects(),
-        [],
-        "after that nothing is started any more"
-    );
+    assert_eq!(machine.effects(), [], "after that nothing is started any more");
 }
 
 #[test]
@@ -187,19 +160,11 @@ fn an_earlier_failure_during_a_group_restart_widens_it() {
 fn pauses_grow_up_to_the_cap_and_start_over_after_a_long_run() {
     let mut machine = machine(Strategy::OneForOne, 0);
     let backoff = Backoff::new(at(1), at(5));
-    let key = machine
-        .add(&"a".into(), Restart::Permanent, Some(backoff), false)
-        .unwrap();
+    let key = machine.add(&"a".into(), Restart::Permanent, Some(backoff), false).unwrap();
     machine.bring_up(key);
     settle(&mut machine, at(0));
     let mut now = 0;
-    for (run, pause) in [
-        (1, "~0 1s"),
-        (1, "~0 2s"),
-        (9, "~0 4s"),
-        (9, "~0 5s"),
-        (10, "~0 1s"),
-    ] {
+    for (run, pause) in [(1, "~0 1s"), (1, "~0 2s"), (9, "~0 4s"), (9, "~0 5s"), (10, "~0 1s")] {
         now += run;
         machine.exited(key, &failure(), at(now));
         assert_eq!(settle(&mut machine, at(now)), [pause]);
@@ -214,9 +179,7 @@ fn pauses_grow_up_to_the_cap_and_start_over_after_a_long_run() {
 #[test]
 fn a_fatal_error_leaves_a_child_failed_without_a_restart() {
     let mut machine = machine(Strategy::OneForOne, 0);
-    let key = machine
-        .add(&"a".into(), Restart::Transient, None, true)
-        .unwrap();
+    let key = machine.add(&"a".into(), Restart::Transient, None, true).unwrap();
     machine.bring_up(key);
     settle(&mut machine, at(0));
     machine.exited(key, &Exit::Fatal("no".to_owned()), at(1));
@@ -230,12 +193,8 @@ fn a_fatal_error_leaves_a_child_failed_without_a_restart() {
 fn in_a_group_a_pausing_child_holds_up_those_behind_it() {
     let mut machine = machine(Strategy::RestForOne, 0);
     let backoff = Backoff::new(at(1), at(5));
-    machine
-        .add(&"a".into(), Restart::Permanent, Some(backoff), false)
-        .unwrap();
-    machine
-        .add(&"b".into(), Restart::Permanent, None, false)
-        .unwrap();
+    machine.add(&"a".into(), Restart::Permanent, Some(backoff), false).unwrap();
+    machine.add(&"b".into(), Restart::Permanent, None, false).unwrap();
     machine.bring_up(0);
     assert_eq!(settle(&mut machine, at(0)), ["+0", "+1"]);
     machine.exited(0, &failure(), at(1));
@@ -251,17 +210,11 @@ fn children_are_removed_whatever_they_are_doing() {
         let mut machine = four(strategy);
         machine.remove(1);
         assert_eq!(settle(&mut machine, at(1)), ["-1", "x1"]);
-        let key = machine
-            .add(&"b".into(), Restart::Permanent, None, true)
-            .unwrap();
+        let key = machine.add(&"b".into(), Restart::Permanent, None, true).unwrap();
         machine.bring_up(key);
         assert_eq!(machine.effects(), [Effect::Start(key)]);
         machine.remove(key);
-        assert_eq!(
-            machine.effects(),
-            [Effect::Stop(key)],
-            "its start is aborted"
-        );
+        assert_eq!(machine.effects(), [Effect::Stop(key)], "its start is aborted");
         machine.started(key, at(1));
         machine.stopped(key);
         assert_eq!(machine.effects(), [Effect::Forget(key)]);
@@ -272,18 +225,12 @@ fn children_are_removed_whatever_they_are_doing() {
 #[test]
 fn a_dynamic_child_whose_first_start_fails_is_not_kept() {
     let mut machine = four(Strategy::OneForOne);
-    let key = machine
-        .add(&"e".into(), Restart::Permanent, None, true)
-        .unwrap();
+    let key = machine.add(&"e".into(), Restart::Permanent, None, true).unwrap();
     machine.bring_up(key);
     machine.effects();
     machine.start_failed(key, "no", at(1));
     assert_eq!(machine.effects(), [Effect::Forget(key)]);
-    assert!(
-        machine
-            .add(&"a".into(), Restart::Permanent, None, true)
-            .is_none()
-    );
+    assert!(machine.add(&"a".into(), Restart::Permanent, None, true).is_none());
 }
 
 mod random {

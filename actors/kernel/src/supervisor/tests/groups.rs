@@ -3,10 +3,8 @@
 use super::*;
 
 async fn abc(stage: &Stage, options: SupervisorOptions) -> RootSupervisor {
-    let children = ["a", "b", "c"]
-        .into_iter()
-        .map(|name| stage.puppet(name, Restart::Permanent))
-        .collect();
+    let children =
+        ["a", "b", "c"].into_iter().map(|name| stage.puppet(name, Restart::Permanent)).collect();
     let root = Supervisor::start_root(options, children).await.unwrap();
     assert_eq!(stage.take_log(), "+a +b +c");
     root
@@ -19,20 +17,13 @@ async fn one_for_one_restarts_only_the_failed_one() {
     for (incarnation, what) in [(1, Do::Panic), (2, Do::Fail)] {
         stage.tell("b", what);
         stage.incarnation("b", incarnation).await;
-        assert_eq!(
-            stage.take_log(),
-            "~b +b",
-            "the old state is gone before the new one is made"
-        );
+        assert_eq!(stage.take_log(), "~b +b", "the old state is gone before the new one is made");
     }
     stage.slot("b").get().unwrap().kill();
     stage.incarnation("b", 3).await;
     stage.incarnation("a", 0).await;
     let info = child(&root, "b").await;
-    assert_eq!(
-        (info.restarts, info.last_exit.as_deref()),
-        (3, Some("killed"))
-    );
+    assert_eq!((info.restarts, info.last_exit.as_deref()), (3, Some("killed")));
     assert_eq!(root.shutdown().await, RootExit::Stopped);
 }
 
@@ -61,10 +52,7 @@ async fn children_stop_in_reverse_order() {
     let root = abc(&stage, stage.options()).await;
     assert_eq!(root.shutdown().await, RootExit::Stopped);
     let log = stage.take_log();
-    let stops: Vec<_> = log
-        .split(' ')
-        .filter(|entry| entry.starts_with('-'))
-        .collect();
+    let stops: Vec<_> = log.split(' ').filter(|entry| entry.starts_with('-')).collect();
     assert_eq!(stops, ["-c", "-b", "-a"]);
 }
 
@@ -82,10 +70,8 @@ async fn the_children_of_a_killed_supervisor_end_in_the_order_of_their_starts() 
     let nested = nested.shutdown(Shutdown::Kill);
     let root = Supervisor::start_root(stage.options(), vec![nested]).await;
     let root = root.unwrap();
-    let (starts, ends) = (
-        NAMES.map(|name| format!("+{name}")),
-        NAMES.map(|name| format!("~{name}")),
-    );
+    let (starts, ends) =
+        (NAMES.map(|name| format!("+{name}")), NAMES.map(|name| format!("~{name}")));
     assert_eq!(stage.take_log(), starts.join(" "));
 
     let killed = root.handle().kill("inner", Duration::from_secs(1)).await;
@@ -95,10 +81,7 @@ async fn the_children_of_a_killed_supervisor_end_in_the_order_of_their_starts() 
     }
     until(&stage, &root, "inner", ChildState::Running).await;
     let log = stage.take_log();
-    let log: Vec<&str> = log
-        .split(' ')
-        .filter(|entry| entry.starts_with('~'))
-        .collect();
+    let log: Vec<&str> = log.split(' ').filter(|entry| entry.starts_with('~')).collect();
     assert_eq!(log, ends, "killed on request");
 
     assert_eq!(root.shutdown().await, RootExit::Stopped);
@@ -120,16 +103,10 @@ async fn too_many_restarts_stop_the_rest_and_fail_the_supervisor() {
     }
     stage.tell("b", Do::Panic);
     let exit = root.ended().await;
-    assert!(
-        matches!(&exit, RootExit::Failed(why) if why.contains("'b'")),
-        "{exit:?}"
-    );
+    assert!(matches!(&exit, RootExit::Failed(why) if why.contains("'b'")), "{exit:?}");
     assert!(stage.take_log().contains("-c -a"));
     let now = counters.now();
-    assert_eq!(
-        (now.escalations, now.failures, now.restarts, now.starts),
-        (1, 3, 3, 5)
-    );
+    assert_eq!((now.escalations, now.failures, now.restarts, now.starts), (1, 3, 3, 5));
 }
 
 #[tokio::test]
@@ -152,10 +129,7 @@ async fn a_failing_subtree_is_restarted_as_a_whole_by_its_parent() {
         SupervisorOptions::new("inner", stage.clock.clone()).intensity(0, Duration::from_secs(5));
     let maker = stage.clone();
     let nested = Supervisor::child(&inner, inner_options, Restart::Permanent, move || {
-        vec![
-            maker.puppet("x", Restart::Permanent),
-            maker.puppet("y", Restart::Permanent),
-        ]
+        vec![maker.puppet("x", Restart::Permanent), maker.puppet("y", Restart::Permanent)]
     });
     let root = Supervisor::start_root(
         stage.options(),
@@ -163,23 +137,13 @@ async fn a_failing_subtree_is_restarted_as_a_whole_by_its_parent() {
     );
     let root = root.await.unwrap();
     assert_eq!(stage.take_log(), "+a +x +y");
-    let tree = root
-        .handle()
-        .tree(10, Duration::from_secs(1))
-        .await
-        .unwrap();
+    let tree = root.handle().tree(10, Duration::from_secs(1)).await.unwrap();
     let names = |node: &SupervisionNode| -> Vec<String> {
-        node.children
-            .iter()
-            .map(|child| child.name.to_string())
-            .collect()
+        node.children.iter().map(|child| child.name.to_string()).collect()
     };
     assert_eq!(
         (names(&tree), names(&tree.children[1])),
-        (
-            vec!["a".to_owned(), "inner".to_owned()],
-            vec!["x".to_owned(), "y".to_owned()],
-        )
+        (vec!["a".to_owned(), "inner".to_owned()], vec!["x".to_owned(), "y".to_owned()],)
     );
 
     stage.tell("x", Do::Panic);
@@ -191,17 +155,10 @@ async fn a_failing_subtree_is_restarted_as_a_whole_by_its_parent() {
     stage.incarnation("a", 0).await;
     let log = stage.take_log();
     assert!(log.starts_with("~x -y") && log.ends_with("+x +y"), "{log}");
-    assert_eq!(
-        inner.which_children(1).await.unwrap().1,
-        2,
-        "the handle finds the new incarnation"
-    );
+    assert_eq!(inner.which_children(1).await.unwrap().1, 2, "the handle finds the new incarnation");
     assert_eq!(root.shutdown().await, RootExit::Stopped);
     let log = stage.take_log();
-    let stops: Vec<_> = log
-        .split(' ')
-        .filter(|entry| entry.starts_with('-'))
-        .collect();
+    let stops: Vec<_> = log.split(' ').filter(|entry| entry.starts_with('-')).collect();
     assert_eq!(stops, ["-y", "-x", "-a"]);
 }
 
@@ -212,12 +169,7 @@ async fn a_failed_first_start_fails_the_supervisor_and_undoes_the_earlier_ones()
         Err::<ActorCell, _>(StartError::from("no disk"))
     });
     let children = vec![stage.puppet("a", Restart::Permanent), fails];
-    let error = Supervisor::start_root(stage.options(), children)
-        .await
-        .unwrap_err();
-    assert!(
-        error.to_string().contains("'b' failed to start: no disk"),
-        "{error}"
-    );
+    let error = Supervisor::start_root(stage.options(), children).await.unwrap_err();
+    assert!(error.to_string().contains("'b' failed to start: no disk"), "{error}");
     assert!(stage.take_log().starts_with("+a -a"));
 }

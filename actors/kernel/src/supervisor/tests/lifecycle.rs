@@ -3,9 +3,7 @@
 use super::*;
 
 async fn empty(stage: &Stage) -> RootSupervisor {
-    Supervisor::start_root(stage.options(), Vec::new())
-        .await
-        .unwrap()
+    Supervisor::start_root(stage.options(), Vec::new()).await.unwrap()
 }
 
 #[tokio::test]
@@ -22,9 +20,7 @@ async fn a_child_with_back_off_is_retried_with_growing_pauses_and_never_escalate
         .backoff(Backoff::new(Duration::from_secs(1), Duration::from_secs(4)))
     };
     let children = vec![stage.puppet("a", Restart::Permanent), spec];
-    let root = Supervisor::start_root(stage.options(), children)
-        .await
-        .unwrap();
+    let root = Supervisor::start_root(stage.options(), children).await.unwrap();
     while attempts.lock().unwrap().len() < 6 {
         stage.clock.sleep(Duration::from_millis(100)).await;
     }
@@ -32,10 +28,7 @@ async fn a_child_with_back_off_is_retried_with_growing_pauses_and_never_escalate
     for (pair, least) in attempts.windows(2).zip([1.0, 2.0, 3.2, 3.2, 3.2]) {
         assert!((least..least + 1.0).contains(&(pair[1] - pair[0]).as_secs_f64()));
     }
-    assert_eq!(
-        child(&root, "flaky").await.last_exit.as_deref(),
-        Some("not yet")
-    );
+    assert_eq!(child(&root, "flaky").await.last_exit.as_deref(), Some("not yet"));
     stage.incarnation("a", 0).await;
 }
 
@@ -54,10 +47,7 @@ async fn a_child_that_keeps_failing_is_a_stall_until_it_has_run_for_a_while() {
         stage.incarnation("a", incarnation).await;
     }
     let cause = stalls.reports().remove(0).cause;
-    assert!(
-        cause.starts_with("root/a: ") && cause.contains("told to fail"),
-        "{cause}"
-    );
+    assert!(cause.starts_with("root/a: ") && cause.contains("told to fail"), "{cause}");
     stage.clock.sleep(Duration::from_secs(15)).await;
     assert_eq!(stalls.reports().len(), 0);
 }
@@ -67,18 +57,10 @@ async fn children_come_and_go_at_run_time() {
     let stage = Stage::new();
     let root = empty(&stage).await;
     let handle = root.handle();
-    handle
-        .add_child(stage.puppet("a", Restart::Permanent))
-        .await
-        .unwrap();
-    let again = handle
-        .add_child(stage.puppet("a", Restart::Permanent))
-        .await;
+    handle.add_child(stage.puppet("a", Restart::Permanent)).await.unwrap();
+    let again = handle.add_child(stage.puppet("a", Restart::Permanent)).await;
     assert_eq!(again, Err(AddChildError::NameTaken));
-    handle
-        .add_child(stage.puppet("t", Restart::Temporary))
-        .await
-        .unwrap();
+    handle.add_child(stage.puppet("t", Restart::Temporary)).await.unwrap();
     stage.tell("t", Do::Panic);
     while handle.which_children(9).await.unwrap().1 > 1 {
         stage.clock.sleep(Duration::from_millis(1)).await;
@@ -86,18 +68,11 @@ async fn children_come_and_go_at_run_time() {
     assert_eq!(handle.remove_child("a").await, Ok(true));
     assert_eq!(handle.remove_child("a").await, Ok(false));
     assert_eq!(stage.take_log(), "+a +t ~t -a ~a");
-    let fails = ChildSpec::temporary("f", |_| async {
-        Err::<ActorCell, _>(StartError::from("no"))
-    });
+    let fails =
+        ChildSpec::temporary("f", |_| async { Err::<ActorCell, _>(StartError::from("no")) });
     let failed = handle.add_child(fails).await;
     let reason = "no".to_owned();
-    assert_eq!(
-        failed,
-        Err(AddChildError::StartFailed {
-            reason,
-            retrying: false
-        })
-    );
+    assert_eq!(failed, Err(AddChildError::StartFailed { reason, retrying: false }));
     let panics = ChildSpec::new("p", Restart::Permanent, |_| async {
         if true {
             panic!("in the start");
@@ -127,10 +102,7 @@ async fn a_start_that_hangs_can_be_removed_times_out_and_does_not_block_a_shutdo
         stage.clock.sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(handle.remove_child("hang").await, Ok(true));
-    assert!(matches!(
-        adding.await.unwrap(),
-        Err(AddChildError::StartFailed { .. })
-    ));
+    assert!(matches!(adding.await.unwrap(), Err(AddChildError::StartFailed { .. })));
     let slow = hang().start_timeout(Duration::from_secs(3));
     let error = handle.add_child(slow).await.unwrap_err();
     assert!(error.to_string().contains("longer than 3s"), "{error}");
@@ -169,10 +141,7 @@ async fn a_killed_supervisor_takes_its_children_along() {
     assert!(matches!(root.ended().await, RootExit::Failed(_)));
     a.wait(None).await.unwrap();
     assert!(stage.slot("a").get().is_none());
-    let refused = root
-        .handle()
-        .add_child(stage.puppet("b", Restart::Permanent))
-        .await;
+    let refused = root.handle().add_child(stage.puppet("b", Restart::Permanent)).await;
     assert_eq!(refused, Err(AddChildError::Unavailable));
 }
 
@@ -185,12 +154,7 @@ async fn a_child_that_dies_right_after_its_spawn_is_restarted() {
     let slot = stage.slot("d");
     let spec = ChildSpec::new("d", Restart::Permanent, move |parent| {
         let incarnation = starts.fetch_add(1, Ordering::Relaxed);
-        let puppet = Puppet {
-            name: "d",
-            log: log.clone(),
-            incarnation,
-            slow_stop: false,
-        };
+        let puppet = Puppet { name: "d", log: log.clone(), incarnation, slow_stop: false };
         let slot = slot.clone();
         async move {
             let (actor, task) = Actor::spawn_linked(None, puppet, (), parent).await?;
@@ -216,12 +180,7 @@ async fn an_unlinked_child_is_adopted_or_counted_as_failed() {
     let slot = stage.slot("u");
     let spec = ChildSpec::new("u", Restart::Permanent, move |_| {
         let incarnation = starts.fetch_add(1, Ordering::Relaxed);
-        let puppet = Puppet {
-            name: "u",
-            log: log.clone(),
-            incarnation,
-            slow_stop: false,
-        };
+        let puppet = Puppet { name: "u", log: log.clone(), incarnation, slow_stop: false };
         let slot = slot.clone();
         async move {
             #[expect(clippy::disallowed_methods, reason = "the mistake under test")]
@@ -259,10 +218,7 @@ async fn a_child_is_restarted_on_request() {
 async fn a_crowd_of_temporary_children_comes_and_goes() {
     const CROWD: usize = 5_000;
     let stage = Stage::new();
-    let options = stage
-        .options()
-        .stop_order(StopOrder::Concurrent)
-        .max_children(CROWD);
+    let options = stage.options().stop_order(StopOrder::Concurrent).max_children(CROWD);
     let counters = options.counters.clone();
     let root = Supervisor::start_root(options, Vec::new()).await.unwrap();
     let handle = root.handle();
@@ -270,19 +226,12 @@ async fn a_crowd_of_temporary_children_comes_and_goes() {
     for index in 0..CROWD {
         let log = Log::default();
         let spec = ChildSpec::temporary(format!("crowd-{index}"), move |parent| async move {
-            let puppet = Puppet {
-                name: "p",
-                log,
-                incarnation: 0,
-                slow_stop: false,
-            };
+            let puppet = Puppet { name: "p", log, incarnation: 0, slow_stop: false };
             Ok(Actor::spawn_linked(None, puppet, (), parent).await?)
         });
         cells.push(handle.add_child(spec).await.unwrap());
     }
-    let extra = handle
-        .add_child(stage.puppet("extra", Restart::Temporary))
-        .await;
+    let extra = handle.add_child(stage.puppet("extra", Restart::Temporary)).await;
     assert_eq!(extra, Err(AddChildError::TooManyChildren));
     cells.drain(..CROWD / 2).for_each(|cell| cell.kill());
     while handle.which_children(0).await.unwrap().1 > CROWD / 2 {
@@ -291,10 +240,6 @@ async fn a_crowd_of_temporary_children_comes_and_goes() {
     let tree = handle.tree(10, Duration::from_secs(5)).await.unwrap();
     assert_eq!((tree.children.len(), tree.omitted), (10, CROWD / 2 - 10));
     assert_eq!(root.shutdown().await, RootExit::Stopped);
-    assert!(
-        cells
-            .iter()
-            .all(|cell| cell.get_status() == ractor::ActorStatus::Stopped)
-    );
+    assert!(cells.iter().all(|cell| cell.get_status() == ractor::ActorStatus::Stopped));
     assert_eq!(counters.now().failures as usize, CROWD / 2);
 }

@@ -79,11 +79,7 @@ impl LogManager {
         }
         let from = adoption.moves.then(|| adoption.source.folder.clone());
         let (moved_from, leftover) = if moved { (from, None) } else { (None, from) };
-        Ok(Adopted {
-            log: adopted?,
-            moved_from,
-            leftover,
-        })
+        Ok(Adopted { log: adopted?, moved_from, leftover })
     }
 
     /// Completes an adoption after its topic was created. Removes the source if a move fell back to a copy.
@@ -126,9 +122,7 @@ impl LogManager {
         let failed = |dir: &Dir| lock(&dir.failed).contains_key(partition);
         if self.get(partition).is_some() || self.disk.exists(target) || self.dirs.iter().any(failed)
         {
-            return Err(LogError::Exists {
-                partition: partition.clone(),
-            });
+            return Err(LogError::Exists { partition: partition.clone() });
         }
         Ok(())
     }
@@ -181,10 +175,7 @@ impl LogManager {
             }
             let (from, to) = (from.join(&entry.name), to.join(&entry.name));
             let source = self.disk.open(&from, OpenMode::Read).at("opening", &from)?;
-            let copy = self
-                .disk
-                .open(&to, OpenMode::CreateNew)
-                .at("creating", &to)?;
+            let copy = self.disk.open(&to, OpenMode::CreateNew).at("creating", &to)?;
             let mut buffer = vec![0; COPY_BYTES];
             let mut position = 0;
             loop {
@@ -192,8 +183,7 @@ impl LogManager {
                 let Some(bytes) = buffer.get(..read).filter(|bytes| !bytes.is_empty()) else {
                     break;
                 };
-                copy.write_all_at(&[IoSlice::new(bytes)], position)
-                    .at("writing", &to)?;
+                copy.write_all_at(&[IoSlice::new(bytes)], position).at("writing", &to)?;
                 position += read as u64;
                 if entry.name.ends_with(crate::format::names::LOG) {
                     progress(read as u64);
@@ -232,9 +222,7 @@ impl LogManager {
     fn bring_in(&self, dir: &Dir, folder: &Path, adoption: &Adoption) -> Result<Log> {
         let _one_at_a_time = lock(&self.changes);
         let report = &adoption.report;
-        dir.state
-            .checkpoints
-            .set(&adoption.partition, report.log_start..report.log_end)?;
+        dir.state.checkpoints.set(&adoption.partition, report.log_start..report.log_end)?;
         let known = Known {
             clean: false,
             recovery_point: Some(report.log_end),
@@ -249,8 +237,7 @@ impl LogManager {
         let defaults = self.defaults.clone();
         let (partition, topic_id) = (&adoption.partition, adoption.topic_id);
         let log = self.assemble(partition, topic_id, place, dir, defaults, recovered);
-        log.mark_imported()
-            .inspect_err(|_| dir.state.count_log(-1))?;
+        log.mark_imported().inspect_err(|_| dir.state.count_log(-1))?;
         write(&self.logs).insert(partition.clone(), log.clone());
         Ok(log)
     }

@@ -20,9 +20,7 @@ impl LogManager {
     /// Writes the checkpoints now if that makes a closed segment of one of these logs eligible for compaction. It would
     /// otherwise wait for the next periodic checkpoint.
     pub fn checkpoint_closed(&self, partitions: &[TopicPartition]) {
-        let mut logs = partitions
-            .iter()
-            .filter_map(|partition| self.get(partition));
+        let mut logs = partitions.iter().filter_map(|partition| self.get(partition));
         if logs.any(|log| log.config().compact && log.is_ahead_of_checkpoint()) {
             self.checkpoint();
         }

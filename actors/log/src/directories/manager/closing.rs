@@ -51,22 +51,16 @@ impl LogManager {
             (turn, log.view().recovery_point())
         }));
         save_epochs(&mine)?;
-        let summaries = mine
-            .iter()
-            .filter_map(|log| Some((log.partition().clone(), log.summary()?)))
-            .collect();
+        let summaries =
+            mine.iter().filter_map(|log| Some((log.partition().clone(), log.summary()?))).collect();
         let failed = lock(&dir.failed).clone();
         let is_unloaded = |partition: &_| {
             failed.contains_key(partition) || lock(&dir.missing).contains_key(partition)
         };
-        dir.state
-            .checkpoints
-            .set_summaries(summaries, is_unloaded)?;
+        dir.state.checkpoints.set_summaries(summaries, is_unloaded)?;
         let write = |name: &'static str, value: &dyn Fn(&Table, usize, &Log) -> Offset| {
             dir.state.checkpoints.update(name, |old| {
-                let kept = old
-                    .iter()
-                    .filter(|(partition, _)| failed.contains_key(*partition));
+                let kept = old.iter().filter(|(partition, _)| failed.contains_key(*partition));
                 let kept = kept.map(|(partition, offset)| (partition.clone(), *offset));
                 let live = mine.iter().enumerate();
                 let live = live.map(|(at, log)| (log.partition().clone(), value(old, at, log)));
@@ -153,14 +147,11 @@ impl LogManager {
     ) -> Result<()> {
         self.gather.hold(dir.tree.as_deref());
         // A log that lacks disk space does not keep the others from being synced.
-        let done = in_parallel(
-            self.recovery_threads,
-            logs.iter().collect(),
-            |log| match work(log) {
+        let done =
+            in_parallel(self.recovery_threads, logs.iter().collect(), |log| match work(log) {
                 Err(error) if !error.is_out_of_room() => Err(error),
                 result => Ok(result),
-            },
-        );
+            });
         let settled = self.gather.settle(dir.tree.as_deref());
         if let Err(error) = &settled {
             dir.state.fail(&format!("fsync failed: {error}"));

@@ -31,9 +31,7 @@ impl LogManager {
         config: LogConfig,
     ) -> Result<Log> {
         if !is_legal_topic(&partition.topic) || partition.partition < 0 {
-            return Err(LogError::BadName {
-                partition: partition.clone(),
-            });
+            return Err(LogError::BadName { partition: partition.clone() });
         }
         let _one_at_a_time = lock(&self.changes);
         if let Some(log) = self.get(partition) {
@@ -72,11 +70,7 @@ impl LogManager {
             *write(&log.shared.topic_id) = topic_id;
         } else if found != topic_id {
             let path = log.folder();
-            return Err(LogError::WrongTopicId {
-                path,
-                found,
-                wanted: topic_id,
-            });
+            return Err(LogError::WrongTopicId { path, found, wanted: topic_id });
         }
         log.set_config(config);
         Ok(log)
@@ -92,10 +86,7 @@ impl LogManager {
     /// Forgets what the checkpoints and the journal know of an earlier log of that name.
     pub(super) fn make_way(&self, dir: &Dir, partition: &TopicPartition) -> Result<()> {
         let is_there = |known: &_| self.belongs_to(dir, known);
-        let fenced = dir
-            .state
-            .journal
-            .fence_with(partition, |known| !is_there(known));
+        let fenced = dir.state.journal.fence_with(partition, |known| !is_there(known));
         let result = fenced.and_then(|()| dir.state.checkpoints.make_way(partition, is_there));
         if let Err(error) = &result {
             dir.state.judge(error);
@@ -123,15 +114,11 @@ impl LogManager {
     pub(super) fn make_folder(&self, dir: &Dir, path: &Path, topic_id: Uuid) -> Result<Recovered> {
         let held = match self.disk.read_dir(path) {
             Err(_) if !self.disk.exists(path) => Vec::new(),
-            held => held
-                .at("listing", path)
-                .inspect_err(|error| dir.state.judge(error))?,
+            held => held.at("listing", path).inspect_err(|error| dir.state.judge(error))?,
         };
         if !held.iter().all(is_of_a_beginning) {
-            let (path, detail) = (
-                path.to_owned(),
-                "the directory of a new partition is not empty".to_owned(),
-            );
+            let (path, detail) =
+                (path.to_owned(), "the directory of a new partition is not empty".to_owned());
             return Err(LogError::Corrupt { path, detail });
         }
         let made = self.disk.create_dir_all(path).at("creating", path);
@@ -139,16 +126,11 @@ impl LogManager {
         if let Err(error) = &made {
             dir.state.judge(error);
         }
-        made.map(|_| Recovered {
-            made: true,
-            ..Recovered::default()
-        })
+        made.map(|_| Recovered { made: true, ..Recovered::default() })
     }
 
     pub(super) fn emptiest(&self) -> Result<&Dir> {
         let online = self.dirs.iter().filter(|dir| !dir.state.is_offline());
-        online
-            .min_by_key(|dir| dir.state.logs())
-            .ok_or(LogError::NoDirectory)
+        online.min_by_key(|dir| dir.state.logs()).ok_or(LogError::NoDirectory)
     }
 }

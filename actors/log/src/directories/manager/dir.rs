@@ -87,9 +87,7 @@ pub(super) fn open_dir(
     let lock_path = path.join(LOCK);
     let lock = match disk.lock(&lock_path) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
-            return Err(LogError::Locked {
-                dir: path.to_owned(),
-            });
+            return Err(LogError::Locked { dir: path.to_owned() });
         }
         other => other.at("locking", &lock_path)?,
     };

@@ -120,8 +120,5 @@ impl LogManager {
 
 pub(super) fn unreachable_link(path: PathBuf) -> LogError {
     let detail = "the target of this symbolic link is missing; mount its disk, or remove the link and restart the node";
-    LogError::Corrupt {
-        path,
-        detail: detail.to_owned(),
-    }
+    LogError::Corrupt { path, detail: detail.to_owned() }
 }

@@ -29,9 +29,7 @@ impl LogManager {
     /// ids of their directories.
     pub fn new_homes(&self) -> Vec<(TopicPartition, Uuid)> {
         let news = lock(&self.homes.news);
-        let each = news
-            .iter()
-            .map(|(partition, dir)| (partition.clone(), *dir));
+        let each = news.iter().map(|(partition, dir)| (partition.clone(), *dir));
         each.collect()
     }
 

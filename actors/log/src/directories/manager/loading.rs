@@ -247,25 +247,14 @@ impl LogManager {
             // Segments adopted from Kafka are below the recovery points, if those are known.
             may_have_gaps: !checkpoints.has_recovery_points(),
             journaled_end,
-            summary: summary
-                .as_ref()
-                .filter(|summary| Some(summary.topic_id) == topic_id),
+            summary: summary.as_ref().filter(|summary| Some(summary.topic_id) == topic_id),
             now_ms: self.clock.now_ms(),
         };
-        let mut recovered = dir
-            .state
-            .with_reserve(|| load(&place, &self.defaults, known))?;
+        let mut recovered = dir.state.with_reserve(|| load(&place, &self.defaults, known))?;
         dir.add_known_losses(partition, journaled_end, &mut recovered);
         let report = recovered.report;
         let topic_id = topic_id.unwrap_or(Uuid::ZERO);
-        let log = self.assemble(
-            partition,
-            topic_id,
-            place,
-            dir,
-            self.defaults.clone(),
-            recovered,
-        );
+        let log = self.assemble(partition, topic_id, place, dir, self.defaults.clone(), recovered);
         if let Some(other) = other {
             return Ok(self.choose(other, log)?.map(|log| (log, report)));
         }
@@ -289,12 +278,8 @@ impl LogManager {
             }
         }
         tracing::warn!(path = %path.display(), "partition.metadata is missing or corrupt; restoring it");
-        let file = dir
-            .state
-            .with_reserve(|| write_topic_id(&self.disk, path, known))?;
-        file.sync_data()
-            .and_then(|()| self.disk.sync_dir(path))
-            .at("syncing", path)?;
+        let file = dir.state.with_reserve(|| write_topic_id(&self.disk, path, known))?;
+        file.sync_data().and_then(|()| self.disk.sync_dir(path)).at("syncing", path)?;
         Ok(known)
     }
 
@@ -345,9 +330,7 @@ pub(super) fn is_of_a_beginning(entry: &DirEntry) -> bool {
     let name = entry.name.strip_suffix(".tmp").unwrap_or(&entry.name);
     let of_segments = [INDEX, TIME_INDEX, TXN_INDEX, SNAPSHOT];
     let is_known = [PARTITION_METADATA, LEADER_EPOCHS].contains(&name)
-        || of_segments
-            .iter()
-            .any(|suffix| parse_offset(name, suffix).is_some());
+        || of_segments.iter().any(|suffix| parse_offset(name, suffix).is_some());
     is_known && !entry.is_dir
 }
 

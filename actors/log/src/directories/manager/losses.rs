@@ -38,9 +38,7 @@ impl Dir {
             .filter(|_| !log.segments.is_empty())
             .map(|end| end.max(log.log_end));
         let mut tail = lock(&log.losses.tail);
-        *tail = (*tail)
-            .max(suspected)
-            .max(self.state.checkpoints.get(LOST_RECORDS, partition));
+        *tail = (*tail).max(suspected).max(self.state.checkpoints.get(LOST_RECORDS, partition));
         if is_planted(Bug::UnreportedLoss) {
             (*tail, log.damage) = (None, None);
         }
@@ -142,16 +140,10 @@ impl LogManager {
         }
         for log in self.logs_in(dir) {
             self.report_unless_whole(&log);
-            lost.extend(
-                log.shared
-                    .lost_end()
-                    .map(|end| (log.partition().clone(), end)),
-            );
+            lost.extend(log.shared.lost_end().map(|end| (log.partition().clone(), end)));
         }
         for partition in lock(&dir.failed).keys() {
-            let end = checkpoints
-                .get(LOST_RECORDS, partition)
-                .or(journal.lost_end(partition));
+            let end = checkpoints.get(LOST_RECORDS, partition).or(journal.lost_end(partition));
             lost.extend(end.map(|end| (partition.clone(), end)));
         }
         checkpoints.update(LOST_RECORDS, |_| lost)
@@ -160,9 +152,7 @@ impl LogManager {
     /// Returns the log directory from which a partition of this topic is missing. Forgets one of another topic.
     pub(super) fn missing_from(&self, partition: &TopicPartition, topic_id: Uuid) -> Option<&Dir> {
         self.forget_missing(|name, id| name == partition && id != topic_id && !id.is_zero());
-        self.dirs
-            .iter()
-            .find(|dir| lock(&dir.missing).contains_key(partition))
+        self.dirs.iter().find(|dir| lock(&dir.missing).contains_key(partition))
     }
 
     /// Stops tracking the missing partitions for which `is_gone` is true.
@@ -184,9 +174,7 @@ impl LogManager {
         let _no_log_is_created = lock(&self.changes);
         let retired = std::mem::take(&mut *lock(&self.retired));
         for dir in self.dirs.iter().filter(|dir| !dir.state.is_offline()) {
-            let mut gone = retired
-                .iter()
-                .filter(|partition| !self.belongs_to(dir, partition));
+            let mut gone = retired.iter().filter(|partition| !self.belongs_to(dir, partition));
             if let Err(error) = gone.try_for_each(|partition| self.make_way(dir, partition)) {
                 tracing::warn!(%error, "failed to remove deleted logs from the checkpoints; will retry");
                 lock(&self.retired).extend(retired.iter().cloned());
@@ -210,11 +198,7 @@ impl LogManager {
         };
         expire(&dir.state.journal.has_quarantine, dir.state.path(), false);
         for log in self.logs_in(dir) {
-            expire(
-                &log.shared.losses.has_quarantine,
-                &log.folder(),
-                !log.is_whole(),
-            );
+            expire(&log.shared.losses.has_quarantine, &log.folder(), !log.is_whole());
         }
     }
 }

@@ -80,9 +80,9 @@ impl LogManager {
         let _one_at_a_time = lock(&self.changes);
         let dir = self.dir_at(target)?;
         dir.state.check()?;
-        let current = self.get(partition).ok_or_else(|| LogError::NoSuchLog {
-            partition: partition.clone(),
-        })?;
+        let current = self
+            .get(partition)
+            .ok_or_else(|| LogError::NoSuchLog { partition: partition.clone() })?;
         current.shared.check_usable()?;
         let known = lock(&self.futures).get(partition).cloned();
         if known.is_some_and(|known| Arc::ptr_eq(&known.log.directory(), &dir.state)) {
@@ -92,14 +92,9 @@ impl LogManager {
         if Arc::ptr_eq(&current.directory(), &dir.state) {
             return Ok(false);
         }
-        if self
-            .disk
-            .exists(&dir.state.path().join(dir_name(partition)))
-        {
+        if self.disk.exists(&dir.state.path().join(dir_name(partition))) {
             // An unrelated directory, or a log that failed to load, would block the final rename.
-            return Err(LogError::Exists {
-                partition: partition.clone(),
-            });
+            return Err(LogError::Exists { partition: partition.clone() });
         }
         let name = retired_dir_name(partition, self.rng.bytes16(), FUTURE_DIR);
         let path = dir.state.path().join(name);
@@ -142,10 +137,7 @@ impl LogManager {
     pub fn moves(&self) -> Vec<Move> {
         let futures = lock(&self.futures);
         let both = futures.iter().filter_map(|(partition, future)| {
-            Some(Move {
-                current: self.get(partition)?,
-                future: future.log.clone(),
-            })
+            Some(Move { current: self.get(partition)?, future: future.log.clone() })
         });
         both.collect()
     }
@@ -282,8 +274,7 @@ impl LogManager {
         // The journal entries and checkpoints of an earlier log of that name must not apply to this one.
         dir.journal.fence(partition)?;
         dir.checkpoints.lower(partition, 0)?;
-        dir.checkpoints
-            .set(partition, view.log_start()..view.log_end())?;
+        dir.checkpoints.set(partition, view.log_start()..view.log_end())?;
         dir.checkpoints.update(HIGH_WATERMARK, |table| {
             let mut table = table.clone();
             table.insert(partition.clone(), view.high_watermark());
@@ -371,19 +362,13 @@ impl LogManager {
     ) -> Result<()> {
         if let Some(offset) = recovered.damage {
             let detail = format!("the copy is damaged at offset {offset}");
-            return Err(LogError::Corrupt {
-                path: place.folder.path(),
-                detail,
-            });
+            return Err(LogError::Corrupt { path: place.folder.path(), detail });
         }
         let partition = current.partition().clone();
         let config = crate::config::LogConfig::clone(&current.config());
         let topic_id = current.topic_id();
         let log = self.assemble(&partition, topic_id, place, dir, config, recovered);
-        let lease = Lease {
-            leader_epoch: 0,
-            incarnation: 0,
-        };
+        let lease = Lease { leader_epoch: 0, incarnation: 0 };
         let writer = Mutex::new(log.take_lease(lease)?);
         lock(&current.shared.copies).moving = Arc::downgrade(&log.shared);
         lock(&self.futures).insert(partition, Arc::new(Future { log, writer }));
@@ -396,8 +381,6 @@ impl LogManager {
             path == target || std::path::absolute(path).is_ok_and(|path| path == target)
         };
         let found = self.dirs.iter().find(is_it);
-        found.ok_or_else(|| LogError::NoSuchDirectory {
-            dir: target.to_owned(),
-        })
+        found.ok_or_else(|| LogError::NoSuchDirectory { dir: target.to_owned() })
     }
 }

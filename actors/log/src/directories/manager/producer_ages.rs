@@ -21,23 +21,15 @@ impl LogManager {
     pub fn age_producers(&self, now_ms: i64) {
         let mut stored = lock(&self.append_times);
         let online = || self.dirs.iter().filter(|dir| !dir.state.is_offline());
-        let old = stored.get_or_insert_with(|| {
-            online()
-                .flat_map(|dir| self.read_append_times(dir))
-                .collect()
-        });
+        let old = stored
+            .get_or_insert_with(|| online().flat_map(|dir| self.read_append_times(dir)).collect());
         let mut all = Table::new();
         for dir in online() {
             let age = |log: &Log| {
-                Some((
-                    log.partition().clone(),
-                    aged(log, old.get(log.partition()), now_ms)?,
-                ))
+                Some((log.partition().clone(), aged(log, old.get(log.partition()), now_ms)?))
             };
             let mut new: Table = self.logs_in(dir).iter().filter_map(age).collect();
-            if new
-                .iter()
-                .any(|(partition, times)| old.get(partition) != Some(times))
+            if new.iter().any(|(partition, times)| old.get(partition) != Some(times))
                 && let Err(error) = self.write_append_times(dir, &new)
             {
                 // With the old file, producers expire later after a restart.
@@ -58,9 +50,7 @@ impl LogManager {
     }
 
     fn write_append_times(&self, dir: &Dir, table: &Table) -> Result<()> {
-        let lines = table
-            .iter()
-            .map(|(partition, times)| times.render(partition));
+        let lines = table.iter().map(|(partition, times)| times.render(partition));
         checkpoint::write_lines(&self.disk, &dir.state.path().join(APPEND_TIMES), lines)
     }
 }
@@ -82,14 +72,9 @@ fn aged(log: &Log, known: Option<&AppendTimes>, now_ms: i64) -> Option<AppendTim
     });
     let mut times = AppendTimes { topic_id, marks };
     if !core.producers.is_empty() {
-        let mark = Mark {
-            end,
-            epoch: epoch_before(end),
-            time_ms: now_ms,
-        };
+        let mark = Mark { end, epoch: epoch_before(end), time_ms: now_ms };
         times.add(mark, log.config().producer_id_expiration_ms);
-        core.producers
-            .backdate(|offset| times.time_of(offset), now_ms);
+        core.producers.backdate(|offset| times.time_of(offset), now_ms);
     }
     (!times.marks.is_empty()).then_some(times)
 }

@@ -28,15 +28,9 @@ impl LogManager {
     /// # Errors
     /// `NoSuchLog`; `Io`, which takes the directory offline.
     pub fn delete(&self, partition: &TopicPartition) -> Result<()> {
-        let delay_ms = self
-            .get(partition)
-            .map_or(0, |log| log.config().file_delete_delay_ms);
+        let delay_ms = self.get(partition).map_or(0, |log| log.config().file_delete_delay_ms);
         let (dir, path) = self.retire(partition, DELETE_DIR)?;
-        let delay_ms = if !dir.is_offline() && dir.is_low_on_space() {
-            0
-        } else {
-            delay_ms
-        };
+        let delay_ms = if !dir.is_offline() && dir.is_low_on_space() { 0 } else { delay_ms };
         self.bury(dir, path, delay_ms);
         Ok(())
     }
@@ -67,10 +61,7 @@ impl LogManager {
     /// `NoSuchLog`; `Io`, which takes the directory offline.
     pub fn set_aside(&self, partition: &TopicPartition) -> Result<PathBuf> {
         // Replay does not reach a stray, so its segments must not depend on the journal.
-        if let Some(log) = self
-            .get(partition)
-            .filter(|log| log.shared.check_usable().is_ok())
-        {
+        if let Some(log) = self.get(partition).filter(|log| log.shared.check_usable().is_ok()) {
             log.write_deferred()?;
             later_if_full(log.sync_segments(log.view().durable_end()))?;
         }
@@ -127,9 +118,7 @@ impl LogManager {
                 Some(LoadFailure::OutOfSpace | LoadFailure::Unreachable)
             )
         });
-        let dir = found.ok_or_else(|| LogError::NoSuchLog {
-            partition: partition.clone(),
-        })?;
+        let dir = found.ok_or_else(|| LogError::NoSuchLog { partition: partition.clone() })?;
         let root = dir.state.path();
         let from = root.join(dir_name(partition));
         let to = root.join(retired_dir_name(partition, self.rng.bytes16(), suffix));
@@ -152,9 +141,8 @@ impl LogManager {
         let mut gone = 0;
         self.forget_retired();
         loop {
-            let first = lock(&self.dead)
-                .first_key_value()
-                .map(|(key, dir)| (key.clone(), dir.clone()));
+            let first =
+                lock(&self.dead).first_key_value().map(|(key, dir)| (key.clone(), dir.clone()));
             let Some(((due, path), dir)) = first.filter(|((due, _), _)| *due <= began) else {
                 return gone;
             };

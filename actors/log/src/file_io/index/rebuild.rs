@@ -9,12 +9,8 @@ use crate::file_io::files::{empty, overwrite};
 impl<E: Entry> IndexFile<E> {
     /// Starts anew in memory; the file keeps its content until [`IndexFile::finish_rebuild`].
     pub(crate) fn begin_rebuild(&self) {
-        *write(&self.state) = State {
-            stored: Some(0),
-            pending: Vec::new(),
-            rebuilding: true,
-            dirty: true,
-        };
+        *write(&self.state) =
+            State { stored: Some(0), pending: Vec::new(), rebuilding: true, dirty: true };
     }
 
     /// Makes the file hold what was pushed since [`IndexFile::begin_rebuild`]. The file is written even if it
@@ -28,10 +24,7 @@ impl<E: Entry> IndexFile<E> {
         let (file, path) = (self.slot.create()?, self.slot.path());
         let mut state = write(&self.state);
         let mut bytes = Vec::with_capacity(state.pending.len() * E::SIZE);
-        state
-            .pending
-            .iter()
-            .for_each(|entry| entry.encode(&mut bytes));
+        state.pending.iter().for_each(|entry| entry.encode(&mut bytes));
         match overwrite(&*file, &path, &bytes) {
             Ok(()) => {
                 state.stored = Some(state.pending.len() as u64);

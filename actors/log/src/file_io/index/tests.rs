@@ -10,19 +10,11 @@ use crate::format::index_entry::OffsetEntry;
 fn index(dir: &std::path::Path) -> IndexFile<OffsetEntry> {
     let disk: SharedDisk = Arc::new(RealDisk);
     let folder = Folder::new(dir.to_owned());
-    IndexFile::new(FileSlot::new(
-        &folder,
-        "x.index".into(),
-        &disk,
-        &FileCache::new(8),
-    ))
+    IndexFile::new(FileSlot::new(&folder, "x.index".into(), &disk, &FileCache::new(8)))
 }
 
 fn entry(n: u32) -> OffsetEntry {
-    OffsetEntry {
-        relative_offset: n * 10,
-        position: n * 100,
-    }
+    OffsetEntry { relative_offset: n * 10, position: n * 100 }
 }
 
 #[test]
@@ -45,10 +37,7 @@ fn every_entry_is_found_in_memory_and_in_the_file() {
     check(&made);
     made.seal(true).unwrap();
     check(&index(dir.path()));
-    assert_eq!(
-        std::fs::metadata(dir.path().join("x.index")).unwrap().len(),
-        8000
-    );
+    assert_eq!(std::fs::metadata(dir.path().join("x.index")).unwrap().len(), 8000);
 }
 
 #[test]
@@ -76,10 +65,7 @@ fn truncation_cuts_memory_and_file() {
         made.push(entry(n)).unwrap();
     }
     made.truncate(|e| e.relative_offset < 5_500).unwrap();
-    assert_eq!(
-        (made.len().unwrap(), made.last().unwrap()),
-        (549, Some(entry(549)))
-    );
+    assert_eq!((made.len().unwrap(), made.last().unwrap()), (549, Some(entry(549))));
     made.truncate(|e| e.relative_offset < 1_000).unwrap();
     assert_eq!(index(dir.path()).last().unwrap(), Some(entry(99)));
     made.truncate(|_| false).unwrap();

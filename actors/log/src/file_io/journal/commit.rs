@@ -52,11 +52,7 @@ impl JournalCommit {
                 0
             });
         }
-        CommittedEntries {
-            commit: self,
-            entries,
-            durable,
-        }
+        CommittedEntries { commit: self, entries, durable }
     }
 }
 
@@ -154,10 +150,7 @@ impl Journal {
         let (slot, path) = (&mut active.slot, &self.dir);
         let end = active.position + slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
         let mut len = slot.len;
-        let header = Header {
-            synced_len: Some(len as u32),
-            ..active.header
-        };
+        let header = Header { synced_len: Some(len as u32), ..active.header };
         if header != active.header {
             // The previous commit extended the file.
             let mut bytes = Vec::new();

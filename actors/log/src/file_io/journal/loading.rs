@@ -61,9 +61,7 @@ impl Journal {
     fn read_files(&self, is_clean: bool) -> Result<(checkpoint::Table, Vec<Entry>)> {
         let fences =
             checkpoint::read_offsets(&self.disk, &self.dir.join(FENCES)).unless_corrupt()?;
-        let secret = fences
-            .as_ref()
-            .map(|fences| fences.get(&secret_key()).copied());
+        let secret = fences.as_ref().map(|fences| fences.get(&secret_key()).copied());
         let must_exist = !is_clean
             && (secret.flatten().is_some()
                 || (!self.has_files() && MetaProperties::names_journal(&self.disk, &self.dir)?));
@@ -79,10 +77,7 @@ impl Journal {
                     let end = queue.skipped_ends.entry(entry.partition).or_default();
                     *end = entry.end_offset.max(*end);
                 }
-                self.note_damage(
-                    &path,
-                    "its fences are missing, corrupt or of another journal",
-                );
+                self.note_damage(&path, "its fences are missing, corrupt or of another journal");
                 continue;
             }
             if is_damaged {
@@ -107,9 +102,7 @@ impl Journal {
     /// If committed entries may be missing, returns an end offset that the partition may have had, or 0.
     pub(crate) fn lost_end(&self, partition: &TopicPartition) -> Option<Offset> {
         let queue = lock(&self.queue);
-        queue
-            .is_damaged
-            .then(|| queue.skipped_ends.get(partition).copied().unwrap_or(0))
+        queue.is_damaged.then(|| queue.skipped_ends.get(partition).copied().unwrap_or(0))
     }
 
     /// Makes [`Journal::remove`] quarantine the files of the earlier process.
@@ -173,10 +166,7 @@ impl Journal {
         };
         // Any failure takes the directory offline, because a second attempt would find no files and skip the sync.
         let sync = || {
-            self.disk
-                .sync_dir(&self.dir)
-                .map_err(std::io::Error::other)
-                .at("syncing", &self.dir)
+            self.disk.sync_dir(&self.dir).map_err(std::io::Error::other).at("syncing", &self.dir)
         };
         let rename = |from: &Path, to: &Path| {
             self.reserve.retry(LogError::is_out_of_room, || {
@@ -196,9 +186,7 @@ impl Journal {
         }
         let remove = |names: &[&str]| {
             let paths = existing(names);
-            paths
-                .iter()
-                .try_for_each(|path| remove_if_there(&self.disk, path))?;
+            paths.iter().try_for_each(|path| remove_if_there(&self.disk, path))?;
             paths.first().map_or(Ok(()), |_| sync())
         };
         // The fences must outlive the entries.

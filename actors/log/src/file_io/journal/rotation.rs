@@ -68,11 +68,7 @@ pub(super) struct Files {
 
 impl Files {
     pub(super) fn new(limit_bytes: u64, secret: u32) -> Self {
-        Self {
-            limit_bytes,
-            secret,
-            ..Self::default()
-        }
+        Self { limit_bytes, secret, ..Self::default() }
     }
 }
 
@@ -121,17 +117,10 @@ impl Journal {
         let (mut slots, unused) = (Vec::new(), [0; HEADER_BYTES + LENGTH_BYTES]);
         for (index, name) in FILES.iter().enumerate().rev() {
             let path = self.dir.join(name);
-            let file = self
-                .disk
-                .open(&path, OpenMode::Create)
-                .at("creating", &path)?;
+            let file = self.disk.open(&path, OpenMode::Create).at("creating", &path)?;
             overwrite(&*file, &path, &unused)?;
             file.sync_data().at("syncing", &path)?;
-            slots.push(Slot {
-                index,
-                file,
-                len: unused.len() as u64,
-            });
+            slots.push(Slot { index, file, len: unused.len() as u64 });
         }
         self.disk.sync_dir(&self.dir).at("syncing", &self.dir)?;
         remove_if_there(&self.disk, &self.dir.join(REMOVED))?;
@@ -193,8 +182,7 @@ impl Journal {
         };
         let (steps, done) = (oldest.log_count + 1, oldest.log_count - oldest.logs.len());
         let due = (3 * used_bytes * steps as u64 / files.limit_bytes.max(1)) as usize;
-        due.saturating_sub(done)
-            .max(steps.div_ceil(RETIREMENT_ROUNDS))
+        due.saturating_sub(done).max(steps.div_ceil(RETIREMENT_ROUNDS))
     }
 
     /// Completes a [`Retirement::Sync`].

@@ -2,11 +2,7 @@ use odeon_kernel::Rng;
 
 use super::*;
 
-const HEADER: Header = Header {
-    salt: 0x5a17_0001,
-    first_sequence: 10,
-    synced_len: None,
-};
+const HEADER: Header = Header { salt: 0x5a17_0001, first_sequence: 10, synced_len: None };
 
 impl Entry {
     fn encode(&self, salt: u32, out: &mut Vec<u8>) {
@@ -119,22 +115,12 @@ fn a_mutated_body_with_a_valid_checksum_is_rejected_or_well_formed() {
 
 #[test]
 fn an_invalid_entry_is_corruption_exactly_if_a_later_commit_follows() {
-    let header = Header {
-        synced_len: Some(0),
-        ..HEADER
-    };
+    let header = Header { synced_len: Some(0), ..HEADER };
     let written: Vec<Entry> = (10..16).map(entry).collect();
     let mut intact = file(header, &[]);
     let start = intact.len();
     for (index, entry) in written.iter().enumerate() {
-        entry.encode(
-            if index % 3 == 0 {
-                !header.salt
-            } else {
-                header.salt
-            },
-            &mut intact,
-        );
+        entry.encode(if index % 3 == 0 { !header.salt } else { header.salt }, &mut intact);
     }
     for at in start..intact.len() {
         let (mut bytes, mut expected) = (intact.clone(), written.clone());
@@ -144,10 +130,6 @@ fn an_invalid_entry_is_corruption_exactly_if_a_later_commit_follows() {
             true => drop(expected.remove(index)),
             false => expected.truncate(index),
         }
-        assert_eq!(
-            entries(header, &bytes.into()),
-            (expected, index < 3),
-            "byte {at}"
-        );
+        assert_eq!(entries(header, &bytes.into()), (expected, index < 3), "byte {at}");
     }
 }

@@ -31,14 +31,8 @@ fn states(batches: &[(i16, i32, i32)]) -> ProducerStates {
 
 #[test]
 fn a_retry_of_the_last_five_batches_gets_its_original_offset() {
-    let states = states(&[
-        (0, 0, 10),
-        (0, 10, 10),
-        (0, 20, 10),
-        (0, 30, 10),
-        (0, 40, 10),
-        (0, 50, 10),
-    ]);
+    let states =
+        states(&[(0, 0, 10), (0, 10, 10), (0, 20, 10), (0, 30, 10), (0, 40, 10), (0, 50, 10)]);
     for n in 1..6 {
         match states.check(&header(0, n * 10, 10, 999), false) {
             Check::Duplicate(original) => assert_eq!(original.base_offset(), i64::from(n) * 10),
@@ -60,27 +54,15 @@ fn a_gap_is_out_of_order() {
 #[test]
 fn an_old_epoch_is_refused_and_a_new_one_starts_at_zero() {
     let states = states(&[(3, 0, 10)]);
-    assert_eq!(
-        states.check(&header(2, 10, 1, 10), false),
-        Check::OldEpoch(3)
-    );
-    assert_eq!(
-        states.check(&header(2, 0, 10, 10), false),
-        Check::OldEpoch(3)
-    );
+    assert_eq!(states.check(&header(2, 10, 1, 10), false), Check::OldEpoch(3));
+    assert_eq!(states.check(&header(2, 0, 10, 10), false), Check::OldEpoch(3));
     assert_eq!(states.check(&header(4, 0, 1, 10), false), Check::Fresh);
-    assert_eq!(
-        states.check(&header(4, 10, 1, 10), false),
-        Check::Gap(NO_SEQUENCE)
-    );
+    assert_eq!(states.check(&header(4, 10, 1, 10), false), Check::Gap(NO_SEQUENCE));
 }
 
 #[test]
 fn an_unknown_producer_may_start_anywhere() {
-    assert_eq!(
-        states(&[]).check(&header(5, 1234, 1, 0), false),
-        Check::Fresh
-    );
+    assert_eq!(states(&[]).check(&header(5, 1234, 1, 0), false), Check::Fresh);
 }
 
 #[test]
@@ -89,10 +71,7 @@ fn sequences_wrap_at_the_largest_int() {
     let wrapping = states(&[(0, max - 4, 10)]);
     assert_eq!(wrapping.get(7).map(ProducerEntry::last_sequence), Some(4));
     assert_eq!(wrapping.check(&header(0, 5, 1, 10), false), Check::Fresh);
-    assert!(matches!(
-        wrapping.check(&header(0, max - 4, 10, 10), false),
-        Check::Duplicate(_)
-    ));
+    assert!(matches!(wrapping.check(&header(0, max - 4, 10, 10), false), Check::Duplicate(_)));
     let at_end = states(&[(0, max, 1)]);
     assert_eq!(at_end.check(&header(0, 0, 1, 10), false), Check::Fresh);
     assert_eq!(at_end.check(&header(0, 1, 1, 10), false), Check::Gap(max));
@@ -109,21 +88,12 @@ fn a_marker_ends_the_transaction_and_fences_older_coordinators() {
     let commit = |coordinator_epoch| ControlRecord::Commit { coordinator_epoch };
     states.apply_marker(&marker, &commit(5));
     assert_eq!(states.first_open_offset(), None);
-    assert_eq!(
-        states.check_marker(&marker, &commit(4), false),
-        Check::OldCoordinator(5)
-    );
-    assert_eq!(
-        states.check_marker(&marker, &commit(5), false),
-        Check::Fresh
-    );
+    assert_eq!(states.check_marker(&marker, &commit(4), false), Check::OldCoordinator(5));
+    assert_eq!(states.check_marker(&marker, &commit(5), false), Check::Fresh);
     // The same epoch goes on with its sequence, a bumped one starts anew.
     assert_eq!(states.check(&header(0, 3, 1, 24), false), Check::Fresh);
     states.apply_marker(&header(1, -1, 1, 24), &commit(5));
-    assert_eq!(
-        states.check(&header(1, 3, 1, 25), false),
-        Check::Gap(NO_SEQUENCE)
-    );
+    assert_eq!(states.check(&header(1, 3, 1, 25), false), Check::Gap(NO_SEQUENCE));
     assert_eq!(states.check(&header(1, 0, 1, 25), false), Check::Fresh);
 }
 

@@ -174,10 +174,7 @@ impl Filter {
         let Some(key) = &record.key else {
             return false;
         };
-        let is_newest = self
-            .keys
-            .newest(key)
-            .is_none_or(|newest| record.offset >= newest);
+        let is_newest = self.keys.newest(key).is_none_or(|newest| record.offset >= newest);
         is_newest && (record.value.is_some() || !self.removes(header))
     }
 

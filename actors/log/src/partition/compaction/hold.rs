@@ -38,8 +38,7 @@ impl Log {
         let _core = lock(&self.shared.core);
         self.shared.check_usable()?;
         let provenance = self.shared.copies().provenance;
-        self.shared
-            .judge(self.shared.save_provenance(provenance, Hold::default()))
+        self.shared.judge(self.shared.save_provenance(provenance, Hold::default()))
     }
 }
 

@@ -41,9 +41,8 @@ pub(super) fn judge(
     now_ms: i64,
     config: &LogConfig,
 ) -> Dirt {
-    let (clean, dirty): (Vec<Closed>, Vec<Closed>) = closed
-        .iter()
-        .partition(|segment| segment.end <= first_dirty);
+    let (clean, dirty): (Vec<Closed>, Vec<Closed>) =
+        closed.iter().partition(|segment| segment.end <= first_dirty);
     let mut dirt = Dirt {
         offsets: first_dirty..first_dirty,
         dirty_bytes: 0,
@@ -121,10 +120,7 @@ mod tests {
         let undecided = look(0, 25, &config);
         assert_eq!(undecided.offsets, 0..20);
         assert_eq!(undecided.look_again_ms, Some(NOW));
-        let lag = LogConfig {
-            min_compaction_lag_ms: NOW - 901_500,
-            ..config
-        };
+        let lag = LogConfig { min_compaction_lag_ms: NOW - 901_500, ..config };
         let young = look(0, 40, &lag);
         assert_eq!(young.offsets, 0..10);
         assert_eq!(young.look_again_ms, Some(901_999 + NOW - 901_500));
@@ -132,10 +128,8 @@ mod tests {
 
     #[test]
     fn a_record_is_looked_at_after_the_longest_lag_however_clean_the_log_is() {
-        let config = |max_compaction_lag_ms| LogConfig {
-            max_compaction_lag_ms,
-            ..LogConfig::default()
-        };
+        let config =
+            |max_compaction_lag_ms| LogConfig { max_compaction_lag_ms, ..LogConfig::default() };
         let later = look(30, 40, &config(NOW - 903_000));
         assert_eq!((later.is_due, later.look_again_ms), (false, Some(NOW + 1)));
         assert!(look(30, 40, &config(NOW - 903_001)).is_due);

@@ -56,9 +56,7 @@ impl Cleaning {
             }
         }
         let headers = found.iter().map(|(header, _)| header);
-        self.log
-            .reader()
-            .check_order(&source.segment, self.position, headers)?;
+        self.log.reader().check_order(&source.segment, self.position, headers)?;
         Ok(found)
     }
 }

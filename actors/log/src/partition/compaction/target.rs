@@ -156,11 +156,7 @@ impl Target {
             return Ok(None);
         }
         log.shared.leave_journal(&mut core)?;
-        let Copies {
-            mut provenance,
-            hold,
-            ..
-        } = log.shared.copies();
+        let Copies { mut provenance, hold, .. } = log.shared.copies();
         if cleaning.filter.removed_to > 0 {
             provenance.removed_to = provenance.removed_to.max(cleaning.filter.removed_to);
             provenance.removal_id = cleaning.rng.next_u64() as i64;

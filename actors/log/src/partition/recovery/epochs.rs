@@ -30,11 +30,7 @@ impl EpochRuns {
         match self.0.last_mut() {
             _ if epoch == -1 => {}
             Some(last) if last.epoch == epoch => last.is_one_batch = false,
-            _ => self.0.push(Run {
-                epoch,
-                start_offset: header.base_offset,
-                is_one_batch: true,
-            }),
+            _ => self.0.push(Run { epoch, start_offset: header.base_offset, is_one_batch: true }),
         }
     }
 
@@ -66,10 +62,8 @@ impl Loading<'_> {
             head.map_or_else(|| stored.clone(), |head| head.epochs_with(stored.entries()));
         epochs.truncate_end(synced.end);
         let mut runs = EpochRuns::default();
-        let is_unchanged = self
-            .known
-            .summary
-            .is_some_and(|summary| summary.epochs == stored.checksum());
+        let is_unchanged =
+            self.known.summary.is_some_and(|summary| summary.epochs == stored.checksum());
         if !is_unchanged && !self.match_batches(&epochs, &synced)? {
             tracing::warn!(
                 path = %self.place.folder.join(LEADER_EPOCHS).display(),
@@ -109,23 +103,14 @@ impl Loading<'_> {
 
     fn match_batches(&self, epochs: &EpochCache, synced: &Range<Offset>) -> Result<bool> {
         let starts = epochs.entries().iter().map(|entry| entry.start_offset);
-        let probes = starts
-            .chain([synced.start, synced.end])
-            .flat_map(|start| [start - 1, start]);
+        let probes = starts.chain([synced.start, synced.end]).flat_map(|start| [start - 1, start]);
         for offset in probes.filter(|offset| synced.contains(offset)) {
-            let after = self
-                .segments
-                .partition_point(|segment| segment.base_offset <= offset);
+            let after = self.segments.partition_point(|segment| segment.base_offset <= offset);
             if let Some(segment) = self.segments[..after].last()
                 && let Some((_, header)) = segment.find(offset).unless_corrupt()?.flatten()
                 && header.base_offset < synced.end
-                && ![
-                    -1,
-                    epochs
-                        .epoch_at(offset.max(header.base_offset))
-                        .unwrap_or(-1),
-                ]
-                .contains(&header.partition_leader_epoch)
+                && ![-1, epochs.epoch_at(offset.max(header.base_offset)).unwrap_or(-1)]
+                    .contains(&header.partition_leader_epoch)
             {
                 return Ok(false);
             }
@@ -138,7 +123,5 @@ impl Loading<'_> {
 pub(super) fn load_epochs(place: &Place) -> Result<EpochCache> {
     let text = checkpoint::read_text(&place.disk, &place.folder.join(LEADER_EPOCHS));
     let text = text.unless_corrupt()?.flatten();
-    Ok(text
-        .and_then(|text| EpochCache::parse(&text).ok())
-        .unwrap_or_default())
+    Ok(text.and_then(|text| EpochCache::parse(&text).ok()).unwrap_or_default())
 }

@@ -70,10 +70,7 @@ pub(crate) fn producers_at(
     {
         (from, found) = (head.local_start, head.producer_states());
     }
-    let mut state = Rebuilt {
-        producers: found.unwrap_or_default(),
-        ..Rebuilt::default()
-    };
+    let mut state = Rebuilt { producers: found.unwrap_or_default(), ..Rebuilt::default() };
     // No segment starts after `offset`, so this rebuilds no index and writes no snapshot.
     replay(place, segments, from..offset, &mut state, offset + 1)?;
     Ok(state.producers)
@@ -88,10 +85,8 @@ fn rebuild(
 ) -> Result<Rebuilt> {
     let folder = place.folder.path();
     let entries = place.disk.read_dir(&folder).at("listing", &folder)?;
-    let mut offsets: Vec<Offset> = entries
-        .iter()
-        .filter_map(|entry| parse_offset(&entry.name, SNAPSHOT))
-        .collect();
+    let mut offsets: Vec<Offset> =
+        entries.iter().filter_map(|entry| parse_offset(&entry.name, SNAPSHOT)).collect();
     offsets.sort_unstable();
     let mut rebuilt = Rebuilt::default();
     // Batches before the log start still count while their segment exists.
@@ -161,9 +156,7 @@ fn replay(
     if log.is_empty() {
         return Ok(());
     }
-    let first = segments
-        .partition_point(|s| s.base_offset <= log.start)
-        .saturating_sub(1);
+    let first = segments.partition_point(|s| s.base_offset <= log.start).saturating_sub(1);
     for segment in segments.iter().skip(first) {
         let is_newest = remake_from == Offset::MAX;
         if is_newest && segment.base_offset > log.start && !state.producers.is_empty() {
@@ -191,10 +184,9 @@ fn replay(
             };
             state.undecided.apply(step);
             match step {
-                TxnStep::Ended {
-                    aborted: Some(aborted),
-                    ..
-                } if is_remade => segment.txn_index.push(aborted),
+                TxnStep::Ended { aborted: Some(aborted), .. } if is_remade => {
+                    segment.txn_index.push(aborted)
+                }
                 _ => Ok(()),
             }
         })?;

@@ -45,9 +45,6 @@ pub(crate) fn remake(
     }
     let path = place.folder.join(LEADER_EPOCHS);
     let text = epochs.render();
-    place
-        .disk
-        .write_atomic(&path, text.as_bytes())
-        .at("writing", &path)?;
+    place.disk.write_atomic(&path, text.as_bytes()).at("writing", &path)?;
     Ok(end)
 }

@@ -28,8 +28,7 @@ pub(crate) fn replay(place: &Place, entries: &[Entry], recovery_point: Offset) -
         for run in entries.chunk_by(|a, b| end_of(a) == u64::from(b.position)) {
             let position = u64::from(run[0].position);
             let slices: Vec<_> = run.iter().map(|one| IoSlice::new(&one.batches)).collect();
-            file.write_all_at(&slices, position)
-                .at("replaying the journal to", &path)?;
+            file.write_all_at(&slices, position).at("replaying the journal to", &path)?;
         }
         file.sync_data().at("syncing", &path)?;
     }

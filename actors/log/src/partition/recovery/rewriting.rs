@@ -34,12 +34,7 @@ pub(super) struct TailRewriter<'a> {
 
 impl<'a> TailRewriter<'a> {
     pub(super) fn new(segment: &'a Segment, recovery_point: Offset) -> Self {
-        Self {
-            segment,
-            recovery_point,
-            position: 0,
-            buffer: Vec::new(),
-        }
+        Self { segment, recovery_point, position: 0, buffer: Vec::new() }
     }
 
     /// Takes the segment's next batch.

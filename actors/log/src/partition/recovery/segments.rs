@@ -39,10 +39,7 @@ impl Loading<'_> {
 
     /// Checks the closed segments up to the recovery point. Reads a whole segment only if there is a reason to.
     pub(super) fn check_synced(&mut self, clean: bool) -> Result<()> {
-        let summary = self
-            .known
-            .summary
-            .filter(|summary| summary.damage.is_none());
+        let summary = self.known.summary.filter(|summary| summary.damage.is_none());
         let is_unchanged =
             summary.is_some_and(|summary| summary.segments == layout_checksum(&self.segments));
         for pair in self.segments.clone().windows(2) {
@@ -116,13 +113,10 @@ impl Loading<'_> {
     }
 
     fn check_txn_index(&mut self, segment: &Segment, end: Offset) -> Result<()> {
-        let expected = self.known.summary.map(|summary| {
-            summary
-                .txn_indexes
-                .get(&segment.base_offset)
-                .copied()
-                .unwrap_or(0)
-        });
+        let expected = self
+            .known
+            .summary
+            .map(|summary| summary.txn_indexes.get(&segment.base_offset).copied().unwrap_or(0));
         let checksum = match self.has(segment, TXN_INDEX) {
             true => segment
                 .check_txn_index(end)

@@ -39,11 +39,7 @@ impl Loading<'_> {
     pub(super) fn sync(&self, with_folder: bool) -> Result<()> {
         for (at, segment) in self.scanned().enumerate() {
             if at == 0 {
-                segment
-                    .log
-                    .get()?
-                    .sync_data()
-                    .at("syncing", &segment.log.path())?;
+                segment.log.get()?.sync_data().at("syncing", &segment.log.path())?;
             } else {
                 segment.seal(true)?;
             }

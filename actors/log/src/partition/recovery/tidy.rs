@@ -18,17 +18,11 @@ pub(super) fn tidy(place: &Place) -> Result<BTreeSet<String>> {
     let folder = place.folder.path();
     let list = || -> Result<BTreeSet<String>> {
         let entries = place.disk.read_dir(&folder).at("listing", &folder)?;
-        Ok(entries
-            .into_iter()
-            .filter(|e| !e.is_dir)
-            .map(|e| e.name)
-            .collect())
+        Ok(entries.into_iter().filter(|e| !e.is_dir).map(|e| e.name).collect())
     };
     let names = list()?;
     let is_odd = |name: &&String| {
-        [DELETED, CLEANED, SWAP, ".tmp"]
-            .iter()
-            .any(|suffix| name.ends_with(suffix))
+        [DELETED, CLEANED, SWAP, ".tmp"].iter().any(|suffix| name.ends_with(suffix))
     };
     if !names.iter().any(|name| is_odd(&name)) {
         return Ok(names);
@@ -39,17 +33,12 @@ pub(super) fn tidy(place: &Place) -> Result<BTreeSet<String>> {
     }
     let remove = |name: &str| remove_if_there(&place.disk, &folder.join(name));
     // An unfinished compaction: its output counts for nothing, nor do swaps that belong to it.
-    let unfinished = names
-        .iter()
-        .filter_map(|name| offset_of(name, CLEANED))
-        .min();
+    let unfinished = names.iter().filter_map(|name| offset_of(name, CLEANED)).min();
     for name in &names {
         let stale_swap = offset_of(name, SWAP)
             .zip(unfinished)
             .is_some_and(|(offset, unfinished)| offset >= unfinished);
-        let gone = [DELETED, CLEANED, ".tmp"]
-            .iter()
-            .any(|suffix| name.ends_with(suffix));
+        let gone = [DELETED, CLEANED, ".tmp"].iter().any(|suffix| name.ends_with(suffix));
         if gone || stale_swap {
             remove(name)?;
         }
@@ -62,9 +51,7 @@ pub(super) fn tidy(place: &Place) -> Result<BTreeSet<String>> {
 /// The offset of a segment's or an index's name with another suffix behind it.
 pub(super) fn offset_of(name: &str, suffix: &str) -> Option<Offset> {
     let plain = name.strip_suffix(suffix)?;
-    [LOG, INDEX, TIME_INDEX, TXN_INDEX]
-        .iter()
-        .find_map(|kind| parse_offset(plain, kind))
+    [LOG, INDEX, TIME_INDEX, TXN_INDEX].iter().find_map(|kind| parse_offset(plain, kind))
 }
 
 /// A finished compaction whose output was not yet put in place: it replaces the segments it covers.
@@ -75,10 +62,7 @@ fn finish_swaps(place: &Place, names: &BTreeSet<String>, folder: &Path) -> Resul
             continue;
         };
         let path = folder.join(name);
-        let file = place
-            .disk
-            .open(&path, odeon_kernel::OpenMode::Read)
-            .at("opening", &path)?;
+        let file = place.disk.open(&path, odeon_kernel::OpenMode::Read).at("opening", &path)?;
         let all = base..=base.saturating_add(i64::from(i32::MAX));
         let found = scan(&*file, &path, 0, all, |_, _, _| Ok(()))?;
         for old in names {

@@ -89,9 +89,7 @@ impl Segment {
             Err(error) => return Err(error),
         };
         if largest > now_ms {
-            let allowed_ms = self
-                .modified_ms()?
-                .saturating_add(config.timestamp_after_max_ms);
+            let allowed_ms = self.modified_ms()?.saturating_add(config.timestamp_after_max_ms);
             let newest_ms = largest.min(allowed_ms);
             self.report_future(newest_ms.saturating_sub(now_ms));
             return Ok(newest_ms);

@@ -34,18 +34,9 @@ pub(super) struct Integrity {
 
 /// Returns the checksum of the offsets and sizes of all segments but the active one.
 pub(crate) fn layout_checksum(segments: &[Arc<Segment>]) -> u32 {
-    let fields = |pair: &[Arc<Segment>]| {
-        [
-            pair[0].base_offset,
-            pair[0].size() as i64,
-            pair[1].base_offset,
-        ]
-    };
-    let bytes: Vec<u8> = segments
-        .windows(2)
-        .flat_map(fields)
-        .flat_map(i64::to_be_bytes)
-        .collect();
+    let fields =
+        |pair: &[Arc<Segment>]| [pair[0].base_offset, pair[0].size() as i64, pair[1].base_offset];
+    let bytes: Vec<u8> = segments.windows(2).flat_map(fields).flat_map(i64::to_be_bytes).collect();
     crc32c(&bytes)
 }
 
@@ -53,9 +44,7 @@ impl Segment {
     /// Sets the size of a segment that an earlier process wrote.
     pub(crate) fn inherit(&self, size: u64) {
         self.set_size(size);
-        self.integrity
-            .inherited_bytes
-            .store(size, Ordering::Release);
+        self.integrity.inherited_bytes.store(size, Ordering::Release);
     }
 
     pub(crate) fn is_inherited(&self, position: u64) -> bool {
@@ -68,24 +57,17 @@ impl Segment {
     }
 
     pub(crate) fn set_damaged(&self, is_damaged: bool) {
-        self.integrity
-            .is_damaged
-            .store(is_damaged, Ordering::Release);
+        self.integrity.is_damaged.store(is_damaged, Ordering::Release);
     }
 
     pub(crate) fn corrupt(&self, position: u64, detail: impl std::fmt::Display) -> LogError {
-        LogError::Corrupt {
-            path: self.log.path(),
-            detail: format!("at byte {position}: {detail}"),
-        }
+        LogError::Corrupt { path: self.log.path(), detail: format!("at byte {position}: {detail}") }
     }
 
     /// Returns the position and header of the first batch that contains `offset` or a later one.
     pub(crate) fn find(&self, offset: Offset) -> Result<Option<(u64, BatchHeader)>> {
         let target = offset.saturating_sub(self.base_offset);
-        let entry = self
-            .index
-            .last_where(|entry| i64::from(entry.relative_offset) <= target)?;
+        let entry = self.index.last_where(|entry| i64::from(entry.relative_offset) <= target)?;
         let file = self.log.get()?;
         let mut walk = self.walk(&*file, entry.map_or(0, |entry| u64::from(entry.position)));
         let mut current = None;
@@ -145,10 +127,8 @@ impl Segment {
         let Some(inherited) = entry.filter(|_| self.is_inherited(0)) else {
             return Ok(entry);
         };
-        let expected = (
-            self.base_offset + i64::from(inherited.relative_offset),
-            inherited.timestamp,
-        );
+        let expected =
+            (self.base_offset + i64::from(inherited.relative_offset), inherited.timestamp);
         let batch = self.find(expected.0).unless_corrupt()?.flatten();
         if batch.is_some_and(|(_, header)| (header.last_offset(), header.max_timestamp) == expected)
         {
@@ -211,13 +191,7 @@ impl Segment {
     ) -> Result<Intact> {
         let (file, path) = (self.log.get()?, self.log.path());
         let offsets = self.base_offset..end.min(self.base_offset.saturating_add(1 << 31));
-        Salvage {
-            file: &*file,
-            path: &path,
-            offsets,
-            synced_end,
-        }
-        .scan(visit)
+        Salvage { file: &*file, path: &path, offsets, synced_end }.scan(visit)
     }
 
     /// Visits the headers of the batches from `offset` on. Skips corrupt batches that it notices, and then marks the
@@ -228,9 +202,7 @@ impl Segment {
         mut visit: impl FnMut(u64, &BatchHeader) -> Result<()>,
     ) -> Result<()> {
         let mut walk_headers = || {
-            let start = self
-                .find(offset)?
-                .map_or(self.size(), |(position, _)| position);
+            let start = self.find(offset)?.map_or(self.size(), |(position, _)| position);
             let file = self.log.get()?;
             let mut walk = self.walk(&*file, start);
             while let Some((position, header)) = walk.next()? {
@@ -257,9 +229,6 @@ impl Segment {
             return self.remove();
         }
         self.rename(&quarantine::new_name(disk, &self.log.path(), now_ms).0)?;
-        self.slots()
-            .into_iter()
-            .skip(1)
-            .try_for_each(|(index, _)| index.remove())
+        self.slots().into_iter().skip(1).try_for_each(|(index, _)| index.remove())
     }
 }

@@ -81,11 +81,7 @@ impl Run {
         writer.write().unwrap();
         for (at, pair) in records.iter().enumerate() {
             let offset = base + at as i64;
-            self.entries.push(Entry {
-                offset,
-                pair: *pair,
-                producer,
-            });
+            self.entries.push(Entry { offset, pair: *pair, producer });
         }
         let sent = self.sent.entry(producer).or_default();
         sent.push((base, sequence, records));
@@ -183,10 +179,7 @@ impl Run {
             self.bed.manager().checkpoint();
             let dirt = log.dirt(clock().now_ms()).unwrap();
             if dirt.is_due {
-                let limits = CleaningLimits {
-                    keys_bytes: self.rng.below(800),
-                    ..LIMITS
-                };
+                let limits = CleaningLimits { keys_bytes: self.rng.below(800), ..LIMITS };
                 let begun = self.bed.manager().begin_cleaning(log, &dirt, limits);
                 self.cleaning = Some(begun.unwrap());
                 // It may be part of the way when the power goes.
@@ -281,14 +274,9 @@ fn follow(source: &Log, writer: &mut LogWriter, max_bytes: usize) -> bool {
         return true;
     }
     let from = writer.log().view().log_end();
-    let read = source
-        .reader()
-        .read(from, max_bytes, i64::MAX, true)
-        .unwrap();
+    let read = source.reader().read(from, max_bytes, i64::MAX, true).unwrap();
     for (_, batch) in split_batches(read.records).map(Result::unwrap) {
-        writer
-            .stage(PreparedBatch::from_trusted(batch).unwrap(), Origin::Replica)
-            .unwrap();
+        writer.stage(PreparedBatch::from_trusted(batch).unwrap(), Origin::Replica).unwrap();
     }
     writer.write().unwrap();
     false
@@ -320,11 +308,8 @@ fn a_copy_that_lags_or_loses_its_tail_ends_with_the_committed_keys_of_its_source
                     clean(&other, &copy.log());
                 }
                 _ => {
-                    rebuilds += usize::from(follow(
-                        &source.log(),
-                        &mut copy,
-                        run.rng.below(2_000) as usize,
-                    ))
+                    rebuilds +=
+                        usize::from(follow(&source.log(), &mut copy, run.rng.below(2_000) as usize))
                 }
             }
         }

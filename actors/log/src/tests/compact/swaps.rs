@@ -19,10 +19,7 @@ fn moments() -> (Bed, Vec<SimDisk>, Vec<(i64, Pair)>) {
     let mut writer = log.take_lease(lease(0)).unwrap();
     for value in 0..120 {
         let key = (value % 11) as u8;
-        let batch = pairs(
-            BatchBuilder::new().producer(5, 0, value),
-            &[(key, Some(value.into()))],
-        );
+        let batch = pairs(BatchBuilder::new().producer(5, 0, value), &[(key, Some(value.into()))]);
         writer.stage(batch, Origin::Client).unwrap();
         writer.write().unwrap();
     }
@@ -32,12 +29,7 @@ fn moments() -> (Bed, Vec<SimDisk>, Vec<(i64, Pair)>) {
     let moments: Arc<Mutex<Vec<SimDisk>>> = Arc::default();
     let (disk, forks) = (sim.clone(), moments.clone());
     sim.set_hook(Arc::new(move |op, _| {
-        let changes = [
-            DiskOp::Rename,
-            DiskOp::Remove,
-            DiskOp::SyncDir,
-            DiskOp::SyncData,
-        ];
+        let changes = [DiskOp::Rename, DiskOp::Remove, DiskOp::SyncDir, DiskOp::SyncData];
         if changes.contains(&op) {
             forks.lock().unwrap().push(disk.fork());
         }

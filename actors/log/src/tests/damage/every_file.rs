@@ -76,18 +76,11 @@ fn history(seed: u64) -> History {
         file_delete_delay_ms: 0,
         ..small_segments()
     };
-    let logs = [0, 1].map(|index| {
-        manager
-            .create(&name(index), TOPIC_ID, config.clone())
-            .unwrap()
-    });
+    let logs = [0, 1].map(|index| manager.create(&name(index), TOPIC_ID, config.clone()).unwrap());
     let (mut earlier, mut writers) = (disk.fork(), Vec::new());
     for step in 0..50 {
         if step % 12 == 0 {
-            writers = logs
-                .iter()
-                .map(|log| log.take_lease(lease(step / 4)).unwrap())
-                .collect();
+            writers = logs.iter().map(|log| log.take_lease(lease(step / 4)).unwrap()).collect();
         }
         let next = match step % 5 {
             0 => unnumbered(7, 2),
@@ -114,9 +107,7 @@ fn history(seed: u64) -> History {
     manager.checkpoint();
     // Damage to the journal's last commits looks like a crash, so they are not the first log's.
     for _ in 0..2 {
-        writers[1]
-            .stage(batch_at(&[1], 20_000), Origin::Client)
-            .unwrap();
+        writers[1].stage(batch_at(&[1], 20_000), Origin::Client).unwrap();
         writers[1].write().unwrap();
         sync_together(&mut writers).unwrap();
     }
@@ -128,21 +119,13 @@ fn history(seed: u64) -> History {
         1 => disk.kill_process(),
         _ => disk.power_cut_losing_all(),
     }
-    History {
-        disk,
-        earlier,
-        expected,
-    }
+    History { disk, earlier, expected }
 }
 
 impl History {
     fn targets(&self) -> Vec<PathBuf> {
         let list = |dir: PathBuf| {
-            self.disk
-                .read_dir(&dir)
-                .unwrap()
-                .into_iter()
-                .map(move |entry| dir.join(entry.name))
+            self.disk.read_dir(&dir).unwrap().into_iter().map(move |entry| dir.join(entry.name))
         };
         let all = list(DIR.into()).chain(list(Path::new(DIR).join("orders-0")));
         all.filter(|path| !path.ends_with("meta.properties") && !path.ends_with("orders-1"))
@@ -191,10 +174,8 @@ impl History {
 
     fn check(&self, disk: &SimDisk, path: &Path, rng: &Rng) {
         let expected = &self.expected.batches;
-        let (start, end) = (
-            expected[0].0.base_offset,
-            expected[expected.len() - 1].0.next_offset(),
-        );
+        let (start, end) =
+            (expected[0].0.base_offset, expected[expected.len() - 1].0.next_offset());
         let (mut manager, mut log) = open(disk);
         for _ in 0..5 {
             let offset = start + rng.below((end - start) as u64) as i64;
@@ -218,10 +199,7 @@ impl History {
         if rng.below(2) == 0 {
             assert_eq!(manager.shutdown(-1), 1);
             (manager, log) = open(disk);
-            assert!(
-                manager.losses().contains(&(name(0), TOPIC_ID)),
-                "forgotten loss"
-            );
+            assert!(manager.losses().contains(&(name(0), TOPIC_ID)), "forgotten loss");
         }
         let mut writer = log.take_lease(lease(20)).unwrap();
         if rng.below(2) == 0 {
@@ -229,15 +207,11 @@ impl History {
             if log.view().log_end() < start {
                 writer.truncate_fully_and_start_at(start).unwrap();
             }
-            for (_, batch) in expected
-                .iter()
-                .filter(|(header, _)| header.base_offset >= log.view().log_end())
+            for (_, batch) in
+                expected.iter().filter(|(header, _)| header.base_offset >= log.view().log_end())
             {
                 writer
-                    .stage(
-                        PreparedBatch::from_trusted(batch.clone()).unwrap(),
-                        Origin::Replica,
-                    )
+                    .stage(PreparedBatch::from_trusted(batch.clone()).unwrap(), Origin::Replica)
                     .unwrap();
             }
             writer.write().unwrap();
@@ -261,19 +235,14 @@ impl History {
         drop(manager);
         disk.power_cut(rng.next_u64());
         let (_manager, log) = open(disk);
-        assert_eq!(
-            (log.is_whole(), batches(&log, start), log.lost_ranges()),
-            state
-        );
+        assert_eq!((log.is_whole(), batches(&log, start), log.lost_ranges()), state);
     }
 }
 
 fn open(disk: &SimDisk) -> (LogManager, Log) {
     disk.kill_process();
     let (manager, _) = restart(disk);
-    let log = manager
-        .create(&name(0), TOPIC_ID, LogConfig::default())
-        .unwrap();
+    let log = manager.create(&name(0), TOPIC_ID, LogConfig::default()).unwrap();
     (manager, log)
 }
 
@@ -284,17 +253,11 @@ fn a_log_with_any_damaged_file_is_complete_or_knows_that_it_is_not() {
     for seed in 0..seeds {
         let (history, rng) = (history(seed), Rng::from_seed(seed));
         for path in history.targets() {
-            for harm in [
-                Harm::FlipBit,
-                Harm::FlipHeaderBit,
-                Harm::Truncate,
-                Harm::Delete,
-                Harm::RollBack,
-            ] {
+            for harm in
+                [Harm::FlipBit, Harm::FlipHeaderBit, Harm::Truncate, Harm::Delete, Harm::RollBack]
+            {
                 let check = || {
-                    history
-                        .harm(&path, harm, &rng)
-                        .map(|disk| history.check(&disk, &path, &rng))
+                    history.harm(&path, harm, &rng).map(|disk| history.check(&disk, &path, &rng))
                 };
                 if std::panic::catch_unwind(std::panic::AssertUnwindSafe(check)).is_err() {
                     failures.push(format!("seed {seed}: {harm:?} {}", path.display()));
@@ -308,15 +271,7 @@ fn a_log_with_any_damaged_file_is_complete_or_knows_that_it_is_not() {
 #[test]
 #[should_panic(expected = "unreported loss")]
 fn the_check_fails_if_losses_are_not_reported() {
-    let (history, rng, path) = (
-        history(0),
-        Rng::from_seed(0),
-        Path::new(DIR).join("orders-0"),
-    );
+    let (history, rng, path) = (history(0), Rng::from_seed(0), Path::new(DIR).join("orders-0"));
     let _bug = plant(Bug::UnreportedLoss);
-    history.check(
-        &history.harm(&path, Harm::Delete, &rng).unwrap(),
-        &path,
-        &rng,
-    );
+    history.check(&history.harm(&path, Harm::Delete, &rng).unwrap(), &path, &rng);
 }

@@ -21,20 +21,13 @@ fn flip(bed: &Bed, at: usize) -> Vec<u8> {
 /// Ten synced batches that no checkpoint covers, with a flipped bit in the fourth. Returns the segment's bytes too.
 fn flipped_after_a_kill(at: usize) -> (Bed, Log, Vec<u8>) {
     let mut bed = Bed::new();
-    let mut writer = bed
-        .create(LogConfig::default())
-        .take_lease(lease(1))
-        .unwrap();
+    let mut writer = bed.create(LogConfig::default()).take_lease(lease(1)).unwrap();
     for _ in 0..10 {
         append(&mut writer, batch(1));
     }
     let bytes = flip(&bed, 3 * batch(1).size_bytes() + at);
     let log = bed.crash();
-    assert_eq!(
-        (log.damage(), log.view().log_end()),
-        (Some(3), 10),
-        "byte {at}"
-    );
+    assert_eq!((log.damage(), log.view().log_end()), (Some(3), 10), "byte {at}");
     (bed, log, bytes)
 }
 
@@ -47,15 +40,9 @@ fn the_only_copy_loses_at_most_the_corrupt_batch() {
         let lost = (at != 15).then_some(3..4);
         let kept = (0..10).filter(|offset| *offset != 3 || lost.is_none());
         let log = bed.crash();
-        assert_eq!(
-            read_from(&log.reader(), 0),
-            kept.map(|offset| (offset, 1)).collect::<Vec<_>>()
-        );
+        assert_eq!(read_from(&log.reader(), 0), kept.map(|offset| (offset, 1)).collect::<Vec<_>>());
         assert_eq!(log.lost_ranges(), Vec::from_iter(lost));
-        assert_eq!(
-            read_file(&bed.folder().join(&bed.files(".damaged")[0])),
-            bytes
-        );
+        assert_eq!(read_file(&bed.folder().join(&bed.files(".damaged")[0])), bytes);
         log.clear_lost_ranges().unwrap();
         assert_eq!(bed.crash().lost_ranges(), []);
     }
@@ -70,11 +57,7 @@ fn a_repair_keeps_the_removed_bytes_for_seven_days() {
     assert_eq!(read_file(&kept), bytes[3 * batch(1).size_bytes()..]);
     bed.manager = None;
     // The first round finds the log still unrepaired.
-    for (after_ms, exists) in [
-        (KEEP_MS + 1, true),
-        (KEEP_MS / 2, true),
-        (KEEP_MS + 1, false),
-    ] {
+    for (after_ms, exists) in [(KEEP_MS + 1, true), (KEEP_MS / 2, true), (KEEP_MS + 1, false)] {
         let later = Arc::new(SimClock::new(clock().now_ms() + after_ms));
         let manager = try_manager_at(Arc::new(RealDisk), later, bed.dir.path()).unwrap();
         manager.load_all().unwrap();
@@ -89,12 +72,7 @@ fn a_transaction_stays_aborted_if_its_marker_is_lost() {
     let mut bed = Bed::new();
     let log = bed.create(LogConfig::default());
     let mut writer = log.take_lease(lease(1)).unwrap();
-    for batch in [
-        unnumbered(7, 1),
-        marker(7, 0, false),
-        unnumbered(7, 1),
-        marker(7, 0, true),
-    ] {
+    for batch in [unnumbered(7, 1), marker(7, 0, false), unnumbered(7, 1), marker(7, 0, true)] {
         writer.stage(batch, Origin::Coordinator).unwrap();
     }
     writer.write().unwrap();
@@ -104,19 +82,13 @@ fn a_transaction_stays_aborted_if_its_marker_is_lost() {
     let log = bed.crash();
     assert_eq!(log.reader().verify(0, 1 << 20).unwrap().damage, Some(1));
     log.take_lease(lease(2)).unwrap().accept_loss().unwrap();
-    assert_eq!(
-        (aborted.len(), bed.crash().reader().aborted(0..4).unwrap()),
-        (1, aborted)
-    );
+    assert_eq!((aborted.len(), bed.crash().reader().aborted(0..4).unwrap()), (1, aborted));
 }
 
 #[test]
 fn gaps_that_a_log_had_when_it_was_first_loaded_are_no_damage() {
     let mut bed = Bed::new();
-    let mut writer = bed
-        .create(LogConfig::default())
-        .take_lease(lease(1))
-        .unwrap();
+    let mut writer = bed.create(LogConfig::default()).take_lease(lease(1)).unwrap();
     for _ in 0..4 {
         append(&mut writer, batch(1));
         writer.roll().unwrap();
@@ -125,10 +97,7 @@ fn gaps_that_a_log_had_when_it_was_first_loaded_are_no_damage() {
     remove(&bed.dir.path().join(crate::format::summary::SUMMARIES));
     remove(&bed.folder().join(file_name(1, LOG)));
     assert!(bed.crash().is_whole() && bed.crash().is_whole());
-    assert_eq!(
-        read_from(&bed.restart().reader(), 0),
-        [(0, 1), (2, 1), (3, 1)]
-    );
+    assert_eq!(read_from(&bed.restart().reader(), 0), [(0, 1), (2, 1), (3, 1)]);
     remove(&bed.folder().join(file_name(3, LOG)));
     assert_eq!(bed.crash().damage(), Some(3));
 }
@@ -136,11 +105,7 @@ fn gaps_that_a_log_had_when_it_was_first_loaded_are_no_damage() {
 /// Two logs, whose second records are durable only in the journal. `between` runs before those are appended.
 fn journal_two_logs(manager: &LogManager, between: impl Fn()) {
     manager.load_all().unwrap();
-    let create = |index| {
-        manager
-            .create(&name(index), TOPIC_ID, LogConfig::default())
-            .unwrap()
-    };
+    let create = |index| manager.create(&name(index), TOPIC_ID, LogConfig::default()).unwrap();
     let mut writers = [0, 1].map(|index| create(index).take_lease(lease(1)).unwrap());
     for _ in 0..2 {
         between();
@@ -164,25 +129,16 @@ fn replayed_records_without_a_timestamp_get_their_full_retention() {
     file.unwrap().set_modified_ms(100_000).unwrap();
     let manager = open();
     assert_eq!(manager.load_all().unwrap().journaled, 2);
-    let config = LogConfig {
-        retention_ms: 50_000,
-        ..LogConfig::default()
-    };
-    let mut writer = manager
-        .create(&name(0), TOPIC_ID, config)
-        .unwrap()
-        .take_lease(lease(2))
-        .unwrap();
+    let config = LogConfig { retention_ms: 50_000, ..LogConfig::default() };
+    let mut writer =
+        manager.create(&name(0), TOPIC_ID, config).unwrap().take_lease(lease(2)).unwrap();
     let starts = [250_000, 250_001]
         .map(|now_ms| writer.upkeep(now_ms, Duration::ZERO, 2).unwrap().log_start);
     assert_eq!(starts, [0, 2]);
 }
 
 #[test]
-#[expect(
-    clippy::disallowed_methods,
-    reason = "an operator moves and links the directory"
-)]
+#[expect(clippy::disallowed_methods, reason = "an operator moves and links the directory")]
 fn the_journal_waits_for_a_linked_disk_that_is_mounted_late() {
     let mut bed = Bed::new();
     journal_two_logs(bed.manager(), || ());
@@ -192,14 +148,8 @@ fn the_journal_waits_for_a_linked_disk_that_is_mounted_late() {
     write_file(&segment, &read_file(&segment)[..batch(1).size_bytes()]);
     std::fs::rename(&link, &unmounted).unwrap();
     std::os::unix::fs::symlink(&target, &link).unwrap();
-    let create = |bed: &Bed| {
-        bed.manager()
-            .create(&name(0), TOPIC_ID, LogConfig::default())
-    };
-    assert_eq!(
-        (bed.load().failed.len(), bed.manager().shutdown(-1)),
-        (1, 0)
-    );
+    let create = |bed: &Bed| bed.manager().create(&name(0), TOPIC_ID, LogConfig::default());
+    assert_eq!((bed.load().failed.len(), bed.manager().shutdown(-1)), (1, 0));
     bed.load();
     assert!(create(&bed).is_err());
     std::fs::rename(&unmounted, &target).unwrap();
@@ -212,11 +162,7 @@ fn an_outdated_log_start_checkpoint_restores_no_deleted_record() {
     let (mut bed, ..) = bed_with_a_tail();
     let path = bed.dir.path().join(crate::format::checkpoint::LOG_START);
     let outdated = read_file(&path);
-    bed.crash()
-        .take_lease(lease(2))
-        .unwrap()
-        .delete_records(2, 9)
-        .unwrap();
+    bed.crash().take_lease(lease(2)).unwrap().delete_records(2, 9).unwrap();
     bed.manager().shutdown(-1);
     write_file(&path, &outdated);
     assert_eq!(bed.crash().view().log_start(), 2);
@@ -227,10 +173,7 @@ fn compaction_stops_at_a_wrong_base_offset() {
     let (mut bed, ..) = bed_with_a_tail();
     flip(&bed, 7);
     let log = bed.crash();
-    log.set_config(LogConfig {
-        compact: true,
-        ..LogConfig::default()
-    });
+    log.set_config(LogConfig { compact: true, ..LogConfig::default() });
     log.view().set_high_watermark(9);
     let limits = CleaningLimits {
         keys_bytes: 10_000,
@@ -238,40 +181,24 @@ fn compaction_stops_at_a_wrong_base_offset() {
         buffer_bytes: 1,
         copy_lag_max_ms: 0,
     };
-    let cleaning = bed
-        .manager()
-        .begin_cleaning(&log, &log.dirt(2_000).unwrap(), limits);
-    assert!(matches!(
-        cleaning.unwrap().step(),
-        Err(LogError::Corrupt { .. })
-    ));
+    let cleaning = bed.manager().begin_cleaning(&log, &log.dirt(2_000).unwrap(), limits);
+    assert!(matches!(cleaning.unwrap().step(), Err(LogError::Corrupt { .. })));
     assert_eq!(log.damage(), Some(0));
 }
 
 #[test]
 fn the_deleted_directory_of_an_earlier_topic_does_not_hide_a_missing_one() {
     let mut bed = Bed::new();
-    bed.manager()
-        .create(&partition(), Uuid::ONE, LogConfig::default())
-        .unwrap();
+    bed.manager().create(&partition(), Uuid::ONE, LogConfig::default()).unwrap();
     bed.manager().delete(&partition()).unwrap();
-    append(
-        &mut bed
-            .create(LogConfig::default())
-            .take_lease(lease(1))
-            .unwrap(),
-        batch(5),
-    );
+    append(&mut bed.create(LogConfig::default()).take_lease(lease(1)).unwrap(), batch(5));
     bed.manager().shutdown(-1);
     odeon_kernel::Disk::remove_dir_all(&RealDisk, &bed.folder()).unwrap();
     for _ in 0..2 {
         bed.load();
         assert_eq!(bed.manager().losses(), [(partition(), TOPIC_ID)]);
     }
-    let mut writer = bed
-        .create(LogConfig::default())
-        .take_lease(lease(2))
-        .unwrap();
+    let mut writer = bed.create(LogConfig::default()).take_lease(lease(2)).unwrap();
     writer.accept_loss().unwrap();
     assert_eq!(append(&mut writer, batch(1)).base_offset, 5);
 }

@@ -43,10 +43,7 @@ fn idle_files_are_closed_when_the_process_has_too_many_open() {
     dirs.allow_files(30);
     for round in 0..2 {
         for n in 0..50 {
-            let mut writer = create(&manager, n)
-                .unwrap()
-                .take_lease(lease(round))
-                .unwrap();
+            let mut writer = create(&manager, n).unwrap().take_lease(lease(round)).unwrap();
             append(&mut writer, batch(1));
         }
     }
@@ -78,10 +75,7 @@ fn without_descriptors_work_is_refused_and_no_directory_fails() {
 
     dirs.allow_files(usize::MAX);
     let mut writer = log.take_lease(lease(1)).unwrap();
-    assert!(
-        writer.needs_sync().unwrap(),
-        "what was not synced is not forgotten"
-    );
+    assert!(writer.needs_sync().unwrap(), "what was not synced is not forgotten");
     assert_eq!(append(&mut writer, batch(1)).base_offset, 2);
     assert_eq!(log.view().flushed(), 3);
     create(&manager, 1).unwrap();

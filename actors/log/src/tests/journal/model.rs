@@ -28,11 +28,7 @@ impl Model {
             let read = log.reader().read(offset, 1 << 20, i64::MAX, true);
             let read = read.map_err(|error| error.to_string())?;
             for (header, _) in split_batches(read.records).map(|batch| batch.unwrap()) {
-                found.push((
-                    header.base_offset,
-                    header.next_offset(),
-                    header.max_timestamp,
-                ));
+                found.push((header.base_offset, header.next_offset(), header.max_timestamp));
             }
             offset = read.next_offset;
         }
@@ -43,10 +39,7 @@ impl Model {
             if is_owed && (start > self.start || end < self.acknowledged) {
                 return Err(format!("lost records: {start}..{end} of {self:?}"));
             }
-            let expected = self
-                .batches
-                .iter()
-                .filter(|one| one.1 > start && one.0 < end);
+            let expected = self.batches.iter().filter(|one| one.1 > start && one.0 < end);
             if !found.iter().eq(expected) {
                 return Err(format!("wrong records: {found:?} of {self:?}"));
             }

@@ -55,22 +55,12 @@ impl Process<'_> {
         let run = &mut *self.run;
         // The id is the same if a replica is assigned to the node again, and new if the topic is created again.
         let id = Uuid([1 + run.rng.below(2) as u8; 16]);
-        let new = || Model {
-            id,
-            ..Model::default()
-        };
+        let new = || Model { id, ..Model::default() };
         let id = run.models.entry(index).or_insert_with(new).id;
         let log = self.manager.create(&name(index), id, run.config.clone())?;
         run.epoch += 1;
         let (writer, results) = (log.take_lease(lease(run.epoch))?, channel());
-        self.replicas.insert(
-            index,
-            Replica {
-                log,
-                writer,
-                results,
-            },
-        );
+        self.replicas.insert(index, Replica { log, writer, results });
         Ok(())
     }
 
@@ -92,9 +82,7 @@ impl Process<'_> {
         let batch = PreparedBatch::from_trusted(builder.build().unwrap().into()).unwrap();
         let staged = writer.stage(batch, Origin::Client)?;
         assert_eq!((staged.base_offset, staged.duplicate), (model.end, false));
-        model
-            .batches
-            .push((model.end, model.end + count, run.stamp));
+        model.batches.push((model.end, model.end + count, run.stamp));
         model.end += count;
         let deferral = [Deferral::Allowed, Deferral::Forbidden][usize::from(run.rng.below(8) == 0)];
         match writer.write_with(deferral) {
@@ -109,9 +97,7 @@ impl Process<'_> {
 
     /// Starts a sync as a partition's actor does.
     fn begin_sync(&mut self, index: i32) -> Result<()> {
-        let Replica {
-            writer, results, ..
-        } = self.replicas.get_mut(&index).unwrap();
+        let Replica { writer, results, .. } = self.replicas.get_mut(&index).unwrap();
         let sender = results.0.clone();
         match writer.sync_in_journal(move |done| drop(sender.send(done)))? {
             Journaled::Queued => {}
@@ -141,13 +127,7 @@ impl Process<'_> {
     }
 
     fn acknowledge(&mut self) -> Result<()> {
-        for (
-            index,
-            Replica {
-                writer, results, ..
-            },
-        ) in &mut self.replicas
-        {
+        for (index, Replica { writer, results, .. }) in &mut self.replicas {
             for done in results.1.try_iter() {
                 let model = self.run.models.get_mut(index).unwrap();
                 model.acknowledged = model.acknowledged.max(writer.complete_sync(done)?);
@@ -177,12 +157,7 @@ impl Process<'_> {
                 model.may_be_reset = true;
                 let at = rng.below(2) as i64 * model.end;
                 writer.truncate_fully_and_start_at(at)?;
-                *model = Model {
-                    id: model.id,
-                    start: at,
-                    end: at,
-                    ..Model::default()
-                };
+                *model = Model { id: model.id, start: at, end: at, ..Model::default() };
                 self.lead(index)?;
             }
             5 => {
@@ -210,10 +185,7 @@ impl Process<'_> {
             }
             10 => {
                 let sync = [SyncMode::Durable, SyncMode::PageCache][usize::from(rng.below(3) == 0)];
-                log.set_config(LogConfig {
-                    sync,
-                    ..self.run.config.clone()
-                });
+                log.set_config(LogConfig { sync, ..self.run.config.clone() });
             }
             11 => self.lead(index)?,
             _ => manager.checkpoint(),
@@ -273,11 +245,9 @@ impl Run {
     /// Fails every disk operation after the next `operations`, as if the process had ended there.
     fn end_after(&self, operations: u64) {
         let left = AtomicI64::new(operations as i64);
-        self.disk.set_hook(Arc::new(move |_, _| {
-            match left.fetch_sub(1, Ordering::Relaxed) {
-                1.. => Ok(()),
-                _ => Err(std::io::Error::other("the process has ended")),
-            }
+        self.disk.set_hook(Arc::new(move |_, _| match left.fetch_sub(1, Ordering::Relaxed) {
+            1.. => Ok(()),
+            _ => Err(std::io::Error::other("the process has ended")),
         }));
     }
 
@@ -370,10 +340,7 @@ impl Run {
 #[test]
 fn crashes_and_disk_faults_lose_no_acknowledged_record_and_restore_no_removed_one() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let (first, seeds) = (
-        number("ODEON_POWER_FIRST", 0),
-        number("ODEON_POWER_SEEDS", 60),
-    );
+    let (first, seeds) = (number("ODEON_POWER_FIRST", 0), number("ODEON_POWER_SEEDS", 60));
     let (mut replayed, mut failures) = (0, Vec::new());
     for seed in first..first + seeds {
         match Run::new(seed).go() {
@@ -394,11 +361,7 @@ fn injected_journal_bugs_are_found() {
         (Bug::ReplayPastTruncation, "wrong records"),
     ] {
         let _bug = plant(bug);
-        let shows = |seed: &u64| {
-            Run::new(*seed)
-                .go()
-                .is_err_and(|what| what.starts_with(symptom))
-        };
+        let shows = |seed: &u64| Run::new(*seed).go().is_err_and(|what| what.starts_with(symptom));
         let seed = (0..100).find(shows);
         eprintln!("{bug:?} is found by seed {seed:?}");
         assert!(seed.is_some(), "{bug:?}");

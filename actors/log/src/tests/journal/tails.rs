@@ -25,9 +25,7 @@ impl Node {
 
     fn first_segment(&self, index: usize) -> Vec<u8> {
         let folder = self.writers[index].log().folder();
-        self.disk
-            .read(&folder.join(format!("{:020}.log", 0)))
-            .unwrap()
+        self.disk.read(&folder.join(format!("{:020}.log", 0))).unwrap()
     }
 
     fn deferred_bytes(&self, index: usize) -> usize {
@@ -41,10 +39,7 @@ impl Node {
     }
 
     fn recovery_points(&self) -> Vec<i64> {
-        self.writers
-            .iter()
-            .map(|writer| writer.log().view().recovery_point())
-            .collect()
+        self.writers.iter().map(|writer| writer.log().view().recovery_point()).collect()
     }
 }
 
@@ -56,14 +51,7 @@ fn deferred_appends_are_readable_and_durable_before_their_segment_has_them() {
     let reader = node.writers[0].log().reader();
     let read = |offset| reader.read(offset, 1 << 20, 25, true).unwrap().records;
     let reads: Vec<_> = (0..25).map(read).collect();
-    assert_eq!(
-        reader
-            .read_cached(24, 1 << 20, 25, true)
-            .unwrap()
-            .unwrap()
-            .records,
-        reads[24]
-    );
+    assert_eq!(reader.read_cached(24, 1 << 20, 25, true).unwrap().unwrap().records, reads[24]);
     assert_eq!(node.ends_after_kill(), [25, 25]);
     assert_eq!(ends_after_power_loss(&node.disk.fork()), [25, 25]);
     assert!(!node.dir().write_oldest_tails());
@@ -113,20 +101,8 @@ fn a_journal_file_is_not_retired_while_its_tails_lack_disk_space() {
     });
     assert!(node.dir().write_oldest_tails());
     node.retire();
-    assert!(
-        node.append(0, 10, Deferral::Forbidden)
-            .unwrap_err()
-            .is_out_of_room()
-    );
-    assert_eq!(
-        node.writers[0]
-            .log()
-            .reader()
-            .read(0, 1 << 20, 21, true)
-            .unwrap()
-            .next_offset,
-        21
-    );
+    assert!(node.append(0, 10, Deferral::Forbidden).unwrap_err().is_out_of_room());
+    assert_eq!(node.writers[0].log().reader().read(0, 1 << 20, 21, true).unwrap().next_offset, 21);
     node.disk.clear_faults();
     assert_eq!(ends_after_power_loss(&node.disk.fork()), [21, 21]);
     node.retire();
@@ -137,12 +113,7 @@ fn a_journal_file_is_not_retired_while_its_tails_lack_disk_space() {
 #[test]
 fn a_round_syncs_one_log_unless_the_journal_fills_up() {
     let mut node = Node::new(4, 4 << 20);
-    let round = |node: &Node| {
-        (
-            node.manager.sync_journaled(&node.dir()),
-            node.recovery_points(),
-        )
-    };
+    let round = |node: &Node| (node.manager.sync_journaled(&node.dir()), node.recovery_points());
     node.deferred_round(100_000);
     assert_eq!(round(&node), (false, vec![1; 4]));
     node.deferred_round(100_000);

@@ -14,10 +14,7 @@ fn put(writer: &mut LogWriter, key: u8, value: Option<i64>) {
 /// Returns the values that the log has for the deleted key.
 fn remains(log: &Log) -> Vec<Option<i64>> {
     let records = all_content(log).into_iter().map(|(_, pair)| pair);
-    records
-        .filter(|pair| pair.0 == DELETED)
-        .map(|pair| pair.1)
-        .collect()
+    records.filter(|pair| pair.0 == DELETED).map(|pair| pair.1).collect()
 }
 
 impl Two {
@@ -36,13 +33,7 @@ impl Two {
 
     /// Runs the two passes that remove a tombstone.
     fn compact(&self, writer: &mut LogWriter, copy_lag_max_ms: i64) {
-        let (log, limits) = (
-            writer.log(),
-            CleaningLimits {
-                copy_lag_max_ms,
-                ..LIMITS
-            },
-        );
+        let (log, limits) = (writer.log(), CleaningLimits { copy_lag_max_ms, ..LIMITS });
         for _ in 0..2 {
             put(writer, 1, Some(2));
             writer.roll().unwrap();
@@ -93,11 +84,7 @@ fn a_move_that_missed_a_tombstone_starts_again_even_without_a_valid_provenance_f
         let two = Two::on(disk).unwrap();
         assert_eq!(remains(&two.manager.moves()[0].future), [Some(1)]);
         two.finish();
-        assert_eq!(
-            all_content(&two.manager.get(&partition()).unwrap()),
-            expected,
-            "{fault}"
-        );
+        assert_eq!(all_content(&two.manager.get(&partition()).unwrap()), expected, "{fault}");
     }
 }
 

@@ -35,9 +35,7 @@ pub(super) fn offsets(
         }
         last = Some(entry);
         let mut head = [0; HEADER_BYTES];
-        let read = segment
-            .read_at(&mut head, position)
-            .at("reading", &segment_path)?;
+        let read = segment.read_at(&mut head, position).at("reading", &segment_path)?;
         let batch = BatchHeader::parse(head.get(..read).unwrap_or_default());
         match batch {
             Ok(batch) if batch.last_offset() == offset => {}
@@ -45,9 +43,9 @@ pub(super) fn offsets(
                 "offset {offset} is not at {position}: the batch there ends at {}",
                 batch.last_offset()
             ))),
-            Err(error) => visit(Dumped::Fault(format!(
-                "offset {offset} is not at {position}: {error}"
-            ))),
+            Err(error) => {
+                visit(Dumped::Fault(format!("offset {offset} is not at {position}: {error}")))
+            }
         }
     }
     Ok(())
@@ -72,9 +70,7 @@ pub(super) fn times(
             last.timestamp < timestamp && last.relative_offset <= entry.relative_offset
         });
         if !ascends {
-            visit(Dumped::Fault(format!(
-                "timestamp {timestamp} is out of order"
-            )));
+            visit(Dumped::Fault(format!("timestamp {timestamp} is out of order")));
         }
         last = Some(entry);
         while seen < offset {
@@ -85,9 +81,7 @@ pub(super) fn times(
             seen = header.last_offset();
         }
         if seen < offset {
-            visit(Dumped::Fault(format!(
-                "offset {offset} is not in the segment"
-            )));
+            visit(Dumped::Fault(format!("offset {offset} is not in the segment")));
         } else if newest != timestamp {
             visit(Dumped::Fault(format!(
                 "the largest timestamp up to offset {offset} is {newest}, not {timestamp}"
@@ -104,16 +98,9 @@ pub(super) fn aborted(disk: &SharedDisk, path: &Path, visit: &mut dyn FnMut(Dump
     let mut last = -1;
     for txn in entries::<AbortedTxn>(disk, path, visit)? {
         visit(Dumped::Aborted(txn));
-        let AbortedTxn {
-            producer_id,
-            first_offset,
-            last_offset,
-            last_stable_offset,
-        } = txn;
+        let AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset } = txn;
         if last_offset <= last {
-            visit(Dumped::Fault(format!(
-                "offset {last_offset} is out of order"
-            )));
+            visit(Dumped::Fault(format!("offset {last_offset} is out of order")));
             continue;
         }
         last = last_offset;
@@ -164,9 +151,7 @@ fn entries<E: Entry>(
     let bytes = disk.read(path).at("reading", path)?;
     let left = bytes.len() % E::SIZE;
     if left > 0 {
-        visit(Dumped::Fault(format!(
-            "the last {left} bytes are not a complete entry"
-        )));
+        visit(Dumped::Fault(format!("the last {left} bytes are not a complete entry")));
     }
     let mut entries: Vec<E> = bytes.chunks_exact(E::SIZE).map(E::decode).collect();
     let used = entries.iter().rposition(|entry| !entry.is_padding());

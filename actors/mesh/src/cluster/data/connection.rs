@@ -50,12 +50,7 @@ impl Connection {
         while self.buffer.len() < len {
             self.has_progress.store(true, Ordering::Relaxed);
             let left = len - self.buffer.len();
-            if self
-                .wire
-                .read_buf(&mut (&mut self.buffer).limit(left))
-                .await?
-                == 0
-            {
+            if self.wire.read_buf(&mut (&mut self.buffer).limit(left)).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }

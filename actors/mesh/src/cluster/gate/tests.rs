@@ -26,10 +26,7 @@ fn every_answer_arrives_as_it_was_given() {
         Err(MeshError::UnknownService("raft".into())),
         Err(MeshError::Refused("not the leader".into())),
         Err(MeshError::Failed("a panic".into())),
-        Err(MeshError::TooLarge {
-            bytes: 11,
-            max_bytes: 10,
-        }),
+        Err(MeshError::TooLarge { bytes: 11, max_bytes: 10 }),
     ];
     for answer in answers {
         assert_eq!(decode(encode(answer.clone()).into()), answer);
@@ -40,9 +37,6 @@ fn every_answer_arrives_as_it_was_given() {
 fn a_reply_that_cannot_be_read_is_a_failure() {
     for reply in [vec![], vec![9], vec![TOO_LARGE], vec![TOO_LARGE; 12]] {
         let read = decode(reply.clone().into());
-        assert!(
-            matches!(read, Err(MeshError::Failed(_))),
-            "{reply:?}: {read:?}"
-        );
+        assert!(matches!(read, Err(MeshError::Failed(_))), "{reply:?}: {read:?}");
     }
 }

@@ -73,10 +73,7 @@ async fn a_message_that_announces_too_much_is_refused_before_it_is_read() {
     let (mut near, mut far) = duplex(4096);
     near.write_all(&[0xff, 0xff]).await.unwrap();
     let refused = accept(&mut far, &secret("s"), &hello(2)).await;
-    assert!(
-        matches!(refused, Err(HandshakeError::Garbage(_))),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(HandshakeError::Garbage(_))), "{refused:?}");
 }
 
 #[test]
@@ -96,10 +93,7 @@ async fn succeeds(dialler: &Keys, acceptor: &Keys) -> bool {
         Some(proved.secret.cookie())
     };
     let (answered, accepted) = tokio::join!(dial(&mut near, dialler, &one), accepting);
-    assert_eq!(
-        answered.ok().map(|answered| answered.secret.cookie()),
-        accepted
-    );
+    assert_eq!(answered.ok().map(|answered| answered.secret.cookie()), accepted);
     accepted.is_some()
 }
 
@@ -115,10 +109,7 @@ async fn a_node_with_two_secrets_links_with_nodes_that_have_either() {
 
 #[tokio::test]
 async fn a_proof_relayed_from_another_tls_connection_is_rejected() {
-    let bound = |binding| Keys {
-        binding,
-        ..secret("the secret")
-    };
+    let bound = |binding| Keys { binding, ..secret("the secret") };
     assert!(succeeds(&bound(Some([1; 32])), &bound(Some([1; 32]))).await);
     assert!(!succeeds(&bound(Some([1; 32])), &bound(Some([2; 32]))).await);
     assert!(!succeeds(&bound(None), &bound(Some([1; 32]))).await);
@@ -135,12 +126,9 @@ async fn a_login_needs_the_password_of_a_listed_user() {
         ..Keys::default()
     };
     assert!(succeeds(&login("node", b"right"), &acceptor).await);
-    for wrong in [
-        login("node", b"wrong"),
-        login("alice", b"right"),
-        login("alice", b""),
-        secret(""),
-    ] {
+    for wrong in
+        [login("node", b"wrong"), login("alice", b"right"), login("alice", b""), secret("")]
+    {
         assert!(!succeeds(&wrong, &acceptor).await);
     }
 }

@@ -61,12 +61,7 @@ pub(in crate::cluster) async fn dial(
         }
         Err(_) => return Outcome::Failed,
     };
-    let Answered {
-        peer,
-        link,
-        secret,
-        refused,
-    } = answered;
+    let Answered { peer, link, secret, refused } = answered;
     if inner.is_cut_off(node) {
         return Outcome::Failed;
     }
@@ -85,12 +80,7 @@ pub(in crate::cluster) async fn dial(
     stop_if_replaced(inner, &peer, address);
     if let Err(reason) = inner.admissible(&peer) {
         if inner.may_warn(address) {
-            tracing::warn!(
-                node,
-                address,
-                reason,
-                "rejected a node after connecting to it"
-            );
+            tracing::warn!(node, address, reason, "rejected a node after connecting to it");
         }
         return Outcome::Failed;
     }
@@ -148,9 +138,7 @@ pub(in crate::cluster) async fn identify(
     }
     let is_self = inner.is_self(&peer);
     if !is_self {
-        inner
-            .admissible(&peer)
-            .map_err(IdentifyError::Incompatible)?;
+        inner.admissible(&peer).map_err(IdentifyError::Incompatible)?;
     }
     let node = peer.node;
     Ok(Identity { node, is_self })
@@ -169,10 +157,7 @@ async fn shake(
     };
     let Channel { mut wire, keys } = match inner.options.security.clone() {
         Some(security) => security.dial(stream, address, destination).await?,
-        None => Channel {
-            wire: Wire::Plain(stream),
-            keys: Keys::of(inner.options.secret.clone()),
-        },
+        None => Channel { wire: Wire::Plain(stream), keys: Keys::of(inner.options.secret.clone()) },
     };
     let answered = handshake::dial(&mut wire, &keys, &inner.hello(purpose)).await?;
     Ok((answered, wire))

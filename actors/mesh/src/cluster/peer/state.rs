@@ -188,17 +188,8 @@ impl PeerState {
         };
         self.attempts += 1;
         let attempt = self.attempts;
-        self.dial = Some(Dial {
-            attempt,
-            address: address.clone(),
-            purpose,
-            connected: false,
-        });
-        out.push(Action::Dial {
-            attempt,
-            address,
-            purpose,
-        });
+        self.dial = Some(Dial { attempt, address: address.clone(), purpose, connected: false });
+        out.push(Action::Dial { attempt, address, purpose });
     }
 
     fn dialled(&mut self, attempt: u64, outcome: Dialled, out: &mut Vec<Action>) {
@@ -280,11 +271,7 @@ impl PeerState {
         match &mut self.life {
             Some(known) if known.incarnation == life => known.dead = false,
             _ => {
-                self.life = Some(Life {
-                    incarnation: life,
-                    seen_at: None,
-                    dead: false,
-                });
+                self.life = Some(Life { incarnation: life, seen_at: None, dead: false });
             }
         }
         if let Some(earlier) = self.waiting.replace(number) {

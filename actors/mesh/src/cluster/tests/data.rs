@@ -45,23 +45,12 @@ impl Pair {
         let (to, faults, counter) = (two.address.clone(), fault.clone(), hits.clone());
         let _relay = TaskGuard::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                spawn(relay(
-                    stream,
-                    to.clone(),
-                    faults.subscribe(),
-                    counter.clone(),
-                ));
+                spawn(relay(stream, to.clone(), faults.subscribe(), counter.clone()));
             }
         });
         one.linked(2, 22).await;
         two.linked(1, 11).await;
-        Self {
-            one,
-            two,
-            fault,
-            hits,
-            _relay,
-        }
+        Self { one, two, fault, hits, _relay }
     }
 
     /// Returns the size of the reply, which shows the connection that carried it.
@@ -95,14 +84,7 @@ async fn relay(
     to.write_all(&[&head[..], &hello].concat()).await?;
     if *fault.borrow() == Fault::Slow {
         let ((mut requests, mut caller), (mut replies, mut callee)) = (from.split(), to.split());
-        let mut step = vec![
-            0;
-            if is_data {
-                MAX_DATA_BYTES
-            } else {
-                MAX_MESSAGE_BYTES
-            } / 128
-        ];
+        let mut step = vec![0; if is_data { MAX_DATA_BYTES } else { MAX_MESSAGE_BYTES } / 128];
         let trickle = async {
             while let count @ 1.. = replies.read(&mut step).await? {
                 caller.write_all(&step[..count]).await?;
@@ -133,11 +115,7 @@ async fn a_stalled_or_broken_data_connection_is_replaced_and_leaves_the_link_up(
     pair.until_data_connection().await;
 
     pair.fault.send_replace(Fault::Stall);
-    pair.hits
-        .subscribe()
-        .wait_for(|hits| *hits == 1)
-        .await
-        .unwrap();
+    pair.hits.subscribe().wait_for(|hits| *hits == 1).await.unwrap();
     // The stall outlasts the link's idle limit, so only heartbeats keep the link up.
     let ping = pair.one.call(2, "ping", "x".into(), LONG);
     let (stalled, ping) = tokio::join!(pair.call(Duration::from_secs(2)), ping);

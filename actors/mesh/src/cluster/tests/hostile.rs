@@ -36,12 +36,8 @@ async fn shake(
     hello: &Hello,
 ) -> (TcpStream, Result<handshake::Answered, HandshakeError>) {
     let mut stream = TcpStream::connect(&with.address).await.unwrap();
-    let answered = handshake::dial(
-        &mut stream,
-        &crate::Keys::of(Secret::new(secret.as_bytes())),
-        hello,
-    )
-    .await;
+    let answered =
+        handshake::dial(&mut stream, &crate::Keys::of(Secret::new(secret.as_bytes())), hello).await;
     (stream, answered)
 }
 
@@ -55,10 +51,7 @@ async fn a_node_with_another_secret_is_refused() {
     let hello = hello(9, "", Purpose::Link);
     let (_, answered) = shake(&one, "another-secret-of-16", &hello).await;
     let refused = answered.expect_err("the secret is wrong");
-    assert!(
-        matches!(refused, HandshakeError::RefusedByStranger(_)),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, HandshakeError::RefusedByStranger(_)), "{refused:?}");
     // Each has tried: the one that knows the secret was answered nothing it could believe.
     assert_eq!(ping(&one, 2).await, Err(MeshError::Unreachable(2)));
     assert_eq!(ping(&two, 1).await, Err(MeshError::Unreachable(1)));
@@ -68,10 +61,7 @@ async fn a_node_with_another_secret_is_refused() {
 async fn a_node_of_another_cluster_and_one_with_an_id_in_use_are_refused() {
     let one = Proxy::start(1, 11, AT_ANY_PORT, SECRET).await;
     let (_, answered) = shake(&one, SECRET, &hello(1, "", Purpose::Link)).await;
-    let refused = answered
-        .unwrap()
-        .refused
-        .expect("it is not the node's own life");
+    let refused = answered.unwrap().refused.expect("it is not the node's own life");
     assert!(refused.contains("node id 1 is already used"), "{refused}");
     one.set_cluster("ours").await;
     let (_, answered) = shake(&one, SECRET, &hello(9, "theirs", Purpose::Link)).await;
@@ -80,10 +70,7 @@ async fn a_node_of_another_cluster_and_one_with_an_id_in_use_are_refused() {
     for known in ["ours", ""] {
         let (_, answered) = shake(&one, SECRET, &hello(9, known, Purpose::Probe)).await;
         let answered = answered.unwrap();
-        assert_eq!(
-            answered.refused.as_deref(),
-            Some("the connection was only a probe")
-        );
+        assert_eq!(answered.refused.as_deref(), Some("the connection was only a probe"));
         assert_eq!((answered.peer.node, answered.peer.incarnation), (1, 11));
     }
 }

@@ -33,10 +33,7 @@ fn a_node_of_a_testbed() {
     };
     let secret = Secret::new(secret.as_bytes());
     let options = ClusterOptions::new(node.parse().unwrap(), incarnation.parse().unwrap(), secret);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(run(control, address, options));
 }
 
@@ -47,9 +44,7 @@ async fn run(control: &str, address: &str, options: ClusterOptions) {
     control.set_nodelay(true).unwrap();
     let (mut orders, mut reports) = control.into_split();
     let incarnation = options.incarnation;
-    let mesh = ClusterMesh::start(Arc::new(SystemClock::new()), options)
-        .await
-        .unwrap();
+    let mesh = ClusterMesh::start(Arc::new(SystemClock::new()), options).await.unwrap();
     let listener = TcpListener::bind(address).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let _accepts = {
@@ -84,12 +79,7 @@ async fn run(control: &str, address: &str, options: ClusterOptions) {
             }
         })
     };
-    let mut node = Node {
-        mesh,
-        say,
-        handling: Arc::default(),
-        calls: HashMap::new(),
-    };
+    let mut node = Node { mesh, say, handling: Arc::default(), calls: HashMap::new() };
     // Ends with the test.
     while let Ok(order) = receive(&mut orders).await {
         node.obey(order);
@@ -125,13 +115,7 @@ impl Node {
                 self.calls.remove(&call);
                 return;
             }
-            Order::Call {
-                call,
-                to,
-                service,
-                request,
-                deadline,
-            } => {
+            Order::Call { call, to, service, request, deadline } => {
                 let answer = match &*service.leak() {
                     DATA => self.mesh.call_data(to, DATA, request.0, deadline),
                     service => self.mesh.call(to, service, request.0, deadline),
@@ -151,11 +135,7 @@ impl Node {
     fn await_seen(&self, node: NodeId) {
         let (mesh, say) = (self.mesh.clone(), self.say.clone());
         odeon_kernel::spawn(async move {
-            let seen = || {
-                mesh.status()
-                    .iter()
-                    .any(|link| link.node == node && link.seen)
-            };
+            let seen = || mesh.status().iter().any(|link| link.node == node && link.seen);
             while !seen() {
                 SystemClock::new().sleep(Duration::from_millis(5)).await;
             }

@@ -61,10 +61,7 @@ impl Proxy {
         let process = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "cluster::tests::process::a_node_of_a_testbed"])
             .args(["--nocapture", "--test-threads", "1"])
-            .env(
-                process::VARIABLE,
-                format!("{address} {node} {life} {at} {secret}"),
-            )
+            .env(process::VARIABLE, format!("{address} {node} {life} {at} {secret}"))
             .stdout(Stdio::null())
             .kill_on_drop(true)
             .spawn()
@@ -167,10 +164,7 @@ impl Proxy {
     /// Waits until it has a link to this life of another node.
     pub(super) async fn linked(&self, node: NodeId, life: Incarnation) {
         let mut links = self.shared.links.subscribe();
-        links
-            .wait_for(|links| links.get(&node) == Some(&life))
-            .await
-            .unwrap();
+        links.wait_for(|links| links.get(&node) == Some(&life)).await.unwrap();
     }
 
     /// Waits until calls to another node pass.
@@ -220,12 +214,7 @@ impl Shared {
                     let _ = reply.send(answer.map(|reply| reply.0).map_err(Into::into));
                 }
             }
-            Report::Handle {
-                request,
-                service,
-                from,
-                body,
-            } => {
+            Report::Handle { request, service, from, body } => {
                 let handler = self.services.get(&service).unwrap();
                 let here = Arc::clone(self);
                 odeon_kernel::spawn(async move {

@@ -22,9 +22,7 @@ impl Pace {
     /// Notes a response with batches.
     pub(super) fn grow(&mut self, now: Duration) {
         self.served_at = Some(now);
-        self.max_bytes = self
-            .max_bytes
-            .and_then(|bytes| bytes.checked_add(bytes / 4));
+        self.max_bytes = self.max_bytes.and_then(|bytes| bytes.checked_add(bytes / 4));
     }
 
     /// Notes an empty response although records exist. Kafka drops a whole read that exceeds a quota, or that its

@@ -35,13 +35,10 @@ impl Flow {
     pub(super) fn start_locating(&mut self, now: Now) {
         while self.locating < MAX_SEARCHES {
             let attempt = self.attempts + 1;
-            let due = self
-                .partitions
-                .iter_mut()
-                .filter_map(|(key, one)| match one.phase {
-                    Phase::Waiting(until) if until <= now.monotonic => Some((until, key, one)),
-                    _ => None,
-                });
+            let due = self.partitions.iter_mut().filter_map(|(key, one)| match one.phase {
+                Phase::Waiting(until) if until <= now.monotonic => Some((until, key, one)),
+                _ => None,
+            });
             let mut due: Vec<_> = due.collect();
             // Those that have waited longest come first, so that failing partitions cannot keep the others out.
             due.sort_by_key(|(until, ..)| *until);
@@ -67,10 +64,7 @@ impl Flow {
                 && self.may_append(key, partition)
                 && !self.appending.contains_key(&location.target)
             {
-                ready
-                    .entry(location.target)
-                    .or_default()
-                    .push((partition.served, key.clone()));
+                ready.entry(location.target).or_default().push((partition.served, key.clone()));
             }
         }
         for (broker, mut keys) in ready {
@@ -98,18 +92,13 @@ impl Flow {
 
     /// The bytes of the responses in memory, and those that the fetches in flight may return.
     pub(super) fn used_bytes(&self) -> usize {
-        let held = self
-            .responses
-            .iter()
-            .filter_map(Weak::upgrade)
-            .map(|response| response.size_bytes);
-        held.chain(self.fetching.values().map(|fetch| fetch.max_bytes))
-            .sum()
+        let held =
+            self.responses.iter().filter_map(Weak::upgrade).map(|response| response.size_bytes);
+        held.chain(self.fetching.values().map(|fetch| fetch.max_bytes)).sum()
     }
 
     pub(super) fn start_fetches(&mut self, now: Now) {
-        self.responses
-            .retain(|response| response.strong_count() > 0);
+        self.responses.retain(|response| response.strong_count() > 0);
         if now.monotonic < self.rate.paid_at {
             return;
         }
@@ -130,9 +119,7 @@ impl Flow {
             }
         }
         // Each broker can have one response being appended while it sends the next.
-        let budget = self
-            .buffer_bytes
-            .min(self.rate.bytes_per_second.unwrap_or(usize::MAX));
+        let budget = self.buffer_bytes.min(self.rate.bytes_per_second.unwrap_or(usize::MAX));
         let share = (budget / (2 * brokers.len().max(1))).min(MAX_FETCH_BYTES);
         let mut lanes = Vec::from_iter(lanes);
         lanes.sort_by_key(|(broker, _)| self.paces.get(broker).map(|pace| pace.last_response));
@@ -142,8 +129,7 @@ impl Flow {
             let max_bytes = share.min(pace.max_bytes.unwrap_or(share));
             if lane.lingers || used + max_bytes > self.buffer_bytes {
                 // The records that fill the buffer wait for the schemas, so those must not wait for room.
-                lane.ready
-                    .retain(|(key, _)| lacks_schemas && &*key.topic == SCHEMAS);
+                lane.ready.retain(|(key, _)| lacks_schemas && &*key.topic == SCHEMAS);
             }
             if lane.ready.is_empty() || pace.throttled_until > Some(now.monotonic) {
                 continue;

@@ -29,11 +29,8 @@ impl Flow {
         for partition in self.partitions.values_mut() {
             partition.watch_lag(now);
         }
-        let sizes: Vec<_> = self
-            .partitions
-            .values()
-            .filter_map(|one| one.bytes_per_offset)
-            .collect();
+        let sizes: Vec<_> =
+            self.partitions.values().filter_map(|one| one.bytes_per_offset).collect();
         let usual_size =
             (!sizes.is_empty()).then(|| sizes.iter().sum::<f64>() / sizes.len() as f64);
         let mut remaining = 0.0;
@@ -41,22 +38,14 @@ impl Flow {
             summary.lag += partition.lag();
             remaining +=
                 partition.lag() as f64 * partition.bytes_per_offset.or(usual_size).unwrap_or(0.0);
-            let complete = summary
-                .complete_ms
-                .entry(Arc::clone(&key.topic))
-                .or_insert(i64::MAX);
+            let complete = summary.complete_ms.entry(Arc::clone(&key.topic)).or_insert(i64::MAX);
             *complete = partition.complete_ms().min(*complete);
             if partition.is_in_first_copy() && summary.first_copy.last() != Some(&key.topic) {
                 summary.first_copy.push(Arc::clone(&key.topic));
             }
-            let last_topic = summary
-                .problems
-                .last()
-                .and_then(|last| last.topic.as_deref());
+            let last_topic = summary.problems.last().and_then(|last| last.topic.as_deref());
             if last_topic != Some(&*key.topic) {
-                summary
-                    .problems
-                    .extend(self.partition_problem(key, partition, now));
+                summary.problems.extend(self.partition_problem(key, partition, now));
             }
         }
         summary.remaining_bytes =
@@ -86,20 +75,11 @@ impl Flow {
         let pace = pace.copied().unwrap_or_default();
         let recently = Some(now.monotonic.saturating_sub(STALLED_AFTER));
         let (reason, remedy) = if location.is_none_or(|at| at.end > offset) {
-            (
-                "its requests do not finish",
-                "check both clusters and the network",
-            )
+            ("its requests do not finish", "check both clusters and the network")
         } else if pace.throttled_until > recently {
-            (
-                "the source throttles the copier",
-                "raise the copier's quota at the source, or wait",
-            )
+            ("the source throttles the copier", "raise the copier's quota at the source, or wait")
         } else if self.rate.paid_at > now.monotonic {
-            (
-                "the copier is at its rate limit",
-                "raise max.bytes.per.second, or wait",
-            )
+            ("the copier is at its rate limit", "raise max.bytes.per.second, or wait")
         } else if pace.served_at > recently {
             (
                 "the source returns only other partitions' records",
@@ -119,9 +99,7 @@ impl Flow {
     }
 
     fn schemas_problem(&self, now: Now) -> Option<MirrorProblem> {
-        self.gate
-            .closed_since
-            .filter(|since| now.monotonic >= *since + REPORT_AFTER)?;
+        self.gate.closed_since.filter(|since| now.monotonic >= *since + REPORT_AFTER)?;
         let cause = match &self.gate.error {
             Some(error) => {
                 format!("all records wait, because the end of {SCHEMAS} is unknown: {error}")

@@ -41,25 +41,14 @@ fn copy_under_faults(seed: u64) -> bool {
             1..4 if &*key.topic != SCHEMAS => {
                 log.delete_before(log.end - world.rng.below(3) as Offset)
             }
-            4..40 => log.push(batch(
-                log.end..log.end + 1 + world.rng.below(3) as Offset,
-                &value,
-            )),
+            4..40 => log.push(batch(log.end..log.end + 1 + world.rng.below(3) as Offset, &value)),
             _ => {}
         }
         world.step();
         // The schemas may exceed the budget by two responses, and each response has its entries.
-        assert!(
-            world.flow.used_bytes() <= 2 * BUFFER_BYTES + 512,
-            "seed {seed}"
-        );
+        assert!(world.flow.used_bytes() <= 2 * BUFFER_BYTES + 512, "seed {seed}");
         for batch in world.copies.values().filter_map(|copy| copy.batches.last()) {
-            let value = records(batch, Limits::default())
-                .next()
-                .unwrap()
-                .unwrap()
-                .value
-                .unwrap();
+            let value = records(batch, Limits::default()).next().unwrap().unwrap().value.unwrap();
             if Offset::from_be_bytes(*value.first_chunk().unwrap()) > world.copy(SCHEMAS).end {
                 return false;
             }
@@ -175,10 +164,7 @@ fn a_gap_stops_a_compacted_topic_only_after_a_pause_beyond_the_retention_of_tomb
         world.settle();
         assert_eq!((world.copy("a").end, world.copy("b").end), (end, 5));
         assert_eq!(
-            world
-                .stopped
-                .get("a")
-                .is_some_and(|cause| cause.contains("delete.retention.ms")),
+            world.stopped.get("a").is_some_and(|cause| cause.contains("delete.retention.ms")),
             end == 4
         );
     }
@@ -192,24 +178,15 @@ fn deleted_records_are_skipped_and_reported_unless_they_predate_the_copy() {
     world.source("a").delete_before(far + 1);
     world.settle();
     assert_eq!(
-        (
-            world.copy("a").start,
-            header(&world.copy("a").batches[0]).base_offset
-        ),
+        (world.copy("a").start, header(&world.copy("a").batches[0]).base_offset),
         (far + 1, far)
     );
     assert_eq!(world.skipped, []);
     world.source("a").push(batch(far + 3..far + 9, b"x"));
     world.source("a").delete_before(far + 9);
     world.settle();
-    assert_eq!(
-        (world.copy("a").start, world.copy("a").end),
-        (far + 9, far + 9)
-    );
-    assert_eq!(
-        world.skipped.as_slice(),
-        std::slice::from_ref(&(far + 3..far + 9))
-    );
+    assert_eq!((world.copy("a").start, world.copy("a").end), (far + 9, far + 9));
+    assert_eq!(world.skipped.as_slice(), std::slice::from_ref(&(far + 3..far + 9)));
 }
 
 #[test]
@@ -223,16 +200,8 @@ fn a_held_topic_is_copied_only_up_to_the_requested_end() {
     assert_eq!(ends.len(), 1);
     world.settle();
     world.flow.remove_reached(&mut ends).unwrap();
-    assert_eq!(
-        (ends.len(), world.copy("a").end, world.copy("b").end),
-        (0, 4, 0)
-    );
-    assert!(
-        world
-            .flow
-            .remove_reached(&mut [(TopicPartition::new("c", 0), 0)].into())
-            .is_err()
-    );
+    assert_eq!((ends.len(), world.copy("a").end, world.copy("b").end), (0, 4, 0));
+    assert!(world.flow.remove_reached(&mut [(TopicPartition::new("c", 0), 0)].into()).is_err());
 }
 
 /// A world whose source has 500 records of about 1 KB.

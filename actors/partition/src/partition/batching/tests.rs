@@ -6,9 +6,7 @@ use odeon_kernel::sim::SimClock;
 use super::*;
 
 fn is_ready(future: Pin<&mut impl Future>) -> bool {
-    future
-        .poll(&mut Context::from_waker(Waker::noop()))
-        .is_ready()
+    future.poll(&mut Context::from_waker(Waker::noop())).is_ready()
 }
 
 #[tokio::test]

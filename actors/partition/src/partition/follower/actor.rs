@@ -209,10 +209,7 @@ impl Actor for PartitionFollower {
                 following.save_start(&myself);
                 following.report_position();
             }
-            FollowerMsg::Configure {
-                config,
-                producer_id_expiration_ms,
-            } => {
+            FollowerMsg::Configure { config, producer_id_expiration_ms } => {
                 prepare_durability(&following.arguments.log, &config)?;
                 let settings = log_config(&config, producer_id_expiration_ms);
                 following.arguments.log.set_config(settings);
@@ -277,11 +274,7 @@ impl Following {
     /// Reports the position to the leader.
     fn report_position(&self) {
         if let Some(fetcher) = &self.arguments.fetcher {
-            fetcher.moved(
-                self.arguments.key,
-                self.position(),
-                self.arguments.config.durability,
-            );
+            fetcher.moved(self.arguments.key, self.position(), self.arguments.config.durability);
         }
     }
 
@@ -374,8 +367,7 @@ impl Following {
         if let Some(base) = first.filter(|base| *base < self.arguments.log.view().log_end()) {
             self.start_at(base).await?;
         }
-        self.writer
-            .shed_producers(|| self.arguments.is_copied(&batches))?;
+        self.writer.shed_producers(|| self.arguments.is_copied(&batches))?;
         for batch in batches {
             self.writer.stage(batch, Origin::Replica)?;
         }

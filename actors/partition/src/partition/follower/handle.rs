@@ -32,9 +32,7 @@ impl FollowerHandle {
     /// Delivers a part of a fetch response. Returns false if no follower is running.
     pub(crate) fn fetched(&self, part: Part, reporting: Reporting, ticket: Option<Ticket>) -> bool {
         let part = Box::new(part);
-        self.slot
-            .cast(FollowerMsg::Fetched(part, reporting, ticket))
-            .is_ok()
+        self.slot.cast(FollowerMsg::Fetched(part, reporting, ticket)).is_ok()
     }
 
     /// Makes the follower register with a fetcher that has just started.
@@ -55,10 +53,7 @@ impl FollowerHandle {
     /// Applies changed settings, which also hold after a restart of the actor.
     pub fn configure(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
         self.settings.put(config.clone(), producer_id_expiration_ms);
-        let _ = self.slot.cast(FollowerMsg::Configure {
-            config,
-            producer_id_expiration_ms,
-        });
+        let _ = self.slot.cast(FollowerMsg::Configure { config, producer_id_expiration_ms });
     }
 
     /// Requests log maintenance.

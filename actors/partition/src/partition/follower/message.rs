@@ -23,10 +23,7 @@ pub(super) enum FollowerMsg {
     /// Retry saving the log start offset, and report the position so that fetching resumes.
     TryAgain,
     /// The topic's or the broker's settings have changed.
-    Configure {
-        config: Arc<TopicConfig>,
-        producer_id_expiration_ms: i64,
-    },
+    Configure { config: Arc<TopicConfig>, producer_id_expiration_ms: i64 },
     /// Run log maintenance: roll segments, apply retention and release preallocated space.
     Maintain,
 }

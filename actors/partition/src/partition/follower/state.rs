@@ -149,9 +149,5 @@ fn truncation(epoch: LeaderEpoch, end: Offset, own: LocalLog) -> Offset {
         Some((_, own_end)) => own_end,
         None => end,
     };
-    if common < own.log_end {
-        common
-    } else {
-        end.min(own.log_end)
-    }
+    if common < own.log_end { common } else { end.min(own.log_end) }
 }

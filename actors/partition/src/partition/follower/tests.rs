@@ -25,19 +25,13 @@ fn part(outcome: Outcome, records: impl Into<Bytes>, is_piece: bool) -> Part {
 }
 
 fn own(log_end: i64, end_of_epoch: Option<(i32, i64)>) -> LocalLog {
-    LocalLog {
-        log_end,
-        is_empty: false,
-        end_of_epoch,
-    }
+    LocalLog { log_end, is_empty: false, end_of_epoch }
 }
 
 fn batch(base_offset: i64, count: usize) -> Vec<u8> {
     let mut builder = BatchBuilder::new().base_offset(base_offset).leader_epoch(5);
     for n in 0..count {
-        builder
-            .push(n as i64, Some(b"key"), Some(b"value"), &[])
-            .unwrap();
+        builder.push(n as i64, Some(b"key"), Some(b"value"), &[]).unwrap();
     }
     builder.build().unwrap()
 }
@@ -73,10 +67,7 @@ fn batches_are_appended_from_the_log_end_on() {
 #[test]
 fn an_empty_log_may_begin_with_a_batch_that_the_leaders_first_offset_lies_within() {
     let records = [batch(2, 3), batch(5, 2)].concat();
-    let empty = LocalLog {
-        is_empty: true,
-        ..own(4, None)
-    };
+    let empty = LocalLog { is_empty: true, ..own(4, None) };
     let part = part(Outcome::Records, records, false);
     let step = FollowerState::default().step(&part, empty);
     assert_eq!(offsets(step), [(2, 4), (5, 6)]);
@@ -106,12 +97,9 @@ fn a_batch_in_pieces_is_appended_when_its_last_piece_is_there() {
         ..part(Outcome::Records, records.to_vec(), is_piece)
     };
     // A piece that comes twice, or out of order, changes nothing.
-    for (records, after, has) in [
-        (first, 0, 30),
-        (first, 0, 30),
-        (second, 30, 80),
-        (second, 30, 80),
-    ] {
+    for (records, after, has) in
+        [(first, 0, 30), (first, 0, 30), (second, 30, 80), (second, 30, 80)]
+    {
         let step = state.step(&piece(records, after, true), own(5, None));
         assert!(matches!(step, Step::FetchAgain), "{step:?}");
         assert_eq!(state.has_bytes(), has);
@@ -137,10 +125,7 @@ fn a_log_is_truncated_where_the_histories_diverge() {
     for ((epoch, end), ours, expected) in cases {
         let outcome = Outcome::Diverging(epoch, end);
         let step = FollowerState::default().step(&part(outcome, "", false), own(20, ours));
-        assert!(
-            matches!(step, Step::Truncate(at) if at == expected),
-            "{step:?}"
-        );
+        assert!(matches!(step, Step::Truncate(at) if at == expected), "{step:?}");
     }
 }
 
@@ -209,21 +194,13 @@ proptest! {
 
 #[test]
 fn a_head_is_installed_from_its_pieces_unless_it_is_invalid_or_behind_the_log() {
-    let head = odeon_log::LogHead {
-        local_start: 9,
-        ..Default::default()
-    };
+    let head = odeon_log::LogHead { local_start: 9, ..Default::default() };
     let (bytes, mut state) = (Bytes::from(head.encode()), FollowerState::default());
     let first = part(Outcome::Tiered, bytes.slice(..10), true);
-    let rest = |from: usize| Part {
-        after: (5, 10),
-        ..part(Outcome::Tiered, bytes.slice(from..), false)
-    };
+    let rest =
+        |from: usize| Part { after: (5, 10), ..part(Outcome::Tiered, bytes.slice(from..), false) };
     assert!(matches!(state.step(&first, own(5, None)), Step::FetchAgain));
-    assert!(matches!(
-        state.step(&rest(11), own(5, None)),
-        Step::Reject(_)
-    ));
+    assert!(matches!(state.step(&rest(11), own(5, None)), Step::Reject(_)));
     state.step(&first, own(5, None));
     assert!(matches!(state.step(&rest(10), own(5, None)), Step::Install(found) if found == head));
     let whole = part(Outcome::Tiered, bytes.clone(), false);

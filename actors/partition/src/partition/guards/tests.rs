@@ -47,10 +47,7 @@ fn a_marker_makes_the_guards_before_it_void() {
     assert_eq!(guards.judge(early, &batch(0, 0)), Worth::Void);
     let late = asked(&mut guards, &batch(0, 0), 0);
     assert_eq!(guards.judge(late, &batch(0, 0)), Worth::Valid);
-    let other = BatchHeader {
-        producer_id: 8,
-        ..other
-    };
+    let other = BatchHeader { producer_id: 8, ..other };
     assert_eq!(guards.judge(early, &other), Worth::Valid, "not its marker");
 }
 
@@ -62,10 +59,7 @@ fn a_marker_with_the_epoch_of_the_next_transaction_does_not_touch_that_one() {
     let next = asked(&mut guards, &batch(5, 0), 2);
     guards.ended(&batch(5, -1), 2);
     assert_eq!(guards.judge(next, &batch(5, 0)), Worth::Valid);
-    assert_eq!(
-        guards.give(&batch(4, 1), 2),
-        Err(ErrorCode::InvalidProducerEpoch)
-    );
+    assert_eq!(guards.give(&batch(4, 1), 2), Err(ErrorCode::InvalidProducerEpoch));
     // The log refuses the epoch, whatever the guard is worth.
     assert_eq!(old, next);
 }
@@ -105,10 +99,7 @@ fn a_transaction_with_an_epoch_of_its_own_begins_at_0() {
 fn what_is_asked_for_and_never_appended_is_bounded() {
     let mut guards = guards();
     for producer_id in 0..i64::try_from(MAX_ASKED).unwrap() * 2 + 1 {
-        let stranger = BatchHeader {
-            producer_id,
-            ..batch(0, 0)
-        };
+        let stranger = BatchHeader { producer_id, ..batch(0, 0) };
         asked(&mut guards, &stranger, 0);
     }
     assert!(guards.asked.len() <= MAX_ASKED);

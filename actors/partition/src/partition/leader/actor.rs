@@ -170,15 +170,9 @@ impl Actor for PartitionLeader {
             resign(&arguments, IfAlone::Continue);
         }
         let incarnation = arguments.leases.fetch_add(1, Ordering::AcqRel);
-        let lease = Lease {
-            leader_epoch: arguments.leader_epoch,
-            incarnation,
-        };
+        let lease = Lease { leader_epoch: arguments.leader_epoch, incarnation };
         let log = arguments.log.clone();
-        log.set_config(log_config(
-            &arguments.config,
-            arguments.producer_id_expiration_ms,
-        ));
+        log.set_config(log_config(&arguments.config, arguments.producer_id_expiration_ms));
         let mut writer = log.take_lease(lease)?;
         prepare_durability(&log, &arguments.config)?;
         if is_planted(Bug::RestartAfterCut) && writer.latest_epoch() == Some(arguments.leader_epoch)
@@ -202,12 +196,8 @@ impl Actor for PartitionLeader {
             resign(&arguments, IfAlone::RequestNewEpoch);
             return Err("the log ends below its published high watermark".into());
         }
-        let mut replicas = Replicas::new(
-            arguments.node_id,
-            &arguments.partition,
-            offsets.log_end(),
-            now,
-        );
+        let mut replicas =
+            Replicas::new(arguments.node_id, &arguments.partition, offsets.log_end(), now);
         if is_restart {
             // The previous incarnation's ISR changes may still be applied.
             replicas.assume_unknown_isr();
@@ -269,12 +259,7 @@ impl Actor for PartitionLeader {
         state: &mut Leading,
     ) -> Result<(), ActorProcessingErr> {
         match message {
-            LeaderMsg::Append {
-                number,
-                ticket,
-                content,
-                reply,
-            } => {
+            LeaderMsg::Append { number, ticket, content, reply } => {
                 let is_first = state.unwritten.is_empty();
                 match *content {
                     Content::Batch(batch, acks, origin) => state.append(batch, acks, origin, reply),
@@ -296,17 +281,10 @@ impl Actor for PartitionLeader {
             LeaderMsg::Sync(IoEvent::StartSaved(saved)) => state.start_saved(&myself, saved)?,
             LeaderMsg::Barrier(reply) => state.add_barrier(&myself, reply),
             LeaderMsg::FlushDue => state.flush_due(&myself)?,
-            LeaderMsg::DeleteRecords {
-                before_offset,
-                saving,
-                reply,
-            } => {
+            LeaderMsg::DeleteRecords { before_offset, saving, reply } => {
                 state.delete_records(&myself, before_offset, saving, reply);
             }
-            LeaderMsg::Configure {
-                config,
-                producer_id_expiration_ms,
-            } => {
+            LeaderMsg::Configure { config, producer_id_expiration_ms } => {
                 state.arguments.producer_id_expiration_ms = producer_id_expiration_ms;
                 prepare_durability(&state.arguments.log, &config)?;
                 state.configure(&myself, config);
@@ -377,10 +355,7 @@ impl Leading {
 
     fn configure(&mut self, myself: &ActorRef<LeaderMsg>, config: Arc<TopicConfig>) {
         let log = &self.arguments.log;
-        log.set_config(log_config(
-            &config,
-            self.arguments.producer_id_expiration_ms,
-        ));
+        log.set_config(log_config(&config, self.arguments.producer_id_expiration_ms));
         self.decide.configure(Rules::from(&*config));
         self.arguments.view.configure(&config);
         if config.tiering != self.arguments.config.tiering {

@@ -32,12 +32,7 @@ struct Shared {
 
 impl LeaderHandle {
     pub(super) fn new(slot: Slot<LeaderMsg>, settings: Settings, batcher: Batcher) -> Self {
-        Self(Arc::new(Shared {
-            slot,
-            settings,
-            batcher,
-            appends: AtomicU32::new(0),
-        }))
+        Self(Arc::new(Shared { slot, settings, batcher, appends: AtomicU32::new(0) }))
     }
 
     /// Whether no append has been sent after the one with this number.
@@ -94,8 +89,7 @@ impl LeaderHandle {
     /// # Errors
     /// `OFFSET_OUT_OF_RANGE` beyond the high watermark, `NOT_LEADER_OR_FOLLOWER` when no leader runs.
     pub async fn delete_records(&self, before_offset: Offset) -> Result<Offset, ErrorCode> {
-        self.delete_records_until(before_offset, std::future::pending())
-            .await
+        self.delete_records_until(before_offset, std::future::pending()).await
     }
 
     /// As [`LeaderHandle::delete_records`]. `timeout` ends the wait for the followers, but not for the leader's write.
@@ -108,11 +102,7 @@ impl LeaderHandle {
         timeout: impl Future<Output = ()>,
     ) -> Result<Offset, ErrorCode> {
         let ((saving, saved), (reply, mut replied)) = (oneshot::channel(), oneshot::channel());
-        let _ = self.0.slot.cast(LeaderMsg::DeleteRecords {
-            before_offset,
-            saving,
-            reply,
-        });
+        let _ = self.0.slot.cast(LeaderMsg::DeleteRecords { before_offset, saving, reply });
         let _ = saved.await;
         tokio::select! {
             biased;
@@ -143,10 +133,7 @@ impl LeaderHandle {
 
     /// Reports that a committed manifest of `owner` has the log up to `end`. A restart of the leader loses the message.
     pub fn set_tiered_end(&self, owner: Uuid, end: Offset, segment_id: Option<u64>) {
-        let _ = self
-            .0
-            .slot
-            .cast(LeaderMsg::TieredEnd((owner, end, segment_id)));
+        let _ = self.0.slot.cast(LeaderMsg::TieredEnd((owner, end, segment_id)));
     }
 
     /// Requests log maintenance.
@@ -156,13 +143,8 @@ impl LeaderHandle {
 
     /// Applies changed settings, which also hold after a restart of the actor.
     pub fn configure(&self, config: Arc<TopicConfig>, producer_id_expiration_ms: i64) {
-        self.0
-            .settings
-            .put(config.clone(), producer_id_expiration_ms);
-        let _ = self.0.slot.cast(LeaderMsg::Configure {
-            config,
-            producer_id_expiration_ms,
-        });
+        self.0.settings.put(config.clone(), producer_id_expiration_ms);
+        let _ = self.0.slot.cast(LeaderMsg::Configure { config, producer_id_expiration_ms });
     }
 
     /// Reports the replicas and the ISR that the controller has committed.
@@ -177,10 +159,7 @@ impl LeaderHandle {
 
     /// Reports a follower's position.
     pub(crate) fn report(&self, follower: NodeId, report: Report) {
-        let _ = self
-            .0
-            .slot
-            .cast(LeaderMsg::Report(follower, report, self.0.batcher.ticket()));
+        let _ = self.0.slot.cast(LeaderMsg::Report(follower, report, self.0.batcher.ticket()));
     }
 
     async fn ask<R>(&self, message: impl FnOnce(oneshot::Sender<R>) -> LeaderMsg) -> Option<R> {

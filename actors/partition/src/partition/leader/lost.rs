@@ -36,10 +36,7 @@ impl DroppedBatches {
     /// After an election, a client can learn of the new leader before that leader has started. Its first batch is then
     /// rejected, and the next one arrives with a gap.
     pub(super) fn after_election(now: Duration) -> Self {
-        Self {
-            producers: BTreeMap::new(),
-            any_producer_until: now + PIPELINED,
-        }
+        Self { producers: BTreeMap::new(), any_producer_until: now + PIPELINED }
     }
 
     /// Records that a batch of this producer was dropped.
@@ -59,16 +56,9 @@ impl DroppedBatches {
     /// log has lost records, and no retry would close it.
     pub(super) fn explains(&self, error: &LogError, now: Duration) -> bool {
         match error {
-            LogError::OutOfOrderSequence {
-                producer_id,
-                incoming,
-                ..
-            } => {
+            LogError::OutOfOrderSequence { producer_id, incoming, .. } => {
                 now < self.any_producer_until
-                    || self
-                        .producers
-                        .get(producer_id)
-                        .is_some_and(|lowest| lowest < incoming)
+                    || self.producers.get(producer_id).is_some_and(|lowest| lowest < incoming)
             }
             _ => false,
         }

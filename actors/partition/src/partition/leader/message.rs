@@ -74,10 +74,7 @@ pub struct AppendError {
 
 impl From<ErrorCode> for AppendError {
     fn from(code: ErrorCode) -> Self {
-        Self {
-            code,
-            message: None,
-        }
+        Self { code, message: None }
     }
 }
 

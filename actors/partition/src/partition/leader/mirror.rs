@@ -24,10 +24,7 @@ pub(crate) fn is_local_producer(image: &MetadataImage, id: ProducerId) -> bool {
 }
 
 fn error(code: ErrorCode, message: impl ToString) -> AppendError {
-    AppendError {
-        code,
-        message: Some(message.to_string()),
-    }
+    AppendError { code, message: Some(message.to_string()) }
 }
 
 impl MirrorWrite {
@@ -75,11 +72,7 @@ impl MirrorWrite {
         image: &MetadataImage,
         topic: &ConfigResource,
     ) -> Result<(), AppendError> {
-        let setting = |name| {
-            image
-                .config_value(topic, name)
-                .map_or("none", |value| &**value)
-        };
+        let setting = |name| image.config_value(topic, name).map_or("none", |value| &**value);
         let (state, source) = (setting(mirror::STATE), setting(mirror::SOURCE));
         let expected = &self.append;
         if expected.state.is_read_only()
@@ -115,18 +108,11 @@ mod tests {
             records.extend(builder.build().unwrap());
         }
         change(&mut records);
-        let source = MirrorSource {
-            cluster_id: "c".to_owned(),
-            topic_id: Uuid::ONE,
-        };
-        let append = MirrorAppend {
-            expected_end,
-            ..MirrorAppend::probe(MirrorState::Copying, source)
-        };
+        let source = MirrorSource { cluster_id: "c".to_owned(), topic_id: Uuid::ONE };
+        let append =
+            MirrorAppend { expected_end, ..MirrorAppend::probe(MirrorState::Copying, source) };
         let write = MirrorWrite::new(append, records.into());
-        write
-            .map(|write| write.batches.len())
-            .map_err(|error| error.code)
+        write.map(|write| write.batches.len()).map_err(|error| error.code)
     }
 
     #[test]
@@ -135,24 +121,14 @@ mod tests {
         assert_eq!(check(Some(4), &[4, 6, 5_000_000_000], |_| ()), Ok(3));
         assert_eq!(check(None, &[0], |_| ()), Err(ErrorCode::InvalidRequest));
         for bases in [&[3][..], &[4, 5], &[MAX_ADVANCE + 4], &[Offset::MAX - 2]] {
-            assert_eq!(
-                check(Some(4), bases, |_| ()),
-                Err(ErrorCode::InvalidRecord),
-                "{bases:?}"
-            );
+            assert_eq!(check(Some(4), bases, |_| ()), Err(ErrorCode::InvalidRecord), "{bases:?}");
         }
     }
 
     #[test]
     fn a_changed_or_incomplete_batch_rejects_the_whole_write() {
         let corrupt = Err(ErrorCode::CorruptMessage);
-        assert_eq!(
-            check(Some(0), &[0, 2], |bytes| *bytes.last_mut().unwrap() ^= 1),
-            corrupt
-        );
-        assert_eq!(
-            check(Some(0), &[0, 2], |bytes| bytes.truncate(bytes.len() - 1)),
-            corrupt
-        );
+        assert_eq!(check(Some(0), &[0, 2], |bytes| *bytes.last_mut().unwrap() ^= 1), corrupt);
+        assert_eq!(check(Some(0), &[0, 2], |bytes| bytes.truncate(bytes.len() - 1)), corrupt);
     }
 }

@@ -169,27 +169,20 @@ impl Replicas {
 
     /// Whether there is another replica, not counting unfinished copies.
     pub(super) fn is_replicated(&self) -> bool {
-        self.all
-            .iter()
-            .any(|id| *id != self.own && !self.is_unfinished_copy(*id))
+        self.all.iter().any(|id| *id != self.own && !self.is_unfinished_copy(*id))
     }
 
     /// `min.insync.replicas`, capped at the number of original replicas.
     pub(super) fn min_insync(&self, configured: usize) -> usize {
         // A controller of release 0.1.2 counts added replicas too, and its ELR must not fall behind.
-        let added = if self.has_elr {
-            0
-        } else {
-            self.changes.adding.len()
-        };
+        let added = if self.has_elr { 0 } else { self.changes.adding.len() };
         configured.min(self.all.len().saturating_sub(added))
     }
 
     /// Applies the metadata, unless a newer partition epoch is known.
     pub(super) fn set(&mut self, partition: &PartitionImage) {
         if partition.partition_epoch >= self.partition_epoch {
-            self.followers
-                .retain(|id, _| partition.replicas.contains(id));
+            self.followers.retain(|id, _| partition.replicas.contains(id));
             self.all.clone_from(&partition.replicas);
             let changes = partition.replica_changes();
             if changes.removing != self.changes.removing {
@@ -233,11 +226,7 @@ impl Replicas {
         {
             caught_up_at = caught_up_at.max(known.last_report.1);
         }
-        let follower = Follower {
-            report,
-            caught_up_at,
-            last_report: (log_end, now),
-        };
+        let follower = Follower { report, caught_up_at, last_report: (log_end, now) };
         match self.followers.get_mut(&id) {
             Some(known) => **known = follower,
             None => drop(self.followers.insert(id, Box::new(follower))),
@@ -257,12 +246,8 @@ impl Replicas {
     /// The lowest position in the current and the requested ISRs; `own` is the leader's. `None` until all of them have
     /// reported in this epoch.
     pub(super) fn replicated_to(&self, own: Offset, durability: Durability) -> Option<Offset> {
-        let others = self
-            .isr
-            .iter()
-            .chain(&self.asked)
-            .chain(&self.joining)
-            .filter(|id| **id != self.own);
+        let others =
+            self.isr.iter().chain(&self.asked).chain(&self.joining).filter(|id| **id != self.own);
         let mut slowest = own;
         for id in others {
             let follower = self.followers.get(id)?;
@@ -308,14 +293,7 @@ impl Replicas {
         if self.is_change_in_flight {
             return None;
         }
-        let IsrCheck {
-            durability,
-            log_end,
-            high_watermark,
-            lag_max,
-            now,
-            ..
-        } = *check;
+        let IsrCheck { durability, log_end, high_watermark, lag_max, now, .. } = *check;
         let lost = self.lost(check);
         let in_sync = |id: &NodeId| {
             let is_member = self.isr.contains(id);
@@ -372,11 +350,7 @@ impl Replicas {
         };
         let isr = wanted.iter().map(|id| (*id, epoch(id))).collect();
         let defers_completion = self.handoff.is_some() && !completes && wanted.contains(&self.own);
-        Some(WantedIsr {
-            isr,
-            lost,
-            defers_completion,
-        })
+        Some(WantedIsr { isr, lost, defers_completion })
     }
 
     /// The ISR members that report less than the high watermark. A corrupt leader is included if another member can

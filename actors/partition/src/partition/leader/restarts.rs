@@ -23,9 +23,7 @@ impl Restarts {
         starts.push_back(now);
         // The first start and one restart beyond the limit are enough to decide.
         while starts.len() > RESTARTS_MAX + 2
-            || starts
-                .front()
-                .is_some_and(|at| now.saturating_sub(*at) > WINDOW)
+            || starts.front().is_some_and(|at| now.saturating_sub(*at) > WINDOW)
         {
             starts.pop_front();
         }

@@ -184,8 +184,7 @@ impl<R> LeaderState<R> {
 
     /// Whether a follower in the ISR is behind, so that its lag has to be watched.
     pub(super) fn has_lagging_member(&self) -> bool {
-        self.replicas
-            .has_lagging_member(self.rules.durability, self.log_end)
+        self.replicas.has_lagging_member(self.rules.durability, self.log_end)
     }
 
     /// The least log start of the replicas that are live or could be elected; `own` is the leader's. Below
@@ -209,8 +208,7 @@ impl<R> LeaderState<R> {
 
     /// The offset up to which every replica has the log.
     pub(super) fn copied_to(&self) -> Offset {
-        self.replicas
-            .copied_to(self.position(), self.rules.durability)
+        self.replicas.copied_to(self.position(), self.rules.durability)
     }
 
     /// Rejects an `acks=all` append while the ISR is below `min.insync.replicas`.
@@ -227,23 +225,14 @@ impl<R> LeaderState<R> {
 
     /// Records a completed write up to `log_end`.
     pub(super) fn written(&mut self, log_end: Offset, now: Duration) {
-        assert!(
-            log_end >= self.log_end,
-            "the log end went back: {} -> {log_end}",
-            self.log_end
-        );
-        self.replicas
-            .grows(self.log_end, self.rules.durability, now);
+        assert!(log_end >= self.log_end, "the log end went back: {} -> {log_end}", self.log_end);
+        self.replicas.grows(self.log_end, self.rules.durability, now);
         self.log_end = log_end;
     }
 
     /// A producer waits for the batch that ends at `last_offset`.
     pub(super) fn wait(&mut self, last_offset: Offset, reply: R) {
-        self.pending.push_back(Pending {
-            last_offset,
-            is_held: false,
-            reply,
-        });
+        self.pending.push_back(Pending { last_offset, is_held: false, reply });
     }
 
     /// Returns the acknowledgement of an `acks=1` write, unless it must wait because the leader is being removed.
@@ -251,11 +240,7 @@ impl<R> LeaderState<R> {
         if !self.replicas.is_leaving() {
             return Some(reply);
         }
-        self.pending.push_back(Pending {
-            last_offset,
-            is_held: true,
-            reply,
-        });
+        self.pending.push_back(Pending { last_offset, is_held: true, reply });
         None
     }
 
@@ -284,11 +269,7 @@ impl<R> LeaderState<R> {
 
     /// Records a completed sync of all records below `flushed`.
     pub(super) fn synced(&mut self, flushed: Offset) {
-        assert!(
-            flushed <= self.log_end,
-            "synced {flushed} beyond the log end {}",
-            self.log_end
-        );
+        assert!(flushed <= self.log_end, "synced {flushed} beyond the log end {}", self.log_end);
         self.sync_running = false;
         self.flushed = self.flushed.max(flushed);
     }
@@ -299,9 +280,8 @@ impl<R> LeaderState<R> {
         let (high_watermark, stays) = (self.high_watermark, !self.replicas.is_leaving());
         // A duplicate waits for its original's offset, so the queue is not sorted. Scanning it is cheap, because it
         // holds only the requests in flight.
-        let (done, waiting) = std::mem::take(&mut self.pending)
-            .into_iter()
-            .partition::<Vec<_>, _>(|pending| {
+        let (done, waiting) =
+            std::mem::take(&mut self.pending).into_iter().partition::<Vec<_>, _>(|pending| {
                 pending.last_offset < high_watermark || pending.is_held && stays
             });
         self.pending = waiting.into();

@@ -14,11 +14,7 @@ use super::state::{InitialOffsets, LeaderState, Rules};
 mod moves;
 
 fn leader(durability: Durability, log_end: i64, flushed: i64) -> LeaderState<i64> {
-    LeaderState::new(
-        replicas(&[1], &[1]),
-        rules(1, durability),
-        begins(log_end, flushed, 0),
-    )
+    LeaderState::new(replicas(&[1], &[1]), rules(1, durability), begins(log_end, flushed, 0))
 }
 
 const NOW: Duration = Duration::from_secs(100);
@@ -38,19 +34,11 @@ fn partition(all: &[i32], isr: &[i32], partition_epoch: i32) -> PartitionImage {
 }
 
 fn begins(log_end: i64, flushed: i64, high_watermark: i64) -> InitialOffsets {
-    InitialOffsets {
-        log_end,
-        flushed,
-        high_watermark,
-    }
+    InitialOffsets { log_end, flushed, high_watermark }
 }
 
 fn rules(min_insync_replicas: usize, durability: Durability) -> Rules {
-    Rules {
-        min_insync_replicas,
-        durability,
-        flush_messages: i64::MAX,
-    }
+    Rules { min_insync_replicas, durability, flush_messages: i64::MAX }
 }
 
 fn answered(state: &mut LeaderState<i64>) -> Vec<i64> {
@@ -72,10 +60,7 @@ fn a_durable_write_is_acknowledged_by_its_sync_and_not_before() {
     state.synced(10);
     assert_eq!(answered(&mut state), [9]);
     assert_eq!(state.high_watermark(), 10);
-    assert!(
-        state.wants_sync(),
-        "what was written during the sync needs the next one"
-    );
+    assert!(state.wants_sync(), "what was written during the sync needs the next one");
     state.set_syncing(true);
     state.synced(20);
     assert_eq!(answered(&mut state), [19]);
@@ -94,10 +79,7 @@ fn a_page_cache_write_is_acknowledged_without_a_sync() {
 #[test]
 fn in_the_page_cache_fewer_than_flush_messages_records_count_before_they_are_on_disk() {
     let mut state = leader(Durability::PageCache, 0, 0);
-    state.configure(Rules {
-        flush_messages: 5,
-        ..rules(1, Durability::PageCache)
-    });
+    state.configure(Rules { flush_messages: 5, ..rules(1, Durability::PageCache) });
     state.written(4, NOW);
     state.wait(3, 3);
     assert_eq!(answered(&mut state), [3]);
@@ -214,12 +196,7 @@ proptest! {
 }
 
 fn at(log_end: i64, flushed: i64) -> Report {
-    Report {
-        broker_epoch: 7,
-        log_start: 0,
-        log_end,
-        flushed,
-    }
+    Report { broker_epoch: 7, log_start: 0, log_end, flushed }
 }
 
 fn wanted(
@@ -227,19 +204,13 @@ fn wanted(
     now: Duration,
     may_join: impl Fn(i32, i64) -> bool,
 ) -> Option<Vec<(i32, i64)>> {
-    let wanted = state
-        .check_isr(LAG, now, LogHealth::Healthy, may_join)
-        .request?;
+    let wanted = state.check_isr(LAG, now, LogHealth::Healthy, may_join).request?;
     assert!(wanted.lost.is_empty(), "{wanted:?}");
     Some(wanted.isr)
 }
 
 fn three(durability: Durability, isr: &[i32]) -> LeaderState<i64> {
-    LeaderState::new(
-        replicas(&[1, 2, 3], isr),
-        rules(2, durability),
-        begins(0, 0, 0),
-    )
+    LeaderState::new(replicas(&[1, 2, 3], isr), rules(2, durability), begins(0, 0, 0))
 }
 
 #[test]
@@ -272,19 +243,9 @@ fn a_lagging_follower_holds_the_watermark_until_its_removal_is_accepted() {
     assert_eq!(wanted(&mut state, NOW + LAG, nobody), None);
     assert!(state.has_lagging_member());
     let late = NOW + LAG + Duration::from_millis(1);
-    assert_eq!(
-        wanted(&mut state, late, nobody),
-        Some(vec![(1, -1), (2, 7)])
-    );
-    assert!(
-        answered(&mut state).is_empty(),
-        "it may still be in the ISR"
-    );
-    assert_eq!(
-        wanted(&mut state, late, nobody),
-        None,
-        "one alteration at a time"
-    );
+    assert_eq!(wanted(&mut state, late, nobody), Some(vec![(1, -1), (2, 7)]));
+    assert!(answered(&mut state).is_empty(), "it may still be in the ISR");
+    assert_eq!(wanted(&mut state, late, nobody), None, "one alteration at a time");
     state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
     assert_eq!(answered(&mut state), [9]);
 }
@@ -385,10 +346,7 @@ fn a_leader_whose_sync_hangs_keeps_the_followers_that_have_all_it_has_synced() {
     state.written(10, NOW);
     assert_eq!(wanted(&mut state, NOW + LAG * 2, |_, _| true), None);
     state.synced(10);
-    assert_eq!(
-        wanted(&mut state, NOW + LAG * 2, |_, _| true),
-        Some(vec![(1, -1)])
-    );
+    assert_eq!(wanted(&mut state, NOW + LAG * 2, |_, _| true), Some(vec![(1, -1)]));
 }
 
 #[test]
@@ -429,19 +387,12 @@ fn a_restarted_leader_counts_all_replicas_until_earlier_alterations_are_settled(
     state.report(2, at(10, 10), NOW);
     assert!(answered(&mut state).is_empty(), "3 may be in sync");
     let nobody = |_, _| false;
-    let asked = state
-        .check_isr(LAG, NOW, LogHealth::Healthy, nobody)
-        .request;
+    let asked = state.check_isr(LAG, NOW, LogHealth::Healthy, nobody).request;
     let asked = asked.expect("it requests the current ISR");
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![]));
     state.isr_settled();
     assert_eq!(answered(&mut state), [9]);
-    assert_eq!(
-        state
-            .check_isr(LAG, NOW, LogHealth::Healthy, nobody)
-            .request,
-        None
-    );
+    assert_eq!(state.check_isr(LAG, NOW, LogHealth::Healthy, nobody).request, None);
 }
 
 #[test]
@@ -449,9 +400,7 @@ fn a_leader_with_a_full_disk_resigns_if_enough_others_are_in_sync() {
     let mut state = three(Durability::Fsync, &[1, 2, 3]);
     state.report(2, at(0, 0), NOW);
     state.report(3, at(0, 0), NOW);
-    let asked = state
-        .check_isr(LAG, NOW, LogHealth::Full, |_, _| true)
-        .request;
+    let asked = state.check_isr(LAG, NOW, LogHealth::Full, |_, _| true).request;
     let asked = asked.expect("others are in sync");
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7), (3, 7)], vec![1]));
     state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
@@ -471,27 +420,14 @@ fn a_replica_that_lacks_committed_records_is_lost_and_a_corrupt_leader_resigns()
     answered(&mut state);
     assert_eq!(state.high_watermark(), 10);
     state.report(3, at(4, 4), NOW);
-    let asked = state
-        .check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true)
-        .request
-        .unwrap();
+    let asked = state.check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true).request.unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(1, -1), (2, 7)], vec![3]));
     state.set_replicas(&partition(&[1, 2, 3], &[1, 2], 1));
-    assert_eq!(
-        state
-            .check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true)
-            .request,
-        None
-    );
-    let asked = state
-        .check_isr(LAG, NOW, LogHealth::Corrupt, |_, _| true)
-        .request
-        .unwrap();
+    assert_eq!(state.check_isr(LAG, NOW, LogHealth::Healthy, |_, _| true).request, None);
+    let asked = state.check_isr(LAG, NOW, LogHealth::Corrupt, |_, _| true).request.unwrap();
     assert_eq!((asked.isr, asked.lost), (vec![(2, 7)], vec![1]));
     state.set_replicas(&partition(&[1, 2, 3], &[1], 2));
     let nobody = |_, _| false;
-    let asked = state
-        .check_isr(LAG, NOW, LogHealth::Corrupt, nobody)
-        .request;
+    let asked = state.check_isr(LAG, NOW, LogHealth::Corrupt, nobody).request;
     assert_eq!(asked, None, "no other replica can lead");
 }

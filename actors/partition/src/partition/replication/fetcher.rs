@@ -40,10 +40,7 @@ pub fn child_name(source: NodeId) -> String {
 /// Returns a fetcher's child specification and handle.
 pub fn child(arguments: FetcherArguments) -> (ChildSpec, FetcherHandle) {
     let slot = Slot::new(arguments.clock.clone());
-    let handle = FetcherHandle {
-        slot: slot.clone(),
-        inbox: Arc::new(Mutex::new(Inbox::new())),
-    };
+    let handle = FetcherHandle { slot: slot.clone(), inbox: Arc::new(Mutex::new(Inbox::new())) };
     let own = handle.clone();
     let name = child_name(arguments.source);
     let spec = ChildSpec::actor(name, Restart::Permanent, &slot, move || {

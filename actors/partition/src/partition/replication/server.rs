@@ -100,19 +100,8 @@ impl ReplicaServer {
         has_readers: bool,
     ) -> Self {
         let sessions = Mutex::default();
-        let inner = Inner {
-            routing,
-            image,
-            quota,
-            clock,
-            blocking,
-            data,
-            has_readers,
-            sessions,
-        };
-        Self {
-            inner: Arc::new(inner),
-        }
+        let inner = Inner { routing, image, quota, clock, blocking, data, has_readers, sessions };
+        Self { inner: Arc::new(inner) }
     }
 
     /// Registers the replication services with the mesh, replacing those of an earlier server.
@@ -136,10 +125,7 @@ impl ReplicaServer {
                 Ok(Vec::new())
             }
         };
-        mesh.register_data(
-            PROGRESS,
-            DataService::new(self.inner.data.clone(), progress),
-        );
+        mesh.register_data(PROGRESS, DataService::new(self.inner.data.clone(), progress));
     }
 
     fn sessions(&self) -> MutexGuard<'_, HashMap<NodeId, Arc<Session>>> {
@@ -149,9 +135,7 @@ impl ReplicaServer {
     /// Returns the request's session, and creates it if the request starts one.
     fn session(&self, node: NodeId, progress: &Progress) -> Option<Arc<Session>> {
         let mut sessions = self.sessions();
-        let known = sessions
-            .get(&node)
-            .filter(|known| known.id == progress.session);
+        let known = sessions.get(&node).filter(|known| known.id == progress.session);
         if known.is_some() || !progress.begins {
             return known.cloned();
         }
@@ -198,9 +182,7 @@ impl ReplicaServer {
         let (blocking, route) = (self.inner.blocking, route.clone());
         let reader = route.view.reader.clone();
         spawn(async move {
-            let verified = blocking
-                .run(move || reader.verify(offset, MIN_REPLY_BYTES))
-                .await;
+            let verified = blocking.run(move || reader.verify(offset, MIN_REPLY_BYTES)).await;
             if verified.is_ok_and(|verified| verified.damage.is_some()) {
                 route.leader.check_isr();
             }
@@ -209,10 +191,7 @@ impl ReplicaServer {
 
     /// Responds when there is data for a follower on node `from`, or when the maximum wait has elapsed.
     async fn fetch(&self, from: NodeId, fetch: Fetch, limits: ReplyLimits) -> FetchResponse<Chunk> {
-        let unknown = FetchResponse {
-            known: false,
-            parts: Vec::new(),
-        };
+        let unknown = FetchResponse { known: false, parts: Vec::new() };
         let Some(session) = self.session(from, &fetch.progress) else {
             return unknown;
         };
@@ -245,9 +224,7 @@ impl ReplicaServer {
                 () = &mut deadline => break self.collect(&session, space).await,
             }
         };
-        let due = session
-            .watermarks()
-            .take_due(clock.monotonic(), parts.is_empty());
+        let due = session.watermarks().take_due(clock.monotonic(), parts.is_empty());
         for key in due {
             match parts.len() < MAX_PARTS {
                 true => parts.extend(session.watermark_part(key)),
@@ -307,10 +284,7 @@ impl ReplicaServer {
             Next::SendOutcome(outcome) => part.outcome = outcome,
             Next::SendHead(owner, start) => {
                 let reader = view?.reader.clone();
-                let head = self
-                    .inner
-                    .blocking
-                    .run(move || reader.head_at(owner, start));
+                let head = self.inner.blocking.run(move || reader.head_at(owner, start));
                 put_head(&mut part, head.await, space.bytes);
             }
             Next::Send => match read(view?, follower.at, space, self.inner.blocking).await {

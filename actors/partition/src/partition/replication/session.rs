@@ -157,11 +157,7 @@ impl Follower {
             outcome: Outcome::Records,
             high_watermark: leader.high_watermark,
             log_start: leader.log_start,
-            sync_to: if leader.sync_to > self.at.flushed {
-                leader.sync_to
-            } else {
-                0
-            },
+            sync_to: if leader.sync_to > self.at.flushed { leader.sync_to } else { 0 },
             copied_to: leader.copied_to,
             provenance: leader.provenance,
             tiered: leader.tiered(),

@@ -40,46 +40,20 @@ fn leader(end_of_last_epoch: Option<(i32, i64)>) -> Leader {
 #[test]
 fn a_follower_is_sent_what_it_lacks_and_told_when_histories_differ() {
     let cases = [
-        (
-            at(20, 5),
-            Some((5, 20)),
-            Next::SendOutcome(Outcome::Records),
-        ),
+        (at(20, 5), Some((5, 20)), Next::SendOutcome(Outcome::Records)),
         (at(12, 5), Some((5, 20)), Next::Send),
         (at(12, 4), Some((4, 12)), Next::Send),
-        (
-            at(14, 4),
-            Some((4, 12)),
-            Next::SendOutcome(Outcome::Diverging(4, 12)),
-        ),
-        (
-            at(14, 4),
-            Some((3, 11)),
-            Next::SendOutcome(Outcome::Diverging(3, 11)),
-        ),
-        (
-            at(14, 4),
-            None,
-            Next::SendOutcome(Outcome::Diverging(-1, 20)),
-        ),
+        (at(14, 4), Some((4, 12)), Next::SendOutcome(Outcome::Diverging(4, 12))),
+        (at(14, 4), Some((3, 11)), Next::SendOutcome(Outcome::Diverging(3, 11))),
+        (at(14, 4), None, Next::SendOutcome(Outcome::Diverging(-1, 20))),
         (at(0, -1), None, Next::SendOutcome(Outcome::OutOfRange(20))),
         (at(10, -1), None, Next::Send),
     ];
     for (position, end, expected) in cases {
-        assert_eq!(
-            Follower::new(position).next(&leader(end)),
-            expected,
-            "{position:?}"
-        );
+        assert_eq!(Follower::new(position).next(&leader(end)), expected, "{position:?}");
     }
-    let old = Position {
-        leader_epoch: 4,
-        ..at(20, 4)
-    };
-    assert_eq!(
-        Follower::new(old).next(&leader(None)),
-        Next::SendOutcome(Outcome::NotLeader)
-    );
+    let old = Position { leader_epoch: 4, ..at(20, 4) };
+    assert_eq!(Follower::new(old).next(&leader(None)), Next::SendOutcome(Outcome::NotLeader));
 }
 
 #[test]
@@ -93,10 +67,7 @@ fn a_follower_is_sent_nothing_while_it_works_and_told_offsets_once() {
     follower.told = (14, 10);
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::SendWatermark);
     follower.told = (15, 9);
-    assert_eq!(
-        follower.next(&leader(Some((5, 20)))),
-        Next::SendOutcome(Outcome::Records)
-    );
+    assert_eq!(follower.next(&leader(Some((5, 20)))), Next::SendOutcome(Outcome::Records));
 }
 
 #[test]
@@ -108,10 +79,7 @@ fn a_follower_with_a_divergent_log_does_not_count_until_it_truncates() {
     assert!(Follower::new(at(0, -1)).agrees(&leader(None)));
     assert!(!Follower::new(at(21, -1)).agrees(&leader(None)));
     assert!(!Follower::new(at(14, 4)).agrees(&leader(None)));
-    let old = Position {
-        leader_epoch: 4,
-        ..at(12, 4)
-    };
+    let old = Position { leader_epoch: 4, ..at(12, 4) };
     assert!(!Follower::new(old).agrees(&leader(Some((4, 12)))));
 }
 
@@ -119,23 +87,14 @@ fn a_follower_with_a_divergent_log_does_not_count_until_it_truncates() {
 fn a_report_that_predates_a_part_does_not_resend_it() {
     let mut follower = Follower::new(at(12, 5));
     (follower.sent, follower.is_busy) = (8, true);
-    follower.moves(Position {
-        flushed: 11,
-        ..at(12, 5)
-    });
+    follower.moves(Position { flushed: 11, ..at(12, 5) });
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Nothing);
-    let heard = Position {
-        heard: 8,
-        ..at(14, 5)
-    };
+    let heard = Position { heard: 8, ..at(14, 5) };
     follower.moves(heard);
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Send);
     // A restarted follower has not received this part.
     (follower.sent, follower.is_busy) = (9, true);
-    follower.moves(Position {
-        heard: 0x9e37_79b9,
-        ..at(14, 5)
-    });
+    follower.moves(Position { heard: 0x9e37_79b9, ..at(14, 5) });
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Send);
     assert_eq!(follower.sent, 0x9e37_79b9);
 }
@@ -219,21 +178,15 @@ fn the_records_of_a_response_fit_the_request_and_the_connection() {
         (usize::MAX, MAX_DATA_BYTES, MAX_REPLY_BYTES),
         (usize::MAX, MAX_MESSAGE_BYTES, 384 * 1024 - 4),
     ] {
-        let fetch = Fetch {
-            progress: Default::default(),
-            max_wait_ms: 0,
-            max_bytes,
-        };
+        let fetch = Fetch { progress: Default::default(), max_wait_ms: 0, max_bytes };
         assert_eq!(fetch.records_bytes(limit_bytes), expected);
     }
 }
 
 #[test]
 fn the_largest_response_head_fits_its_limit() {
-    let largest = |_| Part {
-        leader_epoch: i32::MAX,
-        ..part(Chunk::File(Box::new(InFile(usize::MAX))))
-    };
+    let largest =
+        |_| Part { leader_epoch: i32::MAX, ..part(Chunk::File(Box::new(InFile(usize::MAX)))) };
     let chunks = encode((0..MAX_PARTS).map(largest).collect());
     assert!(chunks[1].size_bytes() <= MAX_HEAD_BYTES);
 }

@@ -101,9 +101,7 @@ impl Fetch {
         let fitting = limit_bytes.saturating_sub(4 + MAX_HEAD_BYTES);
         match self.max_bytes {
             0 => MIN_REPLY_BYTES,
-            requested => requested
-                .min(fitting)
-                .clamp(Window::MIN_BYTES, MAX_REPLY_BYTES),
+            requested => requested.min(fitting).clamp(Window::MIN_BYTES, MAX_REPLY_BYTES),
         }
     }
 }
@@ -235,10 +233,7 @@ impl FetchResponse<Chunk> {
             is_piece: part.is_piece,
             file: matches!(part.records, Chunk::File(_)),
         });
-        let heads = Heads {
-            known: self.known,
-            parts: parts.collect(),
-        };
+        let heads = Heads { known: self.known, parts: parts.collect() };
         let head = encode(&heads, MAX_HEAD_BYTES)?;
         let head_bytes = u32::try_from(head.len()).unwrap_or(u32::MAX);
         let head = [Bytes::copy_from_slice(&head_bytes.to_be_bytes()), head];

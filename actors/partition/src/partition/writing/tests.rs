@@ -49,20 +49,13 @@ async fn writes_leave_their_thread_for_as_long_as_their_disk_is_slow() {
     let watch = Arc::new(Stopwatch::default());
     let clock: SharedClock = watch.clone();
     // The pause before a write, how long it takes, and whether it is done here.
-    let writes = [
-        (0, 1, true),
-        (0, 100, true),
-        (200, 100, false),
-        (200, 1, false),
-        (200, 1, true),
-    ];
+    let writes = [(0, 1, true), (0, 100, true), (200, 100, false), (200, 1, false), (200, 1, true)];
     for (log_end, (pause_ms, takes_ms, is_here)) in (1..).zip(writes) {
         watch.time.advance(Duration::from_millis(pause_ms));
         *watch.step.lock().unwrap() = Duration::from_millis(takes_ms);
         stage(&mut writer);
-        let written = write(&mut writer, Deferral::Forbidden, Blocking::Pool, &clock)
-            .await
-            .unwrap();
+        let written =
+            write(&mut writer, Deferral::Forbidden, Blocking::Pool, &clock).await.unwrap();
         assert_eq!(written.log_end, log_end);
         let here = Some(thread::current().id());
         assert_eq!(*watch.seen_by.lock().unwrap() == here, is_here, "{log_end}");
@@ -78,12 +71,7 @@ fn a_disk_that_stalls_holds_only_a_few_threads() {
     dir.stalls().note(Duration::ZERO, Duration::from_secs(1));
     let others = dir.slots(Lane::Write).try_acquire(4).unwrap();
     stage(&mut writer);
-    let mut writing = pin!(write(
-        &mut writer,
-        Deferral::Forbidden,
-        Blocking::Inline,
-        &clock
-    ));
+    let mut writing = pin!(write(&mut writer, Deferral::Forbidden, Blocking::Inline, &clock));
     assert!(writing.as_mut().now_or_never().is_none());
     assert_eq!(log.view().log_end(), 0);
     drop(others);

@@ -50,9 +50,7 @@ impl World {
         let new_id = || Uuid::from_random(self.rng.bytes16()).to_string();
         let directory_id: Uuid = keep(&disk, "directory", new_id).parse().unwrap();
         let clusters = Path::new(DIR).join("cluster");
-        let known = disk
-            .exists(&clusters)
-            .then(|| keep(&disk, "cluster", String::new));
+        let known = disk.exists(&clusters).then(|| keep(&disk, "cluster", String::new));
         let founding = agree(Applicant {
             node_id: node,
             directory_id,
@@ -104,9 +102,7 @@ impl World {
 
     fn boot(&self, node: i32, machine: &mut Machine) {
         machine.recorder = Recorder::default();
-        let life = self
-            .clone()
-            .live(node, machine.disk.clone(), machine.recorder.clone());
+        let life = self.clone().live(node, machine.disk.clone(), machine.recorder.clone());
         machine.life = Some(TaskGuard::spawn(life));
     }
 
@@ -121,18 +117,14 @@ impl World {
         disk.power_cut(self.rng.next_u64());
         let old = std::mem::replace(&mut machine.disk, disk);
         for op in [DiskOp::Write, DiskOp::SyncData] {
-            old.fail(DiskFault {
-                times: u64::MAX,
-                ..DiskFault::next(op)
-            });
+            old.fail(DiskFault { times: u64::MAX, ..DiskFault::next(op) });
         }
     }
 
     fn cluster_of(machine: &Machine) -> Option<String> {
         let disk: SharedDisk = Arc::new(machine.disk.clone());
         let path = Path::new(DIR).join("cluster");
-        disk.exists(&path)
-            .then(|| keep(&disk, "cluster", String::new))
+        disk.exists(&path).then(|| keep(&disk, "cluster", String::new))
     }
 }
 
@@ -141,14 +133,7 @@ async fn found_under_fire(world: World) -> usize {
     for node in NODES {
         let disk = SimDisk::new(Arc::new(world.clock.clone()));
         let (life, recorder) = (None, Recorder::default());
-        machines.insert(
-            node,
-            Machine {
-                disk,
-                life,
-                recorder,
-            },
-        );
+        machines.insert(node, Machine { disk, life, recorder });
     }
     let mut lost = None;
     for _ in 0..16 {
@@ -173,11 +158,7 @@ async fn found_under_fire(world: World) -> usize {
     for _ in 0..600 {
         world.clock_sleep(50).await;
         let enough = world.acknowledged.lock().unwrap().len() > goal;
-        if enough
-            && machines
-                .values()
-                .all(|machine| World::cluster_of(machine).is_some())
-        {
+        if enough && machines.values().all(|machine| World::cluster_of(machine).is_some()) {
             break;
         }
     }
@@ -185,10 +166,7 @@ async fn found_under_fire(world: World) -> usize {
     assert!(acknowledged.len() > goal, "the cluster works in the end");
     let clusters: Vec<_> = machines.values().filter_map(World::cluster_of).collect();
     assert_eq!(clusters.len(), 3, "all have joined");
-    assert!(
-        clusters.windows(2).all(|two| two[0] == two[1]),
-        "{clusters:?}"
-    );
+    assert!(clusters.windows(2).all(|two| two[0] == two[1]), "{clusters:?}");
     // Time for the others to hear of them, and for whoever lost its disk to vote again.
     for _ in 0..200 {
         world.clock_sleep(50).await;

@@ -32,9 +32,7 @@ pub struct Context<'a, K, V> {
 
 impl<K, V> fmt::Debug for Context<'_, K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Context")
-            .field("task", &self.task.id)
-            .finish_non_exhaustive()
+        f.debug_struct("Context").field("task", &self.task.id).finish_non_exhaustive()
     }
 }
 
@@ -45,14 +43,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         stores: &'a [StoreId],
         schedules: &'a mut Schedules,
     ) -> Self {
-        Self {
-            headers: task.origin.headers.clone(),
-            task,
-            out,
-            stores,
-            schedules,
-            fatal: None,
-        }
+        Self { headers: task.origin.headers.clone(), task, out, stores, schedules, fatal: None }
     }
 
     pub(super) fn finish(mut self) -> Flow {
@@ -109,9 +100,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         store: Store<L, W>,
         key: &L,
     ) -> Result<Option<W>, Error> {
-        self.with_rows(store, |rows, task| {
-            Ok(rows.get(key, task)?.map(|(value, _)| value.clone()))
-        })
+        self.with_rows(store, |rows, task| Ok(rows.get(key, task)?.map(|(value, _)| value.clone())))
     }
 
     /// Sets the value of a key.
@@ -143,10 +132,8 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
     ) -> Result<(), Error> {
         self.with_rows(store, |rows, task| {
             rows.check(|row, _| key.encode(row), value.as_ref(), task)?;
-            let (index, time) = (
-                rows.reserve(&crate::key::encoded(key), true, task),
-                task.stream_time(),
-            );
+            let (index, time) =
+                (rows.reserve(&crate::key::encoded(key), true, task), task.stream_time());
             rows.set(index, value, time, task);
             Ok(())
         })
@@ -167,12 +154,9 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
         self.with_rows(store, |rows, task| {
             rows.flush(task, None)?;
             let found = task.scan(rows.store, &from, to.as_deref(), limit)?;
-            let found = found
-                .iter()
-                .map(|(key, value)| Ok((L::decode(key)?, timed_value(value)?.0)));
-            found
-                .collect::<Result<_, _>>()
-                .map_err(|error| task.corrupt(rows.store, error))
+            let found =
+                found.iter().map(|(key, value)| Ok((L::decode(key)?, timed_value(value)?.0)));
+            found.collect::<Result<_, _>>().map_err(|error| task.corrupt(rows.store, error))
         })
     }
 
@@ -214,11 +198,7 @@ impl<'a, K: Data, V: Data> Context<'a, K, V> {
 
     /// The headers of the current record.
     pub fn headers(&self) -> &[RecordHeader] {
-        self.task
-            .origin
-            .headers
-            .as_deref()
-            .map_or(&[], Vec::as_slice)
+        self.task.origin.headers.as_deref().map_or(&[], Vec::as_slice)
     }
 
     /// The headers, to change them for the records that this call forwards from now on.

@@ -16,19 +16,12 @@ impl Every {
     /// Fires after the task's first record, and then when stream time reaches a multiple of the interval.
     /// The shortest interval is a millisecond.
     pub fn stream_time(interval: Duration) -> Self {
-        Self {
-            interval: millis(interval).max(1),
-            wall_clock: false,
-            start: None,
-        }
+        Self { interval: millis(interval).max(1), wall_clock: false, start: None }
     }
 
     /// Fires one interval after it is scheduled, and then after each further one.
     pub fn wall_clock(interval: Duration) -> Self {
-        Self {
-            wall_clock: true,
-            ..Self::stream_time(interval)
-        }
+        Self { wall_clock: true, ..Self::stream_time(interval) }
     }
 
     /// Fires at this time, in milliseconds since the Unix epoch, and at whole intervals after it.
@@ -83,10 +76,6 @@ impl Schedules {
     }
 
     pub(super) fn next_by_wall_clock(&self) -> Option<i64> {
-        self.active
-            .iter()
-            .filter(|(_, every, _)| every.wall_clock)
-            .map(|(.., due)| *due)
-            .min()
+        self.active.iter().filter(|(_, every, _)| every.wall_clock).map(|(.., due)| *due).min()
     }
 }

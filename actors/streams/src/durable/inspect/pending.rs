@@ -12,14 +12,7 @@ use crate::durable::wire::{SKIP, hexadecimal};
 use crate::{BoxError, Client};
 
 /// The states of pending work, the most urgent first.
-pub const STATES: [&str; 6] = [
-    "held",
-    "waiting",
-    "interrupted",
-    "failing",
-    "running",
-    "pending",
-];
+pub const STATES: [&str; 6] = ["held", "waiting", "interrupted", "failing", "running", "pending"];
 /// How much of an argument or a command is listed.
 const SHOWN_BYTES: usize = 200;
 
@@ -27,9 +20,7 @@ const SHOWN_BYTES: usize = 200;
 pub async fn actor_types(client: &Client) -> Result<Vec<String>, ClientError> {
     let topics = Box::pin(client.admin().cluster()).await?.topics();
     let names = std::collections::BTreeSet::from_iter(topics.iter().map(|topic| &*topic.name));
-    let types = names
-        .iter()
-        .filter_map(|name| name.strip_suffix("-timers-changelog"));
+    let types = names.iter().filter_map(|name| name.strip_suffix("-timers-changelog"));
     let types = types.filter(|name| names.contains(&*format!("{name}-commands")));
     Ok(types.map(str::to_owned).collect())
 }
@@ -51,13 +42,9 @@ impl CallProgress {
     pub(super) fn state(&self) -> &'static str {
         match self {
             Self { waits: Some(_), .. } => "waiting",
-            Self {
-                interruptions: 1.., ..
-            } => "interrupted",
+            Self { interruptions: 1.., .. } => "interrupted",
             Self { failures: 1.., .. } => "failing",
-            Self {
-                is_running: true, ..
-            } => "running",
+            Self { is_running: true, .. } => "running",
             _ => "pending",
         }
     }
@@ -73,16 +60,8 @@ impl Item {
         let (actor, call, content, progress) = if key[0] == HELD {
             let held: HeldRow = rows::decode(row)?;
             let actor = Bytes::copy_from_slice(rows::split_key(key)?.0);
-            let progress = CallProgress {
-                waits: Some(held.reason),
-                ..CallProgress::default()
-            };
-            (
-                actor,
-                None,
-                String::from_utf8_lossy(&held.command.0).into_owned(),
-                progress,
-            )
+            let progress = CallProgress { waits: Some(held.reason), ..CallProgress::default() };
+            (actor, None, String::from_utf8_lossy(&held.command.0).into_owned(), progress)
         } else {
             let (call, (name, id)) = (rows::decode::<CallRow>(row)?, rows::split_call_key(key)?);
             let progress = CallProgress::initial(&call, id);
@@ -93,14 +72,7 @@ impl Item {
             end if end < content.len() => format!("{}…", &content[..end]),
             _ => content,
         };
-        Ok(Self {
-            partition,
-            row: Bytes::copy_from_slice(key),
-            actor,
-            call,
-            content,
-            progress,
-        })
+        Ok(Self { partition, row: Bytes::copy_from_slice(key), actor, call, content, progress })
     }
 
     /// One of [`STATES`].
@@ -111,9 +83,7 @@ impl Item {
     /// Describes it. A key that is not printable is `0x` and hexadecimal digits.
     pub fn to_json(&self) -> Value {
         let (call, progress) = (self.call.as_ref(), &self.progress);
-        let key = str::from_utf8(&self.actor)
-            .ok()
-            .filter(|key| !key.contains(char::is_control));
+        let key = str::from_utf8(&self.actor).ok().filter(|key| !key.contains(char::is_control));
         json!({
             "key": key.map_or_else(|| hexadecimal(&self.actor), str::to_owned),
             "partition": self.partition,
@@ -141,10 +111,7 @@ impl Item {
 
     /// An estimate of its memory in a map.
     fn bytes(&self) -> usize {
-        let texts = self
-            .call
-            .as_ref()
-            .map_or(0, |call| call.0.len() + call.1.len())
+        let texts = self.call.as_ref().map_or(0, |call| call.0.len() + call.1.len())
             + self.progress.last_error.len()
             + self.progress.waits.as_ref().map_or(0, String::len);
         2 * size_of::<Self>() + self.row.len() + self.actor.len() + self.content.len() + texts
@@ -211,13 +178,11 @@ impl Selection {
         let item = match (key, row) {
             ([HELD | CALLS, ..], _) => {
                 self.remove(key);
-                row.map(|row| Item::decode(self.partition, key, row))
-                    .transpose()?
+                row.map(|row| Item::decode(self.partition, key, row)).transpose()?
             }
             ([PROGRESS, ..], Some(row)) => {
                 let progress = rows::decode(row)?;
-                self.remove(&rows::call_key_of(key))
-                    .map(|item| Item { progress, ..item })
+                self.remove(&rows::call_key_of(key)).map(|item| Item { progress, ..item })
             }
             _ => None,
         };
@@ -233,9 +198,7 @@ impl Selection {
     }
 
     fn remove(&mut self, key: &[u8]) -> Option<Item> {
-        self.items
-            .remove(key)
-            .inspect(|item| self.bytes -= item.bytes())
+        self.items.remove(key).inspect(|item| self.bytes -= item.bytes())
     }
 }
 
@@ -249,9 +212,7 @@ impl Query<'_> {
 
     /// Reads the committed work of the actors with this name. It does not wait for the transaction of a dead host.
     pub async fn run(&self, client: &Client, name: &str) -> Result<Listing, BoxError> {
-        let topic = client
-            .topic(&format!("{name}-timers-changelog"), false)
-            .await?;
+        let topic = client.topic(&format!("{name}-timers-changelog"), false).await?;
         let mut listing = Listing {
             items: Vec::new(),
             counts: STATES.map(|state| (state, 0)).into(),
@@ -262,19 +223,11 @@ impl Query<'_> {
         for partition in all.filter(|one| self.partition.is_none_or(|only| only == *one)) {
             let log = TopicPartition::new(topic.name.clone(), partition);
             let latest = [(log.clone(), OffsetSpec::Latest)].into();
-            let mut ends = client
-                .admin()
-                .list_offsets(&latest, Isolation::ReadCommitted)
-                .await?;
-            let end = ends
-                .remove(&log)
-                .flatten()
-                .ok_or_else(|| ClientError::NoLeader(log.clone()))?;
+            let mut ends = client.admin().list_offsets(&latest, Isolation::ReadCommitted).await?;
+            let end =
+                ends.remove(&log).flatten().ok_or_else(|| ClientError::NoLeader(log.clone()))?;
             let mut reader = reader(client, topic.id, [(log, end.offset)].into());
-            let mut selection = Selection {
-                partition,
-                ..Selection::default()
-            };
+            let mut selection = Selection { partition, ..Selection::default() };
             while !reader.is_at_end() {
                 for (record, _) in reader.poll(|_| Ok(())).await? {
                     selection.apply(
@@ -301,11 +254,7 @@ impl Query<'_> {
         listing.items.sort_by_cached_key(|item| {
             let rank = STATES.iter().position(|state| *state == item.state());
             let requested = item.call.as_ref().map(|call| call.2);
-            (
-                rank,
-                std::cmp::Reverse(item.progress.interruptions),
-                requested,
-            )
+            (rank, std::cmp::Reverse(item.progress.interruptions), requested)
         });
         listing.items.truncate(self.limit);
     }

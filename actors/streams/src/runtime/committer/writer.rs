@@ -51,13 +51,7 @@ pub(in crate::runtime) async fn fence(
     departed: &str,
 ) -> Result<(), ClientError> {
     let config = transactional(instance, departed, ProducerConfig::default());
-    instance
-        .context
-        .client
-        .transactional_producer(config)
-        .await?
-        .close()
-        .await
+    instance.context.client.transactional_producer(config).await?.close().await
 }
 
 impl Writer {
@@ -123,10 +117,7 @@ async fn commit_plainly(
     for writes in writes {
         written.push(changelog_ends(writes).await?);
     }
-    for (pending, ends) in round
-        .iter_mut()
-        .filter(|pending| pending.written.is_none())
-        .zip(written)
+    for (pending, ends) in round.iter_mut().filter(|pending| pending.written.is_none()).zip(written)
     {
         pending.written = Some(ends);
     }
@@ -178,27 +169,19 @@ async fn enqueue(
     for output in pending.bundle.outputs() {
         let record =
             RecordRef::new(output.key, output.value, output.timestamp).headers(output.headers);
-        by_partition
-            .entry((output.topic, output.partition))
-            .or_default()
-            .1
-            .push(record);
+        by_partition.entry((output.topic, output.partition)).or_default().1.push(record);
     }
     for changes in &pending.bundle.changes {
         let rows = changes
             .rows
             .iter()
             .map(|row| RecordRef::new(Some(&row.key), row.value.as_deref(), row.timestamp));
-        let changelog = (
-            description.stores[changes.store].topic,
-            pending.link.task.partition,
-        );
+        let changelog = (description.stores[changes.store].topic, pending.link.task.partition);
         by_partition.insert(changelog, (Some(changes.store), rows.collect()));
     }
     let mut writes = Writes::new();
-    for ((topic, partition), (store, records)) in by_partition
-        .into_iter()
-        .filter(|(_, (_, all))| !all.is_empty())
+    for ((topic, partition), (store, records)) in
+        by_partition.into_iter().filter(|(_, (_, all))| !all.is_empty())
     {
         let partition = TopicPartition::new(Arc::clone(&description.topics[topic].name), partition);
         let deliveries = match sink {

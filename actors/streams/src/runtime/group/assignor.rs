@@ -37,12 +37,8 @@ pub(super) fn assign(
     if members.is_empty() {
         return Vec::new();
     }
-    let mut assignor = Assignor {
-        tasks,
-        members,
-        rules,
-        targets: vec![BTreeSet::new(); members.len()],
-    };
+    let mut assignor =
+        Assignor { tasks, members, rules, targets: vec![BTreeSet::new(); members.len()] };
     assignor.place();
     assignor.balance();
     assignor.grants()
@@ -56,17 +52,10 @@ impl Assignor<'_> {
     /// The records that a member would have to restore; 0 if that is acceptable.
     fn lag(&self, member: usize, task: Task) -> u64 {
         let report = self.members[member];
-        let unknown = if report.active.contains(&task) || !self.tasks[&task] {
-            0
-        } else {
-            u64::MAX
-        };
+        let unknown =
+            if report.active.contains(&task) || !self.tasks[&task] { 0 } else { u64::MAX };
         let lag = report.lags.get(&task).copied().unwrap_or(unknown);
-        if lag <= self.rules.acceptable_lag {
-            0
-        } else {
-            lag
-        }
+        if lag <= self.rules.acceptable_lag { 0 } else { lag }
     }
 
     fn of_sub_topology(&self, member: usize, sub: usize) -> impl Iterator<Item = Task> {
@@ -75,31 +64,21 @@ impl Assignor<'_> {
 
     /// A member's tasks of one sub-topology, and of all.
     fn load(&self, member: usize, sub: usize) -> (usize, usize) {
-        (
-            self.of_sub_topology(member, sub).count(),
-            self.targets[member].len(),
-        )
+        (self.of_sub_topology(member, sub).count(), self.targets[member].len())
     }
 
     fn best<K: Ord>(&self, rank: impl Fn(usize) -> K) -> usize {
-        self.indexes()
-            .min_by_key(|member| rank(*member))
-            .unwrap_or(0)
+        self.indexes().min_by_key(|member| rank(*member)).unwrap_or(0)
     }
 
     /// Leaves tasks with their owners, and gives the others to the least loaded member with the most state.
     fn place(&mut self) {
         let mut unowned = Vec::new();
         for task in self.tasks.keys().copied() {
-            let owner = self
-                .members
-                .iter()
-                .position(|report| report.active.contains(&task));
-            match owner.or_else(|| {
-                self.members
-                    .iter()
-                    .position(|report| report.promised.contains(&task))
-            }) {
+            let owner = self.members.iter().position(|report| report.active.contains(&task));
+            match owner
+                .or_else(|| self.members.iter().position(|report| report.promised.contains(&task)))
+            {
                 Some(member) => {
                     self.targets[member].insert(task);
                 }
@@ -110,11 +89,7 @@ impl Assignor<'_> {
             // Of the members that are caught up, one with the whole state comes first: it had the task before.
             let exact_lag = |member: usize| self.members[member].lags.get(&task).copied();
             let member = self.best(|member| {
-                (
-                    self.lag(member, task),
-                    self.load(member, task.0),
-                    exact_lag(member),
-                )
+                (self.lag(member, task), self.load(member, task.0), exact_lag(member))
             });
             self.targets[member].insert(task);
         }
@@ -139,10 +114,8 @@ impl Assignor<'_> {
             if self.targets[from].len() < self.targets[to].len() + 2 {
                 break;
             }
-            let uneven = subs
-                .iter()
-                .copied()
-                .filter(|sub| self.load(from, *sub).0 > self.load(to, *sub).0);
+            let uneven =
+                subs.iter().copied().filter(|sub| self.load(from, *sub).0 > self.load(to, *sub).0);
             self.move_one(from, to, &uneven.collect::<Vec<_>>());
         }
     }
@@ -151,11 +124,7 @@ impl Assignor<'_> {
     fn move_one(&mut self, from: usize, to: usize, subs: &[usize]) {
         let cost = |task: &Task| {
             let is_running = self.members[from].active.contains(task);
-            (
-                self.lag(to, *task),
-                !self.members[to].warmup.contains(task),
-                is_running,
-            )
+            (self.lag(to, *task), !self.members[to].warmup.contains(task), is_running)
         };
         let candidates = subs.iter().flat_map(|sub| self.of_sub_topology(from, *sub));
         if let Some(task) = candidates.min_by_key(cost) {
@@ -169,10 +138,8 @@ impl Assignor<'_> {
         let mut warmups = Vec::new();
         for (target, tasks) in self.targets.iter().enumerate() {
             for task in tasks.iter().copied() {
-                let owners: Vec<usize> = self
-                    .indexes()
-                    .filter(|at| self.members[*at].active.contains(&task))
-                    .collect();
+                let owners: Vec<usize> =
+                    self.indexes().filter(|at| self.members[*at].active.contains(&task)).collect();
                 let lag = |member| self.lag(member, task);
                 let rank = |member| (lag(member), member != target, !owners.contains(&member));
                 let chosen = match owners[..] {
@@ -213,11 +180,8 @@ impl Assignor<'_> {
     }
 
     fn add_standbys(&self, grants: &mut [Grant]) {
-        let stateful = self
-            .tasks
-            .iter()
-            .filter(|(_, is_stateful)| **is_stateful)
-            .map(|(task, _)| *task);
+        let stateful =
+            self.tasks.iter().filter(|(_, is_stateful)| **is_stateful).map(|(task, _)| *task);
         let stateful: Vec<Task> = stateful.collect();
         let copies = self.rules.standbys.min(self.members.len() - 1);
         let fair_share = (stateful.len() * copies).div_ceil(self.members.len());
@@ -237,10 +201,8 @@ impl Assignor<'_> {
                         load,
                     )
                 };
-                if let Some(member) = self
-                    .indexes()
-                    .filter(|member| !has(&grants[*member]))
-                    .min_by_key(rank)
+                if let Some(member) =
+                    self.indexes().filter(|member| !has(&grants[*member])).min_by_key(rank)
                 {
                     grants[member].standby.insert(task);
                 }

@@ -10,17 +10,13 @@ use super::{Grant, Peer, Report};
 pub(in crate::runtime) fn lead(reports: &[Report], rules: Rules) -> Vec<Grant> {
     let valid = reports.iter().filter(|report| report.shape.check().is_ok());
     let newest = valid.max_by_key(|report| (report.shaped_at_ms, &report.instance));
-    let shape = newest
-        .map(|report| report.shape.clone())
-        .unwrap_or_default();
+    let shape = newest.map(|report| report.shape.clone()).unwrap_or_default();
     let (mut current, outdated): (Vec<_>, Vec<_>) =
         (0..reports.len()).partition(|at| reports[*at].shape == shape);
     current.sort_by_key(|at| &reports[*at].instance);
 
-    let release_all = |report: &Report| Grant {
-        release: report.active.clone(),
-        ..Grant::default()
-    };
+    let release_all =
+        |report: &Report| Grant { release: report.active.clone(), ..Grant::default() };
     let mut grants: Vec<Grant> = reports.iter().map(release_all).collect();
     if outdated.iter().all(|at| reports[*at].active.is_empty()) {
         let members: Vec<&Report> = current.iter().map(|at| &reports[*at]).collect();

@@ -29,11 +29,7 @@ pub(in crate::runtime) struct SubShape {
 
 impl SubShape {
     fn tasks(&self) -> u32 {
-        self.sources
-            .iter()
-            .map(|(_, count)| *count)
-            .max()
-            .unwrap_or(1)
+        self.sources.iter().map(|(_, count)| *count).max().unwrap_or(1)
     }
 }
 
@@ -42,9 +38,7 @@ impl Shape {
     pub(in crate::runtime) fn check(&self) -> Result<(), String> {
         match self.0.iter().map(|sub| u64::from(sub.tasks())).sum() {
             ..=MAX_TASKS => Ok(()),
-            tasks => Err(format!(
-                "it has {tasks} tasks, and the limit is {MAX_TASKS}"
-            )),
+            tasks => Err(format!("it has {tasks} tasks, and the limit is {MAX_TASKS}")),
         }
     }
 
@@ -126,9 +120,7 @@ pub(in crate::runtime) struct Peer {
 }
 
 pub(in crate::runtime) fn encode(message: &impl Serialize) -> Bytes {
-    rmp_serde::to_vec_named(message)
-        .expect("plain data can be encoded")
-        .into()
+    rmp_serde::to_vec_named(message).expect("plain data can be encoded").into()
 }
 
 pub(in crate::runtime) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

@@ -31,10 +31,7 @@ pub(in crate::runtime) struct Committed {
 
 impl Committed {
     pub(super) fn new(snapshot: Snapshot) -> Self {
-        Self {
-            snapshot,
-            ..Self::default()
-        }
+        Self { snapshot, ..Self::default() }
     }
 
     /// Whether queries may read it: it is open and not being restored.
@@ -98,8 +95,7 @@ impl Committed {
 
     /// Remembers corruption, so that the file is deleted when it is closed.
     pub(super) fn note(&self, error: FileError) -> FileError {
-        self.is_corrupt
-            .fetch_or(error.is_corruption(), Ordering::Relaxed);
+        self.is_corrupt.fetch_or(error.is_corruption(), Ordering::Relaxed);
         error
     }
 
@@ -113,9 +109,7 @@ impl Committed {
         read: impl FnOnce(&Table) -> Result<T, FileError>,
     ) -> Result<T, Error> {
         let Some((name, table)) = self.snapshot.get(&store) else {
-            return Err(Error::Runtime(
-                "a state store was read after it was closed".to_owned(),
-            ));
+            return Err(Error::Runtime("a state store was read after it was closed".to_owned()));
         };
         guarded(|| read(table)).map_err(|error| Error::Store {
             store: name.clone(),
@@ -136,18 +130,13 @@ impl Committed {
         if to.is_some_and(|to| to <= from) {
             return Ok(Vec::new());
         }
-        let range = (
-            Bound::Included(from),
-            to.map_or(Bound::Unbounded, Bound::Excluded),
-        );
+        let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
         self.read(store, |table| {
             let mut layers: Vec<Rows<'_>> = Vec::new();
             for rows in newer {
                 let rows = rows[rows.partition_point(|row| &row.key[..] < from)..].iter();
                 let rows = rows.take_while(|row| to.is_none_or(|to| &row.key[..] < to));
-                layers.push(Box::new(
-                    rows.map(|row| Ok((row.key.clone(), row.value.clone()))),
-                ));
+                layers.push(Box::new(rows.map(|row| Ok((row.key.clone(), row.value.clone())))));
             }
             if let Some(changes) = self.changes.get(&store) {
                 let rows = changes.range::<[u8], _>(range);
@@ -176,10 +165,8 @@ fn merge(mut layers: Vec<Rows<'_>>, limit: usize) -> Result<Vec<(Bytes, Bytes)>,
     let mut heads = heads.collect::<Result<Vec<_>, _>>()?;
     let mut rows = Vec::new();
     while rows.len() < limit {
-        let keys = heads
-            .iter()
-            .enumerate()
-            .filter_map(|(index, head)| Some((&head.as_ref()?.0, index)));
+        let keys =
+            heads.iter().enumerate().filter_map(|(index, head)| Some((&head.as_ref()?.0, index)));
         let Some(first) = keys.min().map(|(_, index)| index) else {
             break;
         };
@@ -202,11 +189,7 @@ impl Stores for Committed {
         if self.floor(store).is_some_and(|floor| key < &floor[..]) {
             return Ok(None);
         }
-        if let Some(value) = self
-            .changes
-            .get(&store)
-            .and_then(|changes| changes.get(key))
-        {
+        if let Some(value) = self.changes.get(&store).and_then(|changes| changes.get(key)) {
             return Ok(value.as_deref().map(copy));
         }
         self.read(store, |table| match table.reaching(key) {
@@ -237,9 +220,7 @@ pub(in crate::runtime) struct Layers<'a> {
 impl Layers<'_> {
     fn sealed_rows(&self, store: StoreId) -> impl Iterator<Item = &[RowChange]> {
         let changes = self.sealed.iter().rev().flat_map(|bundle| &bundle.changes);
-        changes
-            .filter(move |changes| changes.store == store)
-            .map(|changes| &changes.rows[..])
+        changes.filter(move |changes| changes.store == store).map(|changes| &changes.rows[..])
     }
 
     fn is_global(&self, store: StoreId) -> bool {
@@ -270,7 +251,6 @@ impl Stores for Layers<'_> {
         if self.is_global(store) {
             return locks::read(self.global).scan(store, from, to, limit);
         }
-        self.committed
-            .scan_below(self.sealed_rows(store), store, (from, to), limit)
+        self.committed.scan_below(self.sealed_rows(store), store, (from, to), limit)
     }
 }

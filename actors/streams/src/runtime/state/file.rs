@@ -50,11 +50,7 @@ pub(super) struct Checkpoint {
 
 impl Checkpoint {
     pub(super) fn new(positions: Vec<Position>, complete_at_ms: i64) -> Self {
-        Self {
-            format: FORMAT,
-            complete_at_ms,
-            positions,
-        }
+        Self { format: FORMAT, complete_at_ms, positions }
     }
 }
 
@@ -107,10 +103,7 @@ impl<E: Into<redb::Error>> From<E> for FileError {
     fn from(error: E) -> Self {
         match error.into() {
             redb::Error::Io(error)
-                if !matches!(
-                    error.kind(),
-                    ErrorKind::InvalidData | ErrorKind::UnexpectedEof
-                ) =>
+                if !matches!(error.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) =>
             {
                 Self::Io(error.to_string())
             }
@@ -160,14 +153,11 @@ impl StateFile {
                 Err(TableError::TableDoesNotExist(_)) => return Ok(None),
                 table => table?,
             };
-            let checkpoint = table
-                .get(CHECKPOINT)?
-                .and_then(|json| serde_json::from_slice(json.value()).ok());
+            let checkpoint =
+                table.get(CHECKPOINT)?.and_then(|json| serde_json::from_slice(json.value()).ok());
             match checkpoint {
                 Some(checkpoint @ Checkpoint { format: FORMAT, .. }) => Ok(Some(checkpoint)),
-                _ => Err(FileError::Corrupt(
-                    "the checkpoint has an unknown format".to_owned(),
-                )),
+                _ => Err(FileError::Corrupt("the checkpoint has an unknown format".to_owned())),
             }
         })
     }
@@ -184,9 +174,7 @@ impl StateFile {
                     rows => {
                         let rows = rows?;
                         let last = rows.last()?.map(|(key, _)| key.value().to_vec());
-                        Table {
-                            rows: last.map(|last| (rows, last)),
-                        }
+                        Table { rows: last.map(|last| (rows, last)) }
                     }
                 };
                 snapshot.insert(store, (name.to_owned(), table));
@@ -216,18 +204,14 @@ impl StateFile {
                 }
             }
             let json = serde_json::to_vec(checkpoint).map_err(io::Error::other)?;
-            transaction
-                .open_table(META)?
-                .insert(CHECKPOINT, &json[..])?;
+            transaction.open_table(META)?.insert(CHECKPOINT, &json[..])?;
             Ok(transaction.commit()?)
         })
     }
 }
 
 fn stores(logs: &[Log]) -> BTreeSet<(StoreId, &str)> {
-    logs.iter()
-        .map(|log| (log.store, &*log.store_name))
-        .collect()
+    logs.iter().map(|log| (log.store, &*log.store_name)).collect()
 }
 
 fn table_name(store: &str) -> String {
@@ -236,9 +220,8 @@ fn table_name(store: &str) -> String {
 
 fn write_rows(table: &mut redb::Table<'_, Raw, Raw>, mut rows: Merge<'_>) -> Result<(), FileError> {
     let last = table.last()?.map(|(key, _)| key.value().to_vec());
-    while let Some((key, value)) = rows
-        .current()
-        .filter(|(key, _)| last.as_deref().is_some_and(|last| *key <= last))
+    while let Some((key, value)) =
+        rows.current().filter(|(key, _)| last.as_deref().is_some_and(|last| *key <= last))
     {
         match value {
             Some(value) => table.insert(key, value)?,

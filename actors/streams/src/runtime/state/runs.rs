@@ -32,13 +32,7 @@ pub(super) struct Runs {
 
 impl Runs {
     pub(super) fn new(disk: SharedDisk, path: PathBuf) -> Self {
-        Self {
-            disk,
-            path,
-            file: None,
-            length: 0,
-            runs: Vec::new(),
-        }
+        Self { disk, path, file: None, length: 0, runs: Vec::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -52,31 +46,20 @@ impl Runs {
     pub(super) fn clear(&mut self) -> io::Result<()> {
         (self.file, self.length) = (None, 0);
         self.runs.clear();
-        if self.disk.exists(&self.path) {
-            self.disk.remove_file(&self.path)
-        } else {
-            Ok(())
-        }
+        if self.disk.exists(&self.path) { self.disk.remove_file(&self.path) } else { Ok(()) }
     }
 
     pub(super) fn append(&mut self, stores: &BTreeMap<StoreId, Changes>) -> io::Result<()> {
         let file = match &self.file {
             Some(file) => Arc::clone(file),
-            None => Arc::clone(
-                self.file
-                    .insert(self.disk.open(&self.path, OpenMode::Create)?),
-            ),
+            None => Arc::clone(self.file.insert(self.disk.open(&self.path, OpenMode::Create)?)),
         };
         let (mut run, mut buffer) = (BTreeMap::new(), Vec::new());
         for (store, changes) in stores {
             let start = self.length;
             for (index, (key, value)) in changes.iter().enumerate() {
                 for field in [Some(&**key), value.as_deref()] {
-                    buffer.extend(
-                        field
-                            .map_or(DELETION, |field| field.len() as u32)
-                            .to_be_bytes(),
-                    );
+                    buffer.extend(field.map_or(DELETION, |field| field.len() as u32).to_be_bytes());
                     buffer.extend_from_slice(field.unwrap_or_default());
                 }
                 if buffer.len() >= 8 * BUFFER_BYTES || index + 1 == changes.len() {
@@ -107,10 +90,7 @@ impl Runs {
                 left,
             ));
         }
-        let mut merge = Merge {
-            cursors: Vec::new(),
-            order: Vec::new(),
-        };
+        let mut merge = Merge { cursors: Vec::new(), order: Vec::new() };
         for source in sources {
             merge.cursors.push(Cursor {
                 source,
@@ -160,10 +140,7 @@ impl Cursor<'_> {
                     return Ok(false);
                 };
                 key[..].clone_into(&mut self.key);
-                value
-                    .as_deref()
-                    .unwrap_or_default()
-                    .clone_into(&mut self.value);
+                value.as_deref().unwrap_or_default().clone_into(&mut self.value);
                 self.is_deletion = value.is_none();
             }
             Source::File(_, 0) => return Ok(false),
@@ -172,11 +149,7 @@ impl Cursor<'_> {
                     let mut length = [0; 4];
                     reader.read_exact(&mut length)?;
                     self.is_deletion = u32::from_be_bytes(length) == DELETION;
-                    let length = if self.is_deletion {
-                        0
-                    } else {
-                        u32::from_be_bytes(length)
-                    };
+                    let length = if self.is_deletion { 0 } else { u32::from_be_bytes(length) };
                     *left = left
                         .checked_sub(4 + u64::from(length))
                         .ok_or(io::ErrorKind::InvalidData)?;
@@ -209,9 +182,8 @@ impl Merge<'_> {
         let Some(newest) = self.order.pop() else {
             return Ok(());
         };
-        while let Some(older) = self
-            .order
-            .pop_if(|next| self.cursors[*next].key == self.cursors[newest].key)
+        while let Some(older) =
+            self.order.pop_if(|next| self.cursors[*next].key == self.cursors[newest].key)
         {
             self.refill(older)?;
         }
@@ -221,9 +193,7 @@ impl Merge<'_> {
     fn refill(&mut self, index: usize) -> io::Result<()> {
         if self.cursors[index].advance()? {
             let rank = |index: usize| (&self.cursors[index].key, index);
-            let at = self
-                .order
-                .partition_point(|other| rank(*other) > rank(index));
+            let at = self.order.partition_point(|other| rank(*other) > rank(index));
             self.order.insert(at, index);
         }
         Ok(())

@@ -9,10 +9,8 @@ use super::*;
 use crate::engine::{RowChange, StoreChanges, Stores};
 
 fn spec() -> StateSpec {
-    let seams = Seams {
-        disk: Arc::new(MemoryDisk::new(Seams::real().clock, 1 << 30)),
-        ..Seams::real()
-    };
+    let seams =
+        Seams { disk: Arc::new(MemoryDisk::new(Seams::real().clock, 1 << 30)), ..Seams::real() };
     StateSpec {
         directory: Arc::new(StateDirectory::claim(&seams, Path::new("/state"), "app").unwrap()),
         name: "0_3".to_owned(),
@@ -32,22 +30,9 @@ fn spec() -> StateSpec {
 type Model = BTreeMap<Bytes, Bytes>;
 
 fn bundle(rows: BTreeMap<Bytes, Option<Bytes>>, expired_before: Option<i64>) -> Bundle {
-    let rows = rows
-        .into_iter()
-        .map(|(key, value)| RowChange {
-            key,
-            value,
-            timestamp: 0,
-        })
-        .collect();
-    Bundle {
-        changes: vec![StoreChanges {
-            store: 0,
-            rows,
-            expired_before,
-        }],
-        ..Bundle::default()
-    }
+    let rows =
+        rows.into_iter().map(|(key, value)| RowChange { key, value, timestamp: 0 }).collect();
+    Bundle { changes: vec![StoreChanges { store: 0, rows, expired_before }], ..Bundle::default() }
 }
 
 fn one_row() -> Bundle {
@@ -56,12 +41,7 @@ fn one_row() -> Bundle {
 
 fn key(number: u64) -> Bytes {
     // Some are too long to be stored inline.
-    [
-        &number.to_be_bytes()[..],
-        &vec![b'k'; (number % 3 * 10) as usize],
-    ]
-    .concat()
-    .into()
+    [&number.to_be_bytes()[..], &vec![b'k'; (number % 3 * 10) as usize]].concat().into()
 }
 
 fn random_bundle(rng: &Rng, model: &mut Model) -> Bundle {
@@ -83,24 +63,11 @@ fn random_bundle(rng: &Rng, model: &mut Model) -> Bundle {
 
 #[track_caller]
 fn assert_reads(stores: &dyn Stores, model: &Model, rng: &Rng) {
-    assert_eq!(
-        stores.scan(0, &[], None, usize::MAX).unwrap(),
-        Vec::from_iter(model.clone())
-    );
-    let (from, to, limit) = (
-        key(rng.below(60)),
-        key(rng.below(60)),
-        rng.below(8) as usize,
-    );
-    let expected = model
-        .clone()
-        .into_iter()
-        .filter(|(key, _)| from <= *key && *key < to)
-        .take(limit);
-    assert_eq!(
-        stores.scan(0, &from, Some(&to), limit).unwrap(),
-        Vec::from_iter(expected)
-    );
+    assert_eq!(stores.scan(0, &[], None, usize::MAX).unwrap(), Vec::from_iter(model.clone()));
+    let (from, to, limit) = (key(rng.below(60)), key(rng.below(60)), rng.below(8) as usize);
+    let expected =
+        model.clone().into_iter().filter(|(key, _)| from <= *key && *key < to).take(limit);
+    assert_eq!(stores.scan(0, &from, Some(&to), limit).unwrap(), Vec::from_iter(expected));
     assert_eq!(stores.get(0, &from).unwrap().as_ref(), model.get(&from));
 }
 
@@ -132,16 +99,8 @@ fn reads_agree_with_a_map_across_seals_commits_checkpoints_and_crashes() {
                 }
             }
             let committed = &*locks::read(&spec.view);
-            assert_reads(
-                committed,
-                &history[state.positions()[0].unwrap_or(0) as usize],
-                &rng,
-            );
-            let layers = Layers {
-                sealed: &sealed,
-                committed,
-                global: &RwLock::default(),
-            };
+            assert_reads(committed, &history[state.positions()[0].unwrap_or(0) as usize], &rng);
+            let layers = Layers { sealed: &sealed, committed, global: &RwLock::default() };
             assert_reads(&layers, history.last().unwrap(), &rng);
         }
     }
@@ -165,26 +124,10 @@ fn a_restore_through_sorted_runs_keeps_the_newest_value_of_each_key() {
 fn expired_rows_are_hidden_and_leave_the_file() {
     let spec = spec();
     let mut state = TaskState::open(spec.clone(), 0).unwrap();
-    state.apply(
-        &bundle(
-            (0..10)
-                .map(|time| (key(time), Some(Bytes::new())))
-                .collect(),
-            None,
-        ),
-        &[],
-    );
+    state.apply(&bundle((0..10).map(|time| (key(time), Some(Bytes::new()))).collect(), None), &[]);
     state.checkpoint(0).unwrap();
-    state.apply(
-        &bundle([(key(10), Some(Bytes::new()))].into(), Some(8)),
-        &[],
-    );
-    let rows = || {
-        locks::read(&spec.view)
-            .scan(0, &[], None, 100)
-            .unwrap()
-            .len()
-    };
+    state.apply(&bundle([(key(10), Some(Bytes::new()))].into(), Some(8)), &[]);
+    let rows = || locks::read(&spec.view).scan(0, &[], None, 100).unwrap().len();
     assert_eq!(rows(), 3);
     state.checkpoint(0).unwrap();
     drop(state);
@@ -203,10 +146,7 @@ fn assert_is_discarded(spec: &StateSpec) {
     let state = TaskState::open(spec.clone(), 0).unwrap();
     assert!(state.was_discarded);
     assert_eq!(
-        (
-            state.positions(),
-            locks::read(&spec.view).get(0, b"key").unwrap()
-        ),
+        (state.positions(), locks::read(&spec.view).get(0, b"key").unwrap()),
         (&[None][..], None)
     );
 }
@@ -224,11 +164,7 @@ fn a_file_with_a_corrupt_header_or_without_its_end_is_discarded() {
     for is_truncated in [false, true] {
         let spec = spec();
         write_one_row(&spec);
-        let file = spec
-            .directory
-            .disk()
-            .open(&spec.path(), OpenMode::ReadWrite)
-            .unwrap();
+        let file = spec.directory.disk().open(&spec.path(), OpenMode::ReadWrite).unwrap();
         match is_truncated {
             true => file.set_len(5000).unwrap(),
             false => file.write_all_at(&[IoSlice::new(&[0x55; 200])], 0).unwrap(),
@@ -245,39 +181,19 @@ fn a_file_of_format_1_is_read() {
         r#""topic_id":"BwcHBwcHBwcHBwcHBwcHBw","partition":3,"next_offset":42}]}"#
     );
     let spec = spec();
-    let file = spec
-        .directory
-        .disk()
-        .open(&spec.path(), OpenMode::Create)
-        .unwrap();
-    let database = redb::Database::builder()
-        .create_with_backend(backend::Backend(file))
-        .unwrap();
+    let file = spec.directory.disk().open(&spec.path(), OpenMode::Create).unwrap();
+    let database = redb::Database::builder().create_with_backend(backend::Backend(file)).unwrap();
     let transaction = database.begin_write().unwrap();
     let meta = redb::TableDefinition::<&str, &[u8]>::new("meta");
-    transaction
-        .open_table(meta)
-        .unwrap()
-        .insert("checkpoint", CHECKPOINT.as_bytes())
-        .unwrap();
+    transaction.open_table(meta).unwrap().insert("checkpoint", CHECKPOINT.as_bytes()).unwrap();
     let rows = redb::TableDefinition::<&[u8], &[u8]>::new("store/counts");
-    transaction
-        .open_table(rows)
-        .unwrap()
-        .insert(&b"key"[..], &b"value"[..])
-        .unwrap();
+    transaction.open_table(rows).unwrap().insert(&b"key"[..], &b"value"[..]).unwrap();
     transaction.commit().unwrap();
     drop(database);
 
     let state = TaskState::open(spec.clone(), 2_000).unwrap();
-    assert_eq!(
-        locks::read(&spec.view).get(0, b"key").unwrap().unwrap(),
-        "value"
-    );
-    assert_eq!(
-        serde_json::to_string(&state.next_checkpoint()).unwrap(),
-        CHECKPOINT
-    );
+    assert_eq!(locks::read(&spec.view).get(0, b"key").unwrap().unwrap(), "value");
+    assert_eq!(serde_json::to_string(&state.next_checkpoint()).unwrap(), CHECKPOINT);
 }
 
 #[test]
@@ -285,15 +201,7 @@ fn a_deleted_directory_is_claimed_again_and_never_shared() {
     let spec = spec();
     let (root, disk) = (Path::new("/state"), Arc::clone(spec.directory.disk()));
     disk.remove_dir_all(root).unwrap();
-    let other = StateDirectory::claim(
-        &Seams {
-            disk,
-            ..Seams::real()
-        },
-        root,
-        "app",
-    )
-    .unwrap();
+    let other = StateDirectory::claim(&Seams { disk, ..Seams::real() }, root, "app").unwrap();
     write_one_row(&spec);
     assert_ne!(other.path(), spec.directory.path());
     assert_eq!(TaskState::open(spec, 0).unwrap().positions(), [Some(42)]);
@@ -301,16 +209,11 @@ fn a_deleted_directory_is_claimed_again_and_never_shared() {
 
 #[test]
 fn the_default_directory_is_temporary_only_for_an_application_that_has_state_there() {
-    let seams = Seams {
-        disk: Arc::clone(spec().directory.disk()),
-        ..Seams::real()
-    };
+    let seams = Seams { disk: Arc::clone(spec().directory.disk()), ..Seams::real() };
     let old = std::env::temp_dir().join("odeon-streams/old/0");
     seams.disk.create_dir_all(&old).unwrap();
     let path = |application| {
-        StateDirectory::claim_default(&seams, Some("/home".into()), application)
-            .unwrap()
-            .path()
+        StateDirectory::claim_default(&seams, Some("/home".into()), application).unwrap().path()
     };
     assert_eq!(path("old"), old);
     assert_eq!(path("new"), Path::new("/home/odeon-streams/new/0"));

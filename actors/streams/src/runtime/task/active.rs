@@ -65,9 +65,8 @@ pub(super) async fn run(stored: &Stored, id: TaskId, ownership: u64) -> Result<(
             Err(Error::Rejected(error)) if is_about_a_record(&error) => {
                 // The limit of an internal topic may have been lowered. Raising it again ends that cause.
                 Box::pin(topic_configs::reconcile(&stored.instance.context)).await?;
-                search = search
-                    .narrow(&rejected, error.to_string())
-                    .ok_or(Error::Rejected(error))?;
+                search =
+                    search.narrow(&rejected, error.to_string()).ok_or(Error::Rejected(error))?;
             }
             outcome => return outcome,
         }
@@ -87,9 +86,7 @@ async fn run_once(
         () = instance.until_assignment(|assignment| role(assignment, id) != Role::Active(ownership)) => return Ok(()),
         started = Box::pin(start(stored, id)) => started?,
     };
-    instance.report(id, |report| {
-        (report.status.phase, report.status.lag) = (Phase::Running, None)
-    });
+    instance.report(id, |report| (report.status.phase, report.status.lag) = (Phase::Running, None));
     processing.engine.actors().search = search;
     attempts.attach(processing.engine.actors());
     let (link, outcomes) = Link::new(id, ownership);
@@ -107,10 +104,7 @@ async fn run_once(
         rejected,
     };
     let is_lost = instance.until_assignment(|assignment| {
-        assignment
-            .active
-            .get(&id)
-            .is_none_or(|one| one.number != ownership)
+        assignment.active.get(&id).is_none_or(|one| one.number != ownership)
     });
     tokio::select! {
         biased;
@@ -137,9 +131,7 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
     stored.set_readable(false);
     let (reply, barrier) = oneshot::channel();
     instance.committer.send(Request::Barrier(reply));
-    barrier
-        .await
-        .map_err(|_| Error::Runtime("the committer has stopped".to_owned()))?;
+    barrier.await.map_err(|_| Error::Runtime("the committer has stopped".to_owned()))?;
 
     let found = Box::pin(positions::find(instance, id)).await?;
     if instance.is_stateful(id) {
@@ -161,9 +153,7 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
         _ => None,
     };
     let mut config = instance.config().engine.clone();
-    config.bundle_bytes = instance
-        .budget
-        .bundle(instance.assignment.borrow().active.len());
+    config.bundle_bytes = instance.budget.bundle(instance.assignment.borrow().active.len());
     config.cache_bytes = cache_bytes(instance);
     let metadata = found.metadata.iter().map(String::as_str);
     let mut engine = Engine::new(topology, id, counts, metadata, config);
@@ -172,9 +162,7 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
     }
     engine.expect_watermarks();
     engine.hold_time(topology.upstream(id.sub_topology, counts).holds_time);
-    instance.report(id, |report| {
-        report.has_misplaced_keys = engine.has_misplaced_keys()
-    });
+    instance.report(id, |report| report.has_misplaced_keys = engine.has_misplaced_keys());
     stored.set_readable(true);
     locks::write(&stored.spec.view).set_input_offsets(&offsets);
     Ok((
@@ -184,20 +172,14 @@ async fn start(stored: &Stored, id: TaskId) -> Result<(Processing, Feed), Error>
 }
 
 fn cache_bytes(instance: &Instance) -> usize {
-    if instance.config().cache {
-        instance.budget.cache(instance.local_stateful_tasks())
-    } else {
-        0
-    }
+    if instance.config().cache { instance.budget.cache(instance.local_stateful_tasks()) } else { 0 }
 }
 
 impl Active<'_> {
     /// The next multiple of the commit interval. All tasks seal then, so that they share a transaction.
     fn next_commit(&self) -> Duration {
-        let (now, interval) = (
-            self.now().as_nanos(),
-            self.instance.config().commit_interval.as_nanos(),
-        );
+        let (now, interval) =
+            (self.now().as_nanos(), self.instance.config().commit_interval.as_nanos());
         Duration::from_nanos(u64::try_from((now / interval + 1) * interval).unwrap_or(u64::MAX))
     }
 
@@ -217,10 +199,7 @@ impl Active<'_> {
             if drain_until.is_none()
                 && role(&instance.assignment.borrow(), id) != Role::Active(ownership)
             {
-                drain_until = Some(
-                    self.now()
-                        .saturating_add(instance.config().stop_timeout / 3),
-                );
+                drain_until = Some(self.now().saturating_add(instance.config().stop_timeout / 3));
                 *phase = CallPhase::Draining;
             }
             if drain_until.is_some_and(|end| self.now() >= end || !self.attempts.is_draining()) {
@@ -257,9 +236,8 @@ impl Active<'_> {
             let until_wakeup = until_wakeup
                 .map(|at| Duration::from_millis((at - instance.now_ms()).max(1).cast_unsigned()));
             // A commit that is overdue waits for an outcome or for calls, not for time.
-            let until_commit = commit_at
-                .filter(|_| goal == Goal::Process)
-                .map(|at| at.saturating_sub(self.now()));
+            let until_commit =
+                commit_at.filter(|_| goal == Goal::Process).map(|at| at.saturating_sub(self.now()));
             let pause = [until_wakeup, until_commit, until_check]
                 .into_iter()
                 .flatten()
@@ -286,18 +264,13 @@ impl Active<'_> {
                 () = instance.sleep(pause) => None,
             };
             processing.receive(updates.unwrap_or_default());
-            self.attempts
-                .deliver(ended_attempt, processing.engine.actors());
+            self.attempts.deliver(ended_attempt, processing.engine.actors());
         }
     }
 
     fn note(&mut self, outcome: Outcome) {
         // After a rejection, the committer drops the later bundles.
-        self.in_flight = if outcome.is_ok() {
-            self.in_flight - 1
-        } else {
-            0
-        };
+        self.in_flight = if outcome.is_ok() { self.in_flight - 1 } else { 0 };
         self.received.push(outcome);
     }
 
@@ -336,9 +309,7 @@ impl Active<'_> {
                 }
             }
         });
-        processing
-            .engine
-            .set_cache_bytes(cache_bytes(self.instance));
+        processing.engine.set_cache_bytes(cache_bytes(self.instance));
         let (instance, view, limit) = (
             Arc::clone(self.instance),
             Arc::clone(&self.stored.spec.view),
@@ -365,9 +336,7 @@ impl Active<'_> {
         };
         if let Some(bundle) = bundle {
             self.in_flight += 1;
-            self.instance
-                .committer
-                .send(Request::Commit(Arc::clone(&self.link), bundle));
+            self.instance.committer.send(Request::Commit(Arc::clone(&self.link), bundle));
         }
         self.instance.report(self.id, |report| {
             report.status.lag = processing.lag();

@@ -74,9 +74,7 @@ impl Runner {
         let permit = self.permits.acquire().await.ok();
         let interval = self.service.policy.interval();
         if !interval.is_zero() {
-            self.starts
-                .wait(&*instance.context.seams.clock, interval)
-                .await;
+            self.starts.wait(&*instance.context.seams.clock, interval).await;
         }
         permit
     }
@@ -154,8 +152,7 @@ impl Attempts {
             .filter_map(|(id, report)| report.has_attempts.then_some(*id))
             .collect();
         let assignment = self.instance.assignment.borrow();
-        busy.into_iter()
-            .any(|id| !matches!(role(&assignment, id), Role::Active(_)))
+        busy.into_iter().any(|id| !matches!(role(&assignment, id), Role::Active(_)))
     }
 
     pub(super) fn drop_all(&mut self) {
@@ -165,18 +162,14 @@ impl Attempts {
 
 impl Drop for Attempts {
     fn drop(&mut self) {
-        self.instance
-            .report(self.id, |report| report.has_attempts = false);
+        self.instance.report(self.id, |report| report.has_attempts = false);
     }
 }
 
 async fn attempt(instance: &Instance, started: Started) -> Ended {
     let Runner { service, run, .. } = &instance.runners[started.service];
     if instance.now_ms() >= started.deadline {
-        return (
-            started,
-            Err("it waited for other calls until its deadline".into()),
-        );
+        return (started, Err("it waited for other calls until its deadline".into()));
     }
     let span = tracing::info_span!(
         "call",
@@ -187,10 +180,7 @@ async fn attempt(instance: &Instance, started: Started) -> Ended {
         traceparent = started.attempt.header("traceparent"),
     );
     let call = catch_panic(async { run(&started.argument, started.attempt.clone()).await });
-    let result = match instance
-        .within(service.policy.timeout, call.instrument(span))
-        .await
-    {
+    let result = match instance.within(service.policy.timeout, call.instrument(span)).await {
         Some(Ok(result)) => result,
         Some(Err(panic)) => Err(format!("the service panicked: {panic}").into()),
         None => Err(TimedOut(service.policy.timeout).into()),
@@ -223,11 +213,9 @@ mod tests {
 
         fn sleep(&self, duration: Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> {
             let (clock, end) = (self.clone(), self.monotonic() + duration);
-            Box::pin(std::future::poll_fn(move |_| {
-                match clock.monotonic() >= end {
-                    true => Poll::Ready(()),
-                    false => Poll::Pending,
-                }
+            Box::pin(std::future::poll_fn(move |_| match clock.monotonic() >= end {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
             }))
         }
     }
@@ -253,9 +241,6 @@ mod tests {
 
     #[test]
     fn coarse_timers_do_not_lower_a_high_rate() {
-        assert_eq!(
-            starts(Duration::from_micros(100), (0..=8).step_by(2)).len(),
-            81
-        );
+        assert_eq!(starts(Duration::from_micros(100), (0..=8).step_by(2)).len(), 81);
     }
 }

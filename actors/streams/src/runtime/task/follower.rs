@@ -25,25 +25,19 @@ fn find_gap(
     ranges: &[Range<i64>],
     tombstones_since: &[i64],
 ) -> Option<String> {
-    let mut all = logs
-        .iter()
-        .zip(state.positions())
-        .zip(ranges.iter().zip(tombstones_since));
-    all.find_map(
-        |((log, position), (Range { start, end }, tombstones_since))| {
-            let (position, partition) = ((*position)?, &log.partition);
-            if !(*start..=*end).contains(&position) {
-                return Some(format!(
-                    "its offset {position} is outside of {partition}, which has {start} to {end}"
-                ));
-            }
-            // The last offset of a log is a transaction marker or in the active segment, so it was not compacted away.
-            let may_miss_deletions =
-                end - position > 1 && state.complete_at_ms() < *tombstones_since;
-            may_miss_deletions
-                .then(|| format!("it is behind {partition} by more than delete.retention.ms"))
-        },
-    )
+    let mut all = logs.iter().zip(state.positions()).zip(ranges.iter().zip(tombstones_since));
+    all.find_map(|((log, position), (Range { start, end }, tombstones_since))| {
+        let (position, partition) = ((*position)?, &log.partition);
+        if !(*start..=*end).contains(&position) {
+            return Some(format!(
+                "its offset {position} is outside of {partition}, which has {start} to {end}"
+            ));
+        }
+        // The last offset of a log is a transaction marker or in the active segment, so it was not compacted away.
+        let may_miss_deletions = end - position > 1 && state.complete_at_ms() < *tombstones_since;
+        may_miss_deletions
+            .then(|| format!("it is behind {partition} by more than delete.retention.ms"))
+    })
 }
 
 impl<'a> Follower<'a> {
@@ -64,22 +58,13 @@ impl<'a> Follower<'a> {
                 state.discard(&reason, now)?;
             }
             let starts: Vec<i64> = ranges.iter().map(|range| range.start).collect();
-            Ok((
-                state.start_at(&starts),
-                std::mem::take(&mut state.was_discarded),
-            ))
+            Ok((state.start_at(&starts), std::mem::take(&mut state.was_discarded)))
         };
         let (positions, was_discarded) = stored.with(check).await?;
         let wanted = partitions.into_iter().zip(&positions).enumerate();
         let wanted = wanted.map(|(index, (partition, position))| (index, partition, *position));
         let feed = reader::subscribe(&instance.restorer, wanted.collect());
-        let follower = Self {
-            stored,
-            feed,
-            positions,
-            ends,
-            is_restoring: true,
-        };
+        let follower = Self { stored, feed, positions, ends, is_restoring: true };
         follower.report(0);
         if was_discarded && stored.task.is_some() && instance.config().standbys > 0 {
             // A standby may have the state that this instance would have to restore.
@@ -92,12 +77,7 @@ impl<'a> Follower<'a> {
     /// for, because it may be the previous owner's last commit.
     pub(super) async fn catch_up(&mut self) -> Result<(), Error> {
         let targets = self.ends.clone();
-        while self
-            .positions
-            .iter()
-            .zip(&targets)
-            .any(|(position, target)| position < target)
-        {
+        while self.positions.iter().zip(&targets).any(|(position, target)| position < target) {
             self.step().await?;
         }
         self.is_restoring = false;
@@ -114,27 +94,18 @@ impl<'a> Follower<'a> {
             .transpose()?
             .unwrap_or_default();
         let before: i64 = self.positions.iter().sum();
-        for Update {
-            index,
-            fetched,
-            lag,
-        } in &updates
-        {
-            self.positions[*index] = fetched
-                .as_ref()
-                .map_or(self.positions[*index], |fetched| fetched.end);
+        for Update { index, fetched, lag } in &updates {
+            self.positions[*index] =
+                fetched.as_ref().map_or(self.positions[*index], |fetched| fetched.end);
             self.ends[*index] =
                 self.ends[*index].max(self.positions[*index].saturating_add_unsigned(*lag));
         }
-        let (limit, is_complete) = (
-            self.stored.changes_limit(),
-            self.lag() <= instance.config().acceptable_lag,
-        );
+        let (limit, is_complete) =
+            (self.stored.changes_limit(), self.lag() <= instance.config().acceptable_lag);
         let is_complete = is_complete && !is_restoring && !updates.is_empty();
         let apply = move |state: &mut TaskState, now| {
-            for (index, mut fetched) in updates
-                .into_iter()
-                .filter_map(|one| Some((one.index, one.fetched?)))
+            for (index, mut fetched) in
+                updates.into_iter().filter_map(|one| Some((one.index, one.fetched?)))
             {
                 while !fetched.batches.is_exhausted() {
                     state.replay(index, &mut fetched.batches, now)?;
@@ -146,11 +117,7 @@ impl<'a> Follower<'a> {
             if is_complete {
                 state.mark_complete(now);
             }
-            if is_restoring {
-                Ok(())
-            } else {
-                state.checkpoint_if_due(limit, interval, now)
-            }
+            if is_restoring { Ok(()) } else { state.checkpoint_if_due(limit, interval, now) }
         };
         self.stored.with(apply).await?;
         self.report(self.positions.iter().sum::<i64>().abs_diff(before));
@@ -172,9 +139,9 @@ impl<'a> Follower<'a> {
                 report.status.lag = Some(self.lag());
                 report.status.restored += restored;
             }),
-            None if self.is_restoring => instance
-                .global_lag
-                .send_modify(|lag| *lag = self.lag().max(1)),
+            None if self.is_restoring => {
+                instance.global_lag.send_modify(|lag| *lag = self.lag().max(1))
+            }
             None => {}
         }
     }

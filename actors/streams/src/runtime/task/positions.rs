@@ -21,10 +21,7 @@ pub(super) struct Positions {
 
 pub(super) async fn find(instance: &Instance, id: TaskId) -> Result<Positions, Error> {
     let (plan, layout) = (instance.context.topology.description(), &instance.layout);
-    let sources = plan.sub_topologies[id.sub_topology]
-        .sources
-        .iter()
-        .enumerate();
+    let sources = plan.sub_topologies[id.sub_topology].sources.iter().enumerate();
     let (indexes, partitions): (Vec<_>, Vec<_>) = sources
         .filter(|(_, topic)| id.partition.cast_unsigned() < layout.counts.of_topic(**topic))
         .map(|(index, topic)| {
@@ -40,9 +37,7 @@ pub(super) async fn find(instance: &Instance, id: TaskId) -> Result<Positions, E
     let mut positions = Positions::default();
     for (index, partition) in indexes.into_iter().zip(partitions) {
         let commit = committed.get(&partition);
-        positions
-            .metadata
-            .extend(commit.map(|commit| commit.metadata.clone()));
+        positions.metadata.extend(commit.map(|commit| commit.metadata.clone()));
         let known = match commit {
             Some(commit) if layout.is_current(&partition, commit) => Some(commit.offset),
             // The offset may be of the newer topic, and this instance's layout of the older one.
@@ -51,9 +46,7 @@ pub(super) async fn find(instance: &Instance, id: TaskId) -> Result<Positions, E
                 return Err(Error::Runtime("the topics have changed".to_owned()));
             }
             Some(_) => {
-                layout
-                    .lineages
-                    .check_known(layout.topic(&partition.topic).id)?;
+                layout.lineages.check_known(layout.topic(&partition.topic).id)?;
                 let application = instance.application();
                 tracing::warn!(application, %partition, "an input topic was created again; reading it from its start");
                 None

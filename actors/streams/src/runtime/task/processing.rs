@@ -66,10 +66,8 @@ impl Processing {
         for (index, position) in positions.iter().enumerate() {
             position.inspect(|position| engine.set_position(index, *position, false));
         }
-        let sources = positions.iter().map(|position| Source {
-            position: *position,
-            ..Source::default()
-        });
+        let sources =
+            positions.iter().map(|position| Source { position: *position, ..Source::default() });
         Self {
             engine,
             sealed: VecDeque::new(),
@@ -80,12 +78,7 @@ impl Processing {
     }
 
     pub(super) fn receive(&mut self, updates: Vec<Update>) {
-        for Update {
-            index,
-            fetched,
-            lag,
-        } in updates
-        {
+        for Update { index, fetched, lag } in updates {
             self.sources[index].queue.extend(fetched);
             self.sources[index].lag = Some(lag);
         }
@@ -97,13 +90,7 @@ impl Processing {
             let Some(position) = source.position else {
                 return Some(0);
             };
-            Some(
-                source.lag?
-                    + source
-                        .queue
-                        .back()
-                        .map_or(0, |last| last.end.abs_diff(position)),
-            )
+            Some(source.lag? + source.queue.back().map_or(0, |last| last.end.abs_diff(position)))
         };
         self.sources.iter().map(lag).sum()
     }
@@ -156,14 +143,8 @@ impl Processing {
             self.is_clean = false;
             self.feed()?;
             for _ in 0..ROUNDS_PER_TURN {
-                let layers = Layers {
-                    sealed: &self.sealed,
-                    committed,
-                    global,
-                };
-                let progress = self
-                    .engine
-                    .process(&layers, clock.now_ms(), RECORDS_PER_ROUND)?;
+                let layers = Layers { sealed: &self.sealed, committed, global };
+                let progress = self.engine.process(&layers, clock.now_ms(), RECORDS_PER_ROUND)?;
                 self.must_seal = progress == Progress::Full;
                 if !self.feed()? && progress == Progress::Idle {
                     wait = Wait::Input;
@@ -181,11 +162,7 @@ impl Processing {
         if !has_room {
             return Ok((Wait::Commit, None));
         }
-        let layers = Layers {
-            sealed: &self.sealed,
-            committed,
-            global,
-        };
+        let layers = Layers { sealed: &self.sealed, committed, global };
         let bundle = match self.engine.seal(&layers, clock.now_ms())? {
             Sealed::Calls => return Ok((Wait::Calls, None)),
             Sealed::Empty => None,
@@ -194,14 +171,7 @@ impl Processing {
         (self.must_seal, self.is_clean) = (false, true);
         self.sealed.extend(bundle.clone());
         // The engine may have work that waited for the seal.
-        Ok((
-            if bundle.is_some() {
-                Wait::Nothing
-            } else {
-                wait
-            },
-            bundle,
-        ))
+        Ok((if bundle.is_some() { Wait::Nothing } else { wait }, bundle))
     }
 
     /// Whether everything that the engine has done is in a sealed bundle.

@@ -34,9 +34,7 @@ impl Thread {
         let (reply, result) = oneshot::channel();
         let job = move || drop(reply.send(catch_unwind(AssertUnwindSafe(work))));
         drop(self.0.send(Box::new(job)));
-        let result = result
-            .await
-            .expect("the thread runs every job, since none can panic");
+        let result = result.await.expect("the thread runs every job, since none can panic");
         result.unwrap_or_else(|panic| resume_unwind(panic))
     }
 }

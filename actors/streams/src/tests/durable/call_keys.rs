@@ -10,10 +10,7 @@ fn fetch(argument: &str) -> Step {
 }
 
 fn tell(key: &str, steps: &[Step], time: i64) -> RawRecord {
-    RawRecord {
-        headers: Vec::new(),
-        ..request("", key, steps, time)
-    }
+    RawRecord { headers: Vec::new(), ..request("", key, steps, time) }
 }
 
 /// Handles stored commands, and returns the key for each argument. Each round has its delay, whether the host crashes,
@@ -31,9 +28,7 @@ fn keys(commands: &[RawRecord], rounds: &[(u64, bool, bool)]) -> BTreeMap<String
             driver.crash().unwrap();
         }
         let run = |argument: String, attempt: crate::Attempt| {
-            let key = keys
-                .entry(argument.clone())
-                .or_insert(attempt.idempotency_key.clone());
+            let key = keys.entry(argument.clone()).or_insert(attempt.idempotency_key.clone());
             assert_eq!(*key, attempt.idempotency_key);
             match argument.strip_prefix('>') {
                 _ if fails && attempt.number == 1 => Err("down".into()),
@@ -94,13 +89,6 @@ fn a_command_that_was_held_gives_the_key_that_it_would_have_given_immediately() 
         ..tell("a", &[], 0)
     };
     let command = || tell("a", &[fetch("f")], 0);
-    let held = keys(
-        &[
-            marked("odeon-hold", ""),
-            command(),
-            marked("odeon-skip", "1"),
-        ],
-        &[],
-    );
+    let held = keys(&[marked("odeon-hold", ""), command(), marked("odeon-skip", "1")], &[]);
     assert_eq!(held["f"], keys(&[tell("a", &[], 0), command()], &[])["f"]);
 }

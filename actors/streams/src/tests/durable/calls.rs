@@ -11,11 +11,9 @@ use crate::{Attempt, Call, CallError, HOUR, MINUTE, RetryAfter, SECOND};
 pub(super) const FETCH: Call<Note, String, String> =
     Call::new("fetch", |_, result: Result<String, _>| match result {
         Ok(text) if text.starts_with('>') => vec![Fetch(text[1..].into())],
-        Ok(text) => text
-            .chars()
-            .map(|letter| Add(letter, 1))
-            .chain([Emit("out".into(), 0)])
-            .collect(),
+        Ok(text) => {
+            text.chars().map(|letter| Add(letter, 1)).chain([Emit("out".into(), 0)]).collect()
+        }
         Err(CallError::Rejected(_)) => add('R'),
         Err(_) => add('U'),
     })
@@ -65,12 +63,9 @@ fn attempts_keep_their_key_count_and_backoff_through_crashes_and_end_with_one_co
 fn a_rejection_the_deadline_and_a_result_that_is_too_large_each_end_the_call() {
     let large = "x".repeat(100_000);
     let rejected = Err(CallError::Rejected("no".into()));
-    for (result, wait, expected) in [
-        (rejected, 0, "R"),
-        (outage(), 12, "U"),
-        (Ok(&*large), 0, "U"),
-        (Ok("ok"), 0, "ok"),
-    ] {
+    for (result, wait, expected) in
+        [(rejected, 0, "R"), (outage(), 12, "U"), (Ok(&*large), 0, "U"), (Ok("ok"), 0, "ok")]
+    {
         let mut driver = fetching();
         complete(&mut driver, result);
         driver.advance_wall_clock(wait * HOUR + ms(100)).unwrap();
@@ -105,10 +100,7 @@ fn calls_beyond_the_concurrency_wait_and_each_has_its_own_key() {
         assert_eq!(attempts.len(), expected);
         keys.extend(attempts.into_iter().map(|attempt| attempt.idempotency_key));
     }
-    assert_eq!(
-        (keys.len(), ask(&mut driver, "a", &[]).unwrap().len()),
-        (38, 38)
-    );
+    assert_eq!((keys.len(), ask(&mut driver, "a", &[]).unwrap().len()), (38, 38));
 }
 
 #[test]
@@ -117,23 +109,14 @@ fn a_call_must_be_declared_once() {
     let error = Driver::new(bare.topology().unwrap()).ask(&bare, "a", vec![Fetch("f".into())]);
     assert!(error.unwrap_err().to_string().contains("not declared"));
     let twice = notes().service(&FETCH, async |argument, _| Ok(argument));
-    assert!(
-        twice
-            .topology()
-            .unwrap_err()
-            .to_string()
-            .contains("declared twice")
-    );
+    assert!(twice.topology().unwrap_err().to_string().contains("declared twice"));
 }
 
 /// An operator's request for the call with this sequence number, which was made at time 0.
 fn control(action: &'static str, actor: &str, sequence: u8) -> RawRecord {
     let row = [&b"\x82\0\0\0\x05fetch"[..], &[0; 15], &[sequence]].concat();
     RawRecord {
-        headers: vec![
-            RecordHeader::new("odeon-skip", "0"),
-            RecordHeader::new(action, row),
-        ],
+        headers: vec![RecordHeader::new("odeon-skip", "0"), RecordHeader::new(action, row)],
         ..RawRecord::new(Some(actor.as_bytes()), None, 0)
     }
 }
@@ -199,15 +182,8 @@ fn a_cancelled_call_is_rejected_only_if_no_attempt_can_have_started() {
         assert_eq!(ask(&mut driver, "a", &[]).unwrap(), expected);
     }
     let mut driver = start();
-    ask(
-        &mut driver,
-        "a",
-        &[Fetch("1".into()), Abort(None), Fetch("2".into())],
-    )
-    .unwrap();
-    driver
-        .complete_calls(&FETCH, |argument, _| Ok(argument))
-        .unwrap();
+    ask(&mut driver, "a", &[Fetch("1".into()), Abort(None), Fetch("2".into())]).unwrap();
+    driver.complete_calls(&FETCH, |argument, _| Ok(argument)).unwrap();
     assert_eq!(ask(&mut driver, "a", &[]).unwrap(), "R2");
 }
 
@@ -220,12 +196,7 @@ fn a_cancelled_call_is_not_rejected_if_a_lost_cluster_may_have_handled_its_comma
     driver.crash().unwrap();
     driver.resume().unwrap();
     call(&mut driver, request("1", "with id", &steps(), 0));
-    ask(
-        &mut driver,
-        "timer",
-        &[Timer('t', 1, steps()), Send("sent".into(), steps())],
-    )
-    .unwrap();
+    ask(&mut driver, "timer", &[Timer('t', 1, steps()), Send("sent".into(), steps())]).unwrap();
     ask(&mut driver, "new", &steps()).unwrap();
     driver.advance_wall_clock(SECOND).unwrap();
     let results = ["in backup", "with id", "timer", "sent", "new"]
@@ -290,9 +261,7 @@ fn a_rejection_and_a_retry_delay_count_inside_any_wrapper() {
             (RetryAfter::because(MINUTE, "busy"), "due"),
         ] {
             let (mut driver, mut error) = (fetching(), Some(wrap(error)));
-            driver
-                .complete_calls(&FETCH, |_, _| Err(error.take().unwrap()))
-                .unwrap();
+            driver.complete_calls(&FETCH, |_, _| Err(error.take().unwrap())).unwrap();
             driver.crash().unwrap();
             for (wait, result) in [(MINUTE - ms(1), "early"), (ms(1), "due")] {
                 driver.advance_wall_clock(wait).unwrap();
@@ -308,13 +277,7 @@ fn a_rate_limit_needs_an_attempt_and_a_period_of_at_most_a_day() {
     for (attempts, period) in [(0, SECOND), (1, Duration::ZERO), (1, Duration::MAX)] {
         let call = FETCH.rate_limit(attempts, period);
         let notes = Durable::<Note>::new("n").service(&call, async |text, _| Ok(text));
-        assert!(
-            notes
-                .topology()
-                .unwrap_err()
-                .to_string()
-                .contains("rate limit")
-        );
+        assert!(notes.topology().unwrap_err().to_string().contains("rate limit"));
     }
 }
 
@@ -328,12 +291,7 @@ fn host(
     let counts = topology.partition_counts(&|_| Some(1)).unwrap();
     let task = counts.tasks().next().unwrap();
     let mut engine = Engine::new(&topology, task, &counts, [], Default::default());
-    let input = |RawRecord {
-                     key,
-                     value,
-                     headers,
-                     ..
-                 }| Input {
+    let input = |RawRecord { key, value, headers, .. }| Input {
         offset: now,
         timestamp: now,
         key,
@@ -371,16 +329,8 @@ fn stores_of_format_11() -> MemoryStores {
     let row =
         b"\x87\xa5actor\xc4\x01a\xa8argument\xa3\"f\"\xa7headers\x90\xafidempotency_key\xa3old\
                 \xacrequested_at\0\xa8failures\x01\xaalast_error\xa1e";
-    stores.put(
-        1,
-        control("", "a", 1).headers[1].value.as_ref().unwrap(),
-        Some(row),
-    );
-    stores.put(
-        1,
-        b"\x83",
-        Some(b"\x83\xa8sequence\x01\xa4held\0\xa5calls\x01"),
-    );
+    stores.put(1, control("", "a", 1).headers[1].value.as_ref().unwrap(), Some(row));
+    stores.put(1, b"\x83", Some(b"\x83\xa8sequence\x01\xa4held\0\xa5calls\x01"));
     stores
 }
 
@@ -389,10 +339,7 @@ fn a_call_of_format_11_keeps_its_key_and_a_failure_writes_only_its_progress_in_f
     let mut stores = stores_of_format_11();
     stores.put(1, b"\x84orphan", Some(b""));
     let (attempts, written) = host(notes(), (&mut stores, 0), None);
-    assert_eq!(
-        (&*attempts[0].idempotency_key, attempts[0].number),
-        ("old", 2)
-    );
+    assert_eq!((&*attempts[0].idempotency_key, attempts[0].number), ("old", 2));
     let progress = |fields| {
         let rest = r"\xadinterruptions.\xa5waits\xc0\xa9cancelled\xc0";
         format!(r"\x84...\x05fetch...............\x01=\x87{fields}{rest}")
@@ -406,13 +353,7 @@ fn a_call_of_format_11_keeps_its_key_and_a_failure_writes_only_its_progress_in_f
 }
 
 fn listed(stores: &MemoryStores, max_bytes: usize) -> Selection {
-    let (mut selection, query) = (
-        Selection::default(),
-        Query {
-            max_bytes,
-            ..Query::default()
-        },
-    );
+    let (mut selection, query) = (Selection::default(), Query { max_bytes, ..Query::default() });
     for (key, row) in stores.scan(1, &[], None, 99).unwrap() {
         selection.apply(&query, &key, Some(&row)).unwrap();
     }
@@ -422,25 +363,14 @@ fn listed(stores: &MemoryStores, max_bytes: usize) -> Selection {
 #[test]
 fn an_undeclared_call_is_listed_with_its_reason_and_ends_on_another_host_or_as_a_dead_letter() {
     let (mut stores, bare) = (stores_of_format_11(), || Durable::<Note>::new("n"));
-    host(
-        bare(),
-        (&mut stores, 1),
-        Some(control("odeon-cancel", "a", 1)),
-    );
+    host(bare(), (&mut stores, 1), Some(control("odeon-cancel", "a", 1)));
     assert!(listed(&stores, 9).has_overflowed);
     let item = listed(&stores, 9999).items.pop_first().unwrap().1.to_json();
-    assert_eq!(
-        item["reason"],
-        "its call fetch waits for a host that declares it"
-    );
+    assert_eq!(item["reason"], "its call fetch waits for a host that declares it");
     assert!(item["state"] == "waiting" && item["cancelled"] == true);
     for (notes, record, expected) in [
         (notes(), None, r#"n-commands [{"Add":["U",1]}]"#),
-        (
-            bare(),
-            Some(control("odeon-discard", "a", 1)),
-            r#"n-dead-letters "f""#,
-        ),
+        (bare(), Some(control("odeon-discard", "a", 1)), r#"n-dead-letters "f""#),
     ] {
         let mut stores = stores.clone();
         let (attempts, written) = host(notes, (&mut stores, 2), record);

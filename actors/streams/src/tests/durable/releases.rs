@@ -29,45 +29,24 @@ impl Partition {
         mut records: Vec<RawRecord>,
     ) -> Vec<Value> {
         let topology = actors.partitions(1).topology().unwrap();
-        let (plan, counts) = (
-            topology.description(),
-            topology.partition_counts(&|_| Some(1)).unwrap(),
-        );
-        let mut engine = Engine::new(
-            &topology,
-            counts.tasks().next().unwrap(),
-            &counts,
-            [],
-            Default::default(),
-        );
+        let (plan, counts) =
+            (topology.description(), topology.partition_counts(&|_| Some(1)).unwrap());
+        let mut engine =
+            Engine::new(&topology, counts.tasks().next().unwrap(), &counts, [], Default::default());
         let mut replies = Vec::new();
         self.rows.clear();
         loop {
-            for RawRecord {
-                key,
-                value,
-                headers,
-                ..
-            } in records.drain(..)
-            {
+            for RawRecord { key, value, headers, .. } in records.drain(..) {
                 self.offset += 1;
                 engine.push(
                     0,
-                    [Input {
-                        offset: self.offset,
-                        timestamp: self.now,
-                        key,
-                        value,
-                        headers,
-                    }],
+                    [Input { offset: self.offset, timestamp: self.now, key, value, headers }],
                 );
             }
             engine.process(&self.stores, self.now, 999).unwrap();
             let Sealed::Bundle(bundle) = engine.seal(&self.stores, self.now).unwrap() else {
                 let problems = engine.actors().problems(self.now).into_iter();
-                self.problems = problems
-                    .map(|problem| (problem.kind, problem.key))
-                    .collect();
+                self.problems = problems.map(|problem| (problem.kind, problem.key)).collect();
                 return replies;
             };
             self.stores.apply(&bundle);
@@ -113,15 +92,8 @@ pub(super) fn command(
     headers: &[(&'static str, &'static str)],
 ) -> RawRecord {
     RawRecord {
-        headers: headers
-            .iter()
-            .map(|(name, value)| RecordHeader::new(*name, *value))
-            .collect(),
-        ..RawRecord::new(
-            Some(key.as_bytes()),
-            Some(command.to_string().as_bytes()),
-            0,
-        )
+        headers: headers.iter().map(|(name, value)| RecordHeader::new(*name, *value)).collect(),
+        ..RawRecord::new(Some(key.as_bytes()), Some(command.to_string().as_bytes()), 0)
     }
 }
 
@@ -213,10 +185,7 @@ fn a_list_that_is_reordered_keeps_its_unknown_fields_and_a_doubtful_change_waits
     for (new, expected) in [
         (json!([line(1, 2), line(2, 3)]), stored()),
         (json!([line(2, 2), line(3, 3)]), stored()),
-        (
-            json!([line(2, 2), line(3, 1), line(1, 1)]),
-            json!([wide(2, 2), line(3, 1), wide(1, 1)]),
-        ),
+        (json!([line(2, 2), line(3, 1), line(1, 1)]), json!([wide(2, 2), line(3, 1), wide(1, 1)])),
         (json!([line(1, 2), line(2, 1)]), stored()),
         (json!([line(2, 2), line(3, 1)]), stored()),
         (json!([line(1, 5), line(2, 2), line(3, 3)]), stored()),
@@ -224,11 +193,7 @@ fn a_list_that_is_reordered_keeps_its_unknown_fields_and_a_doubtful_change_waits
         let mut partition = Partition::default();
         partition.swap::<Value>(stored());
         let reply = partition.run::<Holder<Vec<Line>>>([asks("a", new.clone())])[0].to_string();
-        assert_eq!(
-            reply.contains("raise `VERSION`"),
-            expected == stored(),
-            "{new}: {reply}"
-        );
+        assert_eq!(reply.contains("raise `VERSION`"), expected == stored(), "{new}: {reply}");
         assert_eq!(partition.swap::<Value>(Value::Null), expected);
     }
 }
@@ -244,10 +209,7 @@ fn a_struct_that_is_skipped_as_a_default_does_not_pass_on_its_unknown_fields() {
         *line == Line::default()
     }
     let (stored, new) = (json!({"line": wide(0, 0)}), json!({"line": line(0, 1)}));
-    assert_eq!(
-        after_rollback::<Sparse>(stored, new),
-        json!({"line": wide(0, 0)})
-    );
+    assert_eq!(after_rollback::<Sparse>(stored, new), json!({"line": wide(0, 0)}));
 }
 
 #[test]
@@ -260,10 +222,7 @@ fn an_alias_and_a_cleared_option_are_not_unknown_fields() {
         note: Option<u8>,
     }
     let stored = json!({"old": 0, "note": 1, "x": 1});
-    assert_eq!(
-        after_rollback::<Renamed>(stored, json!({"new": 2})),
-        json!({"new": 2, "x": 1})
-    );
+    assert_eq!(after_rollback::<Renamed>(stored, json!({"new": 2})), json!({"new": 2, "x": 1}));
 }
 
 proptest! {
@@ -292,13 +251,8 @@ proptest! {
 #[test]
 fn rebuilding_hash_collections_writes_nothing_but_reordering_a_list_does() {
     type State = (HashMap<u8, u8>, HashSet<u8>, Vec<u8>);
-    let state = |list| {
-        json!([
-            BTreeMap::from_iter((0..50).zip(0..50)),
-            Vec::from_iter(0..50),
-            list
-        ])
-    };
+    let state =
+        |list| json!([BTreeMap::from_iter((0..50).zip(0..50)), Vec::from_iter(0..50), list]);
     let mut partition = Partition::default();
     for (list, writes) in [([1, 2], 1), ([1, 2], 1), ([2, 1], 2)] {
         partition.swap::<State>(state(list));
@@ -319,10 +273,7 @@ fn a_default_that_differs_each_time_is_stored_by_the_first_read() {
     }
     let mut partition = Partition::default();
     partition.swap::<Line>(line(1, 1));
-    assert_eq!(
-        partition.swap::<WithId>(Value::Null),
-        partition.swap::<WithId>(Value::Null)
-    );
+    assert_eq!(partition.swap::<WithId>(Value::Null), partition.swap::<WithId>(Value::Null));
 }
 
 /// Release 0 counts in tens. Release 1 has a further command, and release 2 migrates to units.
@@ -338,9 +289,7 @@ impl<const RELEASE: u32> TryFrom<String> for Word<RELEASE> {
     type Error = &'static str;
 
     fn try_from(word: String) -> Result<Self, Self::Error> {
-        (RELEASE > 0 || word != "double")
-            .then_some(Self(word))
-            .ok_or("unknown word")
+        (RELEASE > 0 || word != "double").then_some(Self(word)).ok_or("unknown word")
     }
 }
 
@@ -392,17 +341,8 @@ fn a_migration_is_stored_with_the_next_change_and_an_older_host_leaves_the_resul
     partition.run::<Meter<0>>([tells("a", json!("add"))]);
     assert_eq!(partition.run::<Meter<2>>([read()]), [json!({"ok": 10})]);
     let topology = Durable::<Meter<2>>::new("n").topology().unwrap();
-    let query = topology
-        .key_value_store::<String, Meter<2>>("state")
-        .unwrap();
-    assert_eq!(
-        query
-            .get(&partition.stores, &"a".into())
-            .unwrap()
-            .unwrap()
-            .0,
-        10
-    );
+    let query = topology.key_value_store::<String, Meter<2>>("state").unwrap();
+    assert_eq!(query.get(&partition.stores, &"a".into()).unwrap().unwrap().0, 10);
     assert_eq!(partition.run::<Meter<0>>([read()]), [json!({"ok": 1})]);
 
     partition.run::<Meter<2>>([tells("a", json!("add"))]);
@@ -412,10 +352,7 @@ fn a_migration_is_stored_with_the_next_change_and_an_older_host_leaves_the_resul
         asks("b", json!("add")),
     ]);
     assert!(
-        replies[0]["failed"]
-            .as_str()
-            .unwrap()
-            .contains("actor a: it has version 1"),
+        replies[0]["failed"].as_str().unwrap().contains("actor a: it has version 1"),
         "{replies:?}"
     );
     assert_eq!(replies[1], json!({"ok": 1}));
@@ -432,19 +369,10 @@ fn held_commands_keep_their_order_and_can_cancel_a_timer_that_became_due_behind_
     partition.now = 10;
     for _restart in 0..2 {
         let replies = partition.run::<Meter<0>>([asks("a", json!("add"))]);
-        assert!(
-            replies[0]["failed"]
-                .as_str()
-                .unwrap()
-                .contains("unknown word"),
-            "{replies:?}"
-        );
+        assert!(replies[0]["failed"].as_str().unwrap().contains("unknown word"), "{replies:?}");
     }
     for _restart in 0..2 {
-        assert_eq!(
-            partition.run::<Meter<1>>([asks("a", json!("read"))]),
-            [json!({"ok": 4})]
-        );
+        assert_eq!(partition.run::<Meter<1>>([asks("a", json!("read"))]), [json!({"ok": 4})]);
     }
     assert_eq!((partition.stores.rows(1), partition.dead_letters), (1, 0));
 }
@@ -452,13 +380,7 @@ fn held_commands_keep_their_order_and_can_cancel_a_timer_that_became_due_behind_
 #[test]
 fn an_undecodable_request_keeps_its_id_and_only_typed_commands_are_held_until_they_are_skipped() {
     let mut partition = Partition::default();
-    let request = || {
-        command(
-            "a",
-            json!("double"),
-            &[("reply-to", "0:t"), ("request-id", "1")],
-        )
-    };
+    let request = || command("a", json!("double"), &[("reply-to", "0:t"), ("request-id", "1")]);
     partition.run::<Meter<0>>([
         tells("a", json!("add")),
         request(),

@@ -40,17 +40,10 @@ struct Cart {
 fn waits<T: Stored + Default>(stored: &Value, new: &Value) -> bool {
     let mut partition = Partition::default();
     partition.swap::<Value>(stored.clone());
-    assert_ne!(
-        partition.swap::<T>(Value::Null),
-        Value::Null,
-        "reading waits"
-    );
+    assert_ne!(partition.swap::<T>(Value::Null), Value::Null, "reading waits");
     partition.run::<Holder<T>>([tells("a", new.clone())]);
     let waits = partition.problems == [(ProblemKind::Waiting, "a".into())];
-    assert_eq!(
-        (partition.state_writes, partition.dead_letters),
-        (if waits { 1 } else { 2 }, 0)
-    );
+    assert_eq!((partition.state_writes, partition.dead_letters), (if waits { 1 } else { 2 }, 0));
     waits
 }
 
@@ -146,10 +139,7 @@ fn edits_additions_removals_and_moves_of_known_values_do_not_wait() {
         assert!(!waits::<Cart>(&case[0], &case[1]), "{case}");
     }
     let stored = json!({"k": {"old": 1, "note": null, "cache": "c"}});
-    assert!(!waits::<BTreeMap<String, Renamed>>(
-        &stored,
-        &json!({"l": {"new": 1}})
-    ));
+    assert!(!waits::<BTreeMap<String, Renamed>>(&stored, &json!({"l": {"new": 1}})));
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -170,10 +160,7 @@ impl<T: Stored + Default> Sender<T> {
     const CALL: Call<Self, Option<T>, ()> = Call::new("c", |value, _| ("set".into(), value));
 
     fn run(partition: &mut Partition, records: Vec<RawRecord>) -> Vec<Value> {
-        partition.host(
-            Durable::new("n").service(&Self::CALL, |_, _| async { Ok(()) }),
-            records,
-        )
+        partition.host(Durable::new("n").service(&Self::CALL, |_, _| async { Ok(()) }), records)
     }
 }
 
@@ -210,13 +197,7 @@ fn a_value_with_unknown_fields_does_not_leave_its_actor_without_them() {
     partition.swap::<Value>(wide(1, 1));
     for name in ["send", "timer", "call", "take", "delete"] {
         let reply = Sender::<Line>::run(partition, way(name)).remove(0);
-        assert!(
-            reply["failed"]
-                .as_str()
-                .unwrap()
-                .contains(r#"does not know "x""#),
-            "{name}"
-        );
+        assert!(reply["failed"].as_str().unwrap().contains(r#"does not know "x""#), "{name}");
     }
     assert_eq!(partition.swap::<Value>(Value::Null), wide(1, 1));
 }
@@ -258,17 +239,11 @@ fn builds<T: Stored + Default>(stored: Value) -> Vec<bool> {
     let actors = Durable::<Builder<T>>::new("n")
         .output(&Topic::<String, String>::new("out", crate::Text))
         .service(&Builder::CALL, |_, _| async { Ok(()) });
-    let mut commands = vec![command(
-        "a",
-        json!("read"),
-        &[("reply-to", "0:t"), ("odeon-hold", "")],
-    )];
+    let mut commands =
+        vec![command("a", json!("read"), &[("reply-to", "0:t"), ("odeon-hold", "")])];
     commands.extend(["call", "emit", "copy"].map(|way| asks("a", json!(way))));
     let replies = partition.host(actors, commands);
-    replies
-        .iter()
-        .map(|reply| reply.get("ok").is_some())
-        .collect()
+    replies.iter().map(|reply| reply.get("ok").is_some()).collect()
 }
 
 #[test]
@@ -304,28 +279,16 @@ fn a_timer_and_a_call_with_an_unknown_field_wait_for_the_newer_release() {
         partition.now = 10;
         Sender::<Line>::run(partition, way("read"));
         assert_eq!(partition.problems, [(kind, "a".into())]);
-        assert_eq!(
-            Sender::<Value>::run(partition, way("read")),
-            [json!({"ok": wide(1, 1)})]
-        );
+        assert_eq!(Sender::<Value>::run(partition, way("read")), [json!({"ok": wide(1, 1)})]);
     }
 }
 
 #[test]
 fn an_unknown_field_fails_a_typed_ask_and_is_ignored_for_another_producer() {
     let mut partition = Partition::default();
-    let typed = command(
-        "a",
-        wide(1, 1),
-        &[("reply-to", "0:t"), ("odeon-strict", "")],
-    );
+    let typed = command("a", wide(1, 1), &[("reply-to", "0:t"), ("odeon-strict", "")]);
     let replies = partition.run::<Holder<Line>>([typed, asks("a", wide(1, 1))]);
-    assert!(
-        replies[0]["failed"]
-            .as_str()
-            .unwrap()
-            .contains(r#"field "/x""#)
-    );
+    assert!(replies[0]["failed"].as_str().unwrap().contains(r#"field "/x""#));
     assert_eq!(replies[1], json!({"ok": line(0, 0)}));
 }
 
@@ -383,10 +346,7 @@ fn unknown_fields_are_found_in_tagged_flattened_and_large_values() {
         tagged["type"] = "Flat".into();
         assert_eq!(keeps::<Tagged>(tagged), is_kept);
         assert_eq!(keeps::<Either<u8, Line>>(last.clone()), is_kept);
-        assert_eq!(
-            keeps::<(String, Stage)>(json!(["key", {"Paid": last}])),
-            is_kept
-        );
+        assert_eq!(keeps::<(String, Stage)>(json!(["key", {"Paid": last}])), is_kept);
         let lines = [vec![line(0, 0); 2_000], vec![last]].concat();
         assert_eq!(keeps::<Vec<Line>>(json!(lines)), is_kept);
         assert_eq!(
@@ -394,9 +354,7 @@ fn unknown_fields_are_found_in_tagged_flattened_and_large_values() {
             is_kept
         );
     }
-    assert!(keeps::<Tagged>(
-        json!({"type": "Free", "any": {"x": [{"y": null}]}})
-    ));
+    assert!(keeps::<Tagged>(json!({"type": "Free", "any": {"x": [{"y": null}]}})));
     assert!(keeps::<Renamed>(json!({"old": 1, "note": null})));
 }
 
@@ -431,10 +389,7 @@ fn an_argument_that_tolerates_any_value_runs_on_its_own_release_and_waits_on_an_
     }
     let json = wide(1, 1).to_string();
     for (new, old) in [
-        (
-            ArgumentType::of::<Wide<Box<RawValue>>>(),
-            ArgumentType::of::<Line>(),
-        ),
+        (ArgumentType::of::<Wide<Box<RawValue>>>(), ArgumentType::of::<Line>()),
         (
             ArgumentType::of::<Box<Either<Wide<u8>, Line>>>(),
             ArgumentType::of::<Box<Either<u8, Line>>>(),

@@ -10,10 +10,7 @@ use super::*;
 use crate::engine::Watermark;
 
 fn final_counts(plan: &Plan) {
-    let windowed = plan
-        .stream(&text("a"))
-        .group_by_key()
-        .windowed(Tumbling::of(ms(10)));
+    let windowed = plan.stream(&text("a")).group_by_key().windowed(Tumbling::of(ms(10)));
     windowed.count("s").when_closed().to(&counts());
 }
 
@@ -44,10 +41,7 @@ fn held_time_survives_a_restart_and_a_watermark_waits_for_its_offsets() {
 #[test]
 fn only_confirmed_idleness_advances_time() {
     let mut task = Harness::new(
-        EngineConfig {
-            advance_when_idle: Some(ms(100)),
-            ..EngineConfig::default()
-        },
+        EngineConfig { advance_when_idle: Some(ms(100)), ..EngineConfig::default() },
         final_counts,
     );
     task.engine.expect_watermarks();
@@ -55,12 +49,9 @@ fn only_confirmed_idleness_advances_time() {
     task.engine.set_position(0, 1, true);
     task.run(0);
     // No news, the end of an outage, an upstream task that lags, and idle input.
-    for (checked_at, reachable_since, upstream_time, expected) in [
-        (0, 0, i64::MAX, 5),
-        (850, 800, i64::MAX, 5),
-        (950, 800, 7, 7),
-        (950, 800, i64::MAX, 155),
-    ] {
+    for (checked_at, reachable_since, upstream_time, expected) in
+        [(0, 0, i64::MAX, 5), (850, 800, i64::MAX, 5), (950, 800, 7, 7), (950, 800, i64::MAX, 155)]
+    {
         task.engine.push_watermark(Watermark {
             checked_at,
             reachable_since,
@@ -101,11 +92,7 @@ fn a_slow_function_leaves_turns_short_after_a_source_a_cache_or_a_window() {
             let stream = plan.stream(&text("a"));
             match position {
                 0 => stream.for_each(move |_| slow()),
-                1 => stream
-                    .group_by_key()
-                    .count("s")
-                    .to_stream()
-                    .for_each(move |_| slow()),
+                1 => stream.group_by_key().count("s").to_stream().for_each(move |_| slow()),
                 _ => {
                     let windowed = stream.group_by_key().windowed(Tumbling::of(ms(100)));
                     windowed.count("s").when_closed().for_each(move |_| slow());

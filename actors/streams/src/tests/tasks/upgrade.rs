@@ -14,20 +14,10 @@ enum Event {
 fn define(plan: &Plan) {
     let stream = plan.stream(&Topic::<String, String>::new("a", Text));
     let (grouped, out) = (stream.group_by_key(), Topic::new("out", Json));
-    grouped
-        .windowed(Tumbling::of(SECOND))
-        .count("seconds")
-        .when_closed()
-        .to(&out);
-    grouped
-        .windowed(Sessions::with_gap(SECOND))
-        .count("sessions")
-        .when_closed()
-        .to(&out);
+    grouped.windowed(Tumbling::of(SECOND)).count("seconds").when_closed().to(&out);
+    grouped.windowed(Sessions::with_gap(SECOND)).count("sessions").when_closed().to(&out);
     grouped.aggregate("logins", Vec::new, |all, _| {
-        all.push(Event::Login {
-            ip: [10, 0, 0, 1].into(),
-        })
+        all.push(Event::Login { ip: [10, 0, 0, 1].into() })
     });
 }
 
@@ -55,14 +45,6 @@ fn state_of_the_previous_release_is_continued() {
     results.sort();
     assert_eq!(results, ["k@1000-2000=3", "k@500-1400=5"]);
     let logins = task.topology.key_value_store("logins").unwrap();
-    let expected = vec![
-        Event::Login {
-            ip: [10, 0, 0, 1].into()
-        };
-        6
-    ];
-    assert_eq!(
-        logins.get(&task.stores, &"k".to_owned()).unwrap(),
-        Some(expected)
-    );
+    let expected = vec![Event::Login { ip: [10, 0, 0, 1].into() }; 6];
+    assert_eq!(logins.get(&task.stores, &"k".to_owned()).unwrap(), Some(expected));
 }

@@ -56,13 +56,11 @@ pub(super) fn split(
         batches.push(Batch {
             offsets: header.base_offset..header.next_offset(),
             bytes,
-            transaction: header
-                .is_transactional()
-                .then_some(match (is_stable, is_aborted) {
-                    (false, _) => Transaction::Pending,
-                    (true, true) => Transaction::Aborted,
-                    (true, false) => Transaction::Committed,
-                }),
+            transaction: header.is_transactional().then_some(match (is_stable, is_aborted) {
+                (false, _) => Transaction::Pending,
+                (true, true) => Transaction::Aborted,
+                (true, false) => Transaction::Committed,
+            }),
             is_visible: (shows_aborted || !is_aborted) && !header.is_control(),
         });
     }
@@ -91,10 +89,7 @@ impl Batch {
             return Ok(());
         }
         check_crc(&self.bytes)?;
-        let limits = Limits {
-            max_decompressed_bytes,
-            ..Limits::default()
-        };
+        let limits = Limits { max_decompressed_bytes, ..Limits::default() };
         for record in records(&self.bytes, limits) {
             let mut record = record?;
             crate::hide_secrets(&mut record);

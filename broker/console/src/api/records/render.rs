@@ -13,10 +13,7 @@ pub(super) fn record_json(partition: PartitionId, found: &Found, max_bytes: usiz
         |bytes: Option<&[u8]>| bytes.map_or(Value::Null, |bytes| data_json(bytes, max_bytes));
     let headers = record.headers.iter().take(MAX_HEADERS).map(|header| {
         let key = String::from_utf8_lossy(&header.key[..header.key.len().min(max_bytes.max(256))]);
-        Value::from_iter([
-            ("key", key.into()),
-            ("value", data(header.value.as_deref())),
-        ])
+        Value::from_iter([("key", key.into()), ("value", data(header.value.as_deref()))])
     });
     Value::from_iter([
         ("partition", Value::from(partition)),
@@ -42,9 +39,5 @@ pub(super) fn data_json(bytes: &[u8], max_bytes: usize) -> Value {
         }
     };
     let is_truncated = bytes.len() > max_bytes;
-    Value::from_iter([
-        content,
-        ("size", bytes.len().into()),
-        ("truncated", is_truncated.into()),
-    ])
+    Value::from_iter([content, ("size", bytes.len().into()), ("truncated", is_truncated.into())])
 }

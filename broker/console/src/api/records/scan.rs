@@ -225,11 +225,7 @@ impl Scan {
             return None;
         }
         let mut failure = None;
-        for batch in batches
-            .iter()
-            .rev()
-            .filter(|one| one.offsets.start < window.end)
-        {
+        for batch in batches.iter().rev().filter(|one| one.offsets.start < window.end) {
             let room = self.limit - lane.buffer.len();
             let (found, error) = self.matches_in(batch, window.clone(), room);
             failure = failure.or(error);
@@ -262,10 +258,7 @@ impl Scan {
                 if (self.filter.as_mut()).is_none_or(|filter| filter.matches(&record, &mut scratch))
                 {
                     headers += record.headers.len();
-                    found.push_back(Found {
-                        record,
-                        transaction: batch.transaction,
-                    });
+                    found.push_back(Found { record, transaction: batch.transaction });
                 }
                 if found.len() > room {
                     headers -= found.pop_front().map_or(0, |old| old.record.headers.len());
@@ -278,10 +271,7 @@ impl Scan {
             self.scanned_bytes += limit;
         } else if headers > MAX_BUFFERED_HEADERS {
             let (what, limit) = ("the number of headers in a batch", MAX_BUFFERED_HEADERS);
-            return (
-                VecDeque::new(),
-                Some(RecordsError::TooLarge { what, limit }),
-            );
+            return (VecDeque::new(), Some(RecordsError::TooLarge { what, limit }));
         }
         found.iter_mut().for_each(|one| detach(&mut one.record));
         (found, decoded.err())
@@ -307,10 +297,7 @@ impl Scan {
             let before_head = head.map(|head| head.record.offset + i64::from(self.is_backward));
             (partition, before_head.unwrap_or(lane.position))
         }));
-        Cursor {
-            is_backward: self.is_backward,
-            offsets,
-        }
+        Cursor { is_backward: self.is_backward, offsets }
     }
 }
 

@@ -8,10 +8,7 @@ const PARTITIONS: usize = 5;
 
 fn wanted(partition: usize, fetch_offset: i64) -> Wanted {
     Wanted {
-        topic: TopicRef {
-            name: "t".into(),
-            id: Uuid::ZERO,
-        },
+        topic: TopicRef { name: "t".into(), id: Uuid::ZERO },
         partition: partition as i32,
         fetch_offset,
         max_bytes: 1,
@@ -47,11 +44,7 @@ impl Broker {
             told.error_code = 1;
         }
         let unread = told.readable_end(self.committed) - wanted.fetch_offset;
-        let records = if told.error_code == 0 {
-            unread.clamp(0, *left)
-        } else {
-            0
-        };
+        let records = if told.error_code == 0 { unread.clamp(0, *left) } else { 0 };
         *left -= records;
         (wanted.partition, told, records)
     }
@@ -59,11 +52,7 @@ impl Broker {
     fn fetch(&self, session: &mut Session<()>, mut left: i64) -> Vec<Sent> {
         let mut read = session.map_due(|id, entry| (id, self.read(&entry.wanted, &mut left)));
         read.retain(|&(id, (_, told, records))| {
-            let found = Found {
-                told,
-                has_payload: records > 0,
-                committed: self.committed,
-            };
+            let found = Found { told, has_payload: records > 0, committed: self.committed };
             session.settle(id, found)
         });
         read.into_iter().map(|(_, sent)| sent).collect()
@@ -77,11 +66,7 @@ impl Broker {
             if records > 0 || told.error_code != 0 || last != Some(told) {
                 response.push((partition, told, records));
             }
-            let list = if records > 0 {
-                &mut served
-            } else {
-                &mut *model
-            };
+            let list = if records > 0 { &mut served } else { &mut *model };
             list.push((wanted, Some(told)));
         }
         model.append(&mut served);
@@ -127,10 +112,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 fn put(session: &mut Session<()>, model: &mut Vec<(Wanted, Option<Told>)>, wanted: Wanted) {
     session.put(wanted.clone());
-    match model
-        .iter_mut()
-        .find(|(known, _)| known.partition == wanted.partition)
-    {
+    match model.iter_mut().find(|(known, _)| known.partition == wanted.partition) {
         Some((known, _)) => *known = wanted,
         None => model.push((wanted, None)),
     }
@@ -205,10 +187,7 @@ fn a_fetch_reads_only_the_partitions_that_changed() {
     broker.logs[3].offsets.high_watermark = 2;
     wake(&mut session, 3);
     assert_eq!(due(&mut session), [3]);
-    assert_eq!(
-        broker.fetch(&mut session, 10),
-        [(3, broker.logs[3].offsets, 2)]
-    );
+    assert_eq!(broker.fetch(&mut session, 10), [(3, broker.logs[3].offsets, 2)]);
     session.put(wanted(3, 2));
     assert_eq!(broker.fetch(&mut session, 10), []);
     assert!(due(&mut session).is_empty());

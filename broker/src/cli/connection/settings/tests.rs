@@ -35,16 +35,8 @@ fn resolve(
     address: Option<&str>,
     variables: &[(&str, &str)],
 ) -> String {
-    let args = ConfigFileArgs {
-        profile: profile.map(str::to_owned),
-        command_config: None,
-    };
-    match Settings::resolve(
-        &args,
-        Service::Kafka,
-        address,
-        &environment(home, variables),
-    ) {
+    let args = ConfigFileArgs { profile: profile.map(str::to_owned), command_config: None };
+    match Settings::resolve(&args, Service::Kafka, address, &environment(home, variables)) {
         Ok(settings) => {
             let user = value(&settings.properties, "sasl.username");
             format!("{} {}", settings.address().unwrap(), user.unwrap_or("-"))

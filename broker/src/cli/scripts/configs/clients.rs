@@ -41,14 +41,9 @@ pub(super) async fn describe(admin: &Admin, entities: &[Entity<'_>]) -> Result<(
         });
         let mut limits = Vec::from_iter(&quota.limits);
         java::sort_as_map(&mut limits, 1, |(key, _)| java::hash(key));
-        let limits = limits
-            .into_iter()
-            .map(|(key, limit)| format!("{key}={}", java::float(*limit)));
-        line(&format!(
-            "Quota configs for {} are {}",
-            join(entity, ", "),
-            join(limits, ", ")
-        ))?;
+        let limits =
+            limits.into_iter().map(|(key, limit)| format!("{key}={}", java::float(*limit)));
+        line(&format!("Quota configs for {} are {}", join(entity, ", "), join(limits, ", ")))?;
     }
     if let [(Kind::Users, name)] = entities
         && *name != Some("")
@@ -60,9 +55,7 @@ pub(super) async fn describe(admin: &Admin, entities: &[Entity<'_>]) -> Result<(
                 .iter()
                 .map(|one| format!("{}=iterations={}", one.hash.mechanism(), one.iterations));
             let (user, texts) = (&of_user[0].user, join(texts, ", "));
-            line(&format!(
-                "SCRAM credential configs for user-principal '{user}' are {texts}"
-            ))?;
+            line(&format!("SCRAM credential configs for user-principal '{user}' are {texts}"))?;
         }
     }
     Ok(())
@@ -74,10 +67,7 @@ pub(super) async fn alter(
     added: &ConfigMap,
     deleted: &[&str],
 ) -> Result<(), Failure> {
-    let mut keys = added
-        .keys()
-        .map(String::as_str)
-        .chain(deleted.iter().copied());
+    let mut keys = added.keys().map(String::as_str).chain(deleted.iter().copied());
     if keys.any(|key| ScramHash::from_mechanism(key).is_some()) {
         return match entities {
             [(Kind::Users, Some(user))] if !user.is_empty() => {
@@ -88,11 +78,7 @@ pub(super) async fn alter(
     }
     let mut limits = BTreeMap::new();
     for key in deleted {
-        if !quotas(admin, entities)
-            .await?
-            .iter()
-            .any(|quota| quota.limits.contains_key(*key))
-        {
+        if !quotas(admin, entities).await?.iter().any(|quota| quota.limits.contains_key(*key)) {
             return Err(Failure::new(format!("the entity has no quota {key}")));
         }
         limits.insert((*key).to_owned(), None);
@@ -104,14 +90,9 @@ pub(super) async fn alter(
         limits.insert(key.clone(), Some(limit));
     }
     let entity = entities.iter().map(|(kind, name)| {
-        (
-            quota_type(*kind).to_owned(),
-            name.filter(|name| !name.is_empty()).map(str::to_owned),
-        )
+        (quota_type(*kind).to_owned(), name.filter(|name| !name.is_empty()).map(str::to_owned))
     });
-    Ok(admin
-        .alter_client_quotas(&entity.collect(), &limits)
-        .await?)
+    Ok(admin.alter_client_quotas(&entity.collect(), &limits).await?)
 }
 
 async fn alter_credentials(
@@ -136,9 +117,7 @@ async fn alter_credentials(
     for (hash, credential) in changes {
         match credential {
             Some((iterations, password)) => {
-                admin
-                    .set_scram_password(user, hash, password, iterations)
-                    .await?
+                admin.set_scram_password(user, hash, password, iterations).await?
             }
             None => admin.delete_scram_credential(user, hash).await?,
         }
@@ -150,11 +129,7 @@ fn parse_credential(text: &str) -> Option<(u32, &str)> {
     let (options, password) = text.split_once("password=")?;
     let iterations = match options {
         "" | "iterations=-1," => DEFAULT_ITERATIONS,
-        _ => options
-            .strip_prefix("iterations=")?
-            .strip_suffix(',')?
-            .parse()
-            .ok()?,
+        _ => options.strip_prefix("iterations=")?.strip_suffix(',')?.parse().ok()?,
     };
     Some((iterations, password))
 }

@@ -50,18 +50,10 @@ pub(super) async fn alter(
     added: ConfigMap,
     deleted: &[&str],
 ) -> Result<(), Failure> {
-    let mut changes: Vec<_> = deleted
-        .iter()
-        .map(|key| ConfigChange::Unset((*key).to_owned()))
-        .collect();
-    changes.extend(
-        added
-            .into_iter()
-            .map(|(key, value)| ConfigChange::Set(key, value)),
-    );
-    Ok(admin
-        .alter_configs(&resource(kind, name)?, &changes)
-        .await?)
+    let mut changes: Vec<_> =
+        deleted.iter().map(|key| ConfigChange::Unset((*key).to_owned())).collect();
+    changes.extend(added.into_iter().map(|(key, value)| ConfigChange::Set(key, value)));
+    Ok(admin.alter_configs(&resource(kind, name)?, &changes).await?)
 }
 
 pub(super) async fn describe(
@@ -90,38 +82,18 @@ async fn names(client: &Client, kind: Kind) -> Result<Vec<String>, ClientError> 
     let mut names: Vec<String> = Vec::new();
     if kind == Kind::Topics {
         names.extend(
-            client
-                .admin()
-                .cluster()
-                .await?
-                .topics()
-                .iter()
-                .map(|topic| topic.name.to_string()),
+            client.admin().cluster().await?.topics().iter().map(|topic| topic.name.to_string()),
         );
         java::sort_as_map(&mut names, java::DEFAULT_CAPACITY, |name| java::hash(name));
     } else if kind == Kind::Groups {
-        let request = ListConfigResourcesRequest {
-            resource_types: vec![GROUP],
-            ..Default::default()
-        };
+        let request =
+            ListConfigResourcesRequest { resource_types: vec![GROUP], ..Default::default() };
         let configured = call(client, None, i16::MAX, &request).await?;
         if configured.error_code != ErrorCode::ClusterAuthorizationFailed.code() {
             check("list the groups with configs", configured.error_code, None)?;
         }
-        names.extend(
-            configured
-                .config_resources
-                .into_iter()
-                .map(|one| one.resource_name),
-        );
-        names.extend(
-            client
-                .admin()
-                .list_groups()
-                .await?
-                .into_iter()
-                .map(|group| group.group_id),
-        );
+        names.extend(configured.config_resources.into_iter().map(|one| one.resource_name));
+        names.extend(client.admin().list_groups().await?.into_iter().map(|group| group.group_id));
         names.sort();
         names.dedup();
     } else {
@@ -159,29 +131,15 @@ async fn print(client: &Client, kind: Kind, name: &str, all: bool) -> Result<(),
     let pair =
         |key: &str, value: &Option<String>| format!("{key}={}", value.as_deref().unwrap_or("null"));
     for mut result in call(client, broker, i16::MAX, &request).await?.results {
-        check(
-            &format!("describe {kind} '{name}'"),
-            result.error_code,
-            result.error_message,
-        )?;
-        result
-            .configs
-            .retain(|config| all || source_name(config.config_source) == own_source);
+        check(&format!("describe {kind} '{name}'"), result.error_code, result.error_message)?;
+        result.configs.retain(|config| all || source_name(config.config_source) == own_source);
         result.configs.sort_by(|a, b| a.name.cmp(&b.name));
         for config in result.configs {
             let synonyms = config.synonyms.iter();
-            let synonyms = synonyms.map(|one| {
-                format!(
-                    "{}:{}",
-                    source_name(one.source),
-                    pair(&one.name, &one.value)
-                )
-            });
+            let synonyms = synonyms
+                .map(|one| format!("{}:{}", source_name(one.source), pair(&one.name, &one.value)));
             let (own, synonyms) = (pair(&config.name, &config.value), join(synonyms, ", "));
-            line(&format!(
-                "  {own} sensitive={} synonyms={{{synonyms}}}",
-                config.is_sensitive
-            ))?;
+            line(&format!("  {own} sensitive={} synonyms={{{synonyms}}}", config.is_sensitive))?;
         }
     }
     Ok(())

@@ -53,7 +53,7 @@ impl Formatter {
             && !class.ends_with(".DefaultMessageFormatter")
         {
             return Err(
-                Failure::new(format!("--formatter {class} is not supported")).hint(NO_CLASSES),
+                Failure::new(format!("--formatter {class} is not supported")).hint(NO_CLASSES)
             );
         }
         let mut properties =
@@ -62,16 +62,10 @@ impl Formatter {
         properties.set("value.deserializer", args.value_deserializer.as_ref());
         let mut fields = Vec::new();
         for (key, field) in FIELDS {
-            fields.extend(
-                properties
-                    .take(key, field == Field::Value)?
-                    .then_some(field),
-            );
+            fields.extend(properties.take(key, field == Field::Value)?.then_some(field));
         }
         let mut class = |key| {
-            properties
-                .take_with(key, deserializer)
-                .map_err(|failure| failure.hint(NO_CLASSES))
+            properties.take_with(key, deserializer).map_err(|failure| failure.hint(NO_CLASSES))
         };
         let formatter = Self {
             fields,
@@ -92,29 +86,15 @@ impl Formatter {
     pub(super) async fn timestamp_label(&mut self, client: &Client, topic: &str) -> String {
         const KEY: &str = "message.timestamp.type";
         if self.fields.contains(&Field::Timestamp) && !self.timestamp_labels.contains_key(topic) {
-            let configs = client
-                .admin()
-                .topic_configs(topic)
-                .await
-                .unwrap_or_else(|error| {
-                    output::note(&format!(
-                        "warning: printing timestamps without their type: {error}"
-                    ));
-                    Vec::new()
-                });
-            let label = configs
-                .into_iter()
-                .find(|one| one.name == KEY)
-                .and_then(|one| one.value);
-            self.timestamp_labels.insert(
-                topic.to_owned(),
-                label.unwrap_or_else(|| "Timestamp".to_owned()),
-            );
+            let configs = client.admin().topic_configs(topic).await.unwrap_or_else(|error| {
+                output::note(&format!("warning: printing timestamps without their type: {error}"));
+                Vec::new()
+            });
+            let label = configs.into_iter().find(|one| one.name == KEY).and_then(|one| one.value);
+            self.timestamp_labels
+                .insert(topic.to_owned(), label.unwrap_or_else(|| "Timestamp".to_owned()));
         }
-        self.timestamp_labels
-            .get(topic)
-            .cloned()
-            .unwrap_or_default()
+        self.timestamp_labels.get(topic).cloned().unwrap_or_default()
     }
 
     pub(super) fn format(

@@ -57,28 +57,16 @@ async fn coordinator_and_epochs(
     client: &Client,
     id: &str,
 ) -> Result<(String, Option<Epochs>), ClientError> {
-    let request = FindCoordinatorRequest {
-        key: id.to_owned(),
-        ..Default::default()
-    };
+    let request = FindCoordinatorRequest { key: id.to_owned(), ..Default::default() };
     let found = call(client, None, 3, &request).await?;
-    check(
-        "find the coordinator",
-        found.error_code,
-        found.error_message,
-    )?;
-    let request = ConsumerGroupDescribeRequest {
-        group_ids: vec![id.to_owned()],
-        ..Default::default()
-    };
+    check("find the coordinator", found.error_code, found.error_message)?;
+    let request =
+        ConsumerGroupDescribeRequest { group_ids: vec![id.to_owned()], ..Default::default() };
     let epochs = match call(client, Some(found.node_id), i16::MAX, &request).await {
         Err(ClientError::Unsupported { .. }) => None,
         response => response?.groups.pop().filter(|group| group.error_code == 0),
     };
-    Ok((
-        format!("{}:{}  ({})", found.host, found.port, found.node_id),
-        epochs,
-    ))
+    Ok((format!("{}:{}  ({})", found.host, found.port, found.node_id), epochs))
 }
 
 async fn offsets(
@@ -88,9 +76,7 @@ async fn offsets(
 ) -> Result<(), ScriptError> {
     let admin = client.admin();
     let committed = admin.group_offsets(&group.group_id).await?;
-    group
-        .members
-        .sort_by_key(|member| Reverse(member.assignment.len()));
+    group.members.sort_by_key(|member| Reverse(member.assignment.len()));
     let mut owners: Vec<(&TopicPartition, Option<&GroupMember>)> = Vec::new();
     let mut unassigned: BTreeSet<_> = committed.keys().collect();
     for member in &group.members {
@@ -104,33 +90,20 @@ async fn offsets(
         return Ok(());
     }
     let cluster = admin.cluster().await?;
-    let led = owners
-        .iter()
-        .filter(|(one, _)| cluster.leader(&one.topic, one.partition).is_some());
-    let led = led
-        .map(|(one, _)| ((*one).clone(), OffsetSpec::Latest))
-        .collect();
+    let led = owners.iter().filter(|(one, _)| cluster.leader(&one.topic, one.partition).is_some());
+    let led = led.map(|(one, _)| ((*one).clone(), OffsetSpec::Latest)).collect();
     let ends = admin.list_offsets(&led, Isolation::default()).await?;
     let rows = owners.into_iter().map(|(partition, member)| {
         let commit = committed.get(partition);
-        let end = ends
-            .get(partition)
-            .and_then(|end| Some(end.as_ref()?.offset));
+        let end = ends.get(partition).and_then(|end| Some(end.as_ref()?.offset));
         [
             group.group_id.clone(),
             partition.topic.to_string(),
             partition.partition.to_string(),
-            or_dash(
-                commit
-                    .map(|one| one.leader_epoch)
-                    .filter(|epoch| *epoch >= 0),
-            ),
+            or_dash(commit.map(|one| one.leader_epoch).filter(|epoch| *epoch >= 0)),
             or_dash(commit.map(|one| one.offset)),
             or_dash(end),
-            or_dash(
-                end.zip(commit)
-                    .map(|(end, one)| end.saturating_sub(one.offset)),
-            ),
+            or_dash(end.zip(commit).map(|(end, one)| end.saturating_sub(one.offset))),
             or_dash(member.map(|member| &member.member_id)),
             or_dash(member.map(|member| &member.host)),
             or_dash(member.map(|member| &member.client_id)),
@@ -154,20 +127,11 @@ async fn offsets(
 
 fn members(group: &DescribedGroup, epochs: Option<&Epochs>, verbose: bool) -> Result<(), Failure> {
     let rows = group.members.iter().map(|member| {
-        let details = epochs.and_then(|group| {
-            group
-                .members
-                .iter()
-                .find(|one| one.member_id == member.member_id)
-        });
-        let target = details
-            .into_iter()
-            .flat_map(|one| &one.target_assignment.topic_partitions);
+        let details = epochs
+            .and_then(|group| group.members.iter().find(|one| one.member_id == member.member_id));
+        let target = details.into_iter().flat_map(|one| &one.target_assignment.topic_partitions);
         let target = target.flat_map(|topic| {
-            topic
-                .partitions
-                .iter()
-                .map(move |index| (&*topic.topic_name, *index))
+            topic.partitions.iter().map(move |index| (&*topic.topic_name, *index))
         });
         [
             group.group_id.clone(),
@@ -177,20 +141,12 @@ fn members(group: &DescribedGroup, epochs: Option<&Epochs>, verbose: bool) -> Re
             member.client_id.clone(),
             member.assignment.len().to_string(),
             or_dash(details.map(|one| one.member_epoch)),
-            assignment(
-                member
-                    .assignment
-                    .iter()
-                    .map(|one| (&*one.topic, one.partition)),
-            ),
+            assignment(member.assignment.iter().map(|one| (&*one.topic, one.partition))),
             or_dash(epochs.map(|group| group.assignment_epoch)),
             assignment(target),
         ]
     });
-    let has_static = group
-        .members
-        .iter()
-        .any(|member| member.instance_id.is_some());
+    let has_static = group.members.iter().any(|member| member.instance_id.is_some());
     let columns = [
         ("GROUP", Fit(15)),
         ("CONSUMER-ID", Fit(15)),
@@ -212,12 +168,7 @@ fn assignment<'a>(partitions: impl Iterator<Item = (&'a str, i32)>) -> String {
     for (topic, index) in partitions {
         topics.entry(format!("{topic}:")).or_default().insert(index);
     }
-    let text = join(
-        topics
-            .into_iter()
-            .map(|(topic, indexes)| topic + &join(indexes, ",")),
-        ";",
-    );
+    let text = join(topics.into_iter().map(|(topic, indexes)| topic + &join(indexes, ",")), ";");
     or_dash(Some(text).filter(|text| !text.is_empty()))
 }
 

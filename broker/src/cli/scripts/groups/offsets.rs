@@ -33,20 +33,10 @@ pub(super) struct ResetArgs {
     #[arg(long, group = "target")]
     to_current: bool,
     /// Reset to this offset.
-    #[arg(
-        long,
-        group = "target",
-        value_name = "OFFSET",
-        allow_negative_numbers = true
-    )]
+    #[arg(long, group = "target", value_name = "OFFSET", allow_negative_numbers = true)]
     to_offset: Option<i64>,
     /// Add this number to the committed offsets.
-    #[arg(
-        long,
-        group = "target",
-        value_name = "COUNT",
-        allow_negative_numbers = true
-    )]
+    #[arg(long, group = "target", value_name = "COUNT", allow_negative_numbers = true)]
     shift_by: Option<i64>,
     /// Reset to a time such as 2026-11-22T09:30:00.000, in UTC unless it has a zone.
     #[arg(long, group = "target", value_name = "TIME", value_parser = parse_datetime)]
@@ -64,9 +54,7 @@ fn parse_datetime(text: &str) -> Result<OffsetTarget, &'static str> {
 
 fn parse_age(text: &str) -> Result<OffsetTarget, &'static str> {
     let ms = iso_duration_ms(text).and_then(|ms| u64::try_from(ms).ok());
-    Ok(OffsetTarget::Ago(Duration::from_millis(
-        ms.ok_or("expected PnDTnHnMnS")?,
-    )))
+    Ok(OffsetTarget::Ago(Duration::from_millis(ms.ok_or("expected PnDTnHnMnS")?)))
 }
 
 /// Resolves the values of `--topic`.
@@ -116,18 +104,12 @@ pub(super) async fn reset(
     };
     let cluster = admin.cluster().await?;
     let is_missing = |one: &&TopicPartition| {
-        cluster
-            .topic(&one.topic)
-            .is_none_or(|topic| topic.partition(one.partition).is_none())
+        cluster.topic(&one.topic).is_none_or(|topic| topic.partition(one.partition).is_none())
     };
     let missing = join(selected.iter().filter(is_missing), ",");
     if !missing.is_empty() {
         let text = format!("The partitions \"{missing}\" do not exist");
-        check(
-            "reset offsets",
-            ErrorCode::UnknownTopicOrPartition.code(),
-            Some(text),
-        )?;
+        check("reset offsets", ErrorCode::UnknownTopicOrPartition.code(), Some(text))?;
     }
     let mut rows = Vec::new();
     for id in ids {
@@ -189,11 +171,7 @@ pub(super) async fn delete(admin: &Admin, id: &str, topics: &[String]) -> Result
         // Only a request of its own tells which partitions an error applies to.
         let result = match whole {
             Ok(()) => Ok(()),
-            Err(_) => {
-                admin
-                    .delete_group_offsets(id, std::slice::from_ref(&partition))
-                    .await
-            }
+            Err(_) => admin.delete_group_offsets(id, std::slice::from_ref(&partition)).await,
         };
         let mut status = "Successful".to_owned();
         if let Err(error) = result {
@@ -205,26 +183,13 @@ pub(super) async fn delete(admin: &Admin, id: &str, topics: &[String]) -> Result
             });
             status = format!("Error: {}", exception(error)?);
         }
-        rows.push([
-            partition.topic.to_string(),
-            partition.partition.to_string(),
-            status,
-        ]);
+        rows.push([partition.topic.to_string(), partition.partition.to_string(), status]);
     }
     match problem {
         Some(problem) => paragraph(&format!("Error: {problem}"))?,
-        None => line(&format!(
-            "Request succeeded for deleting offsets from group {id}."
-        ))?,
+        None => line(&format!("Request succeeded for deleting offsets from group {id}."))?,
     }
     rows.sort_by_key(|[topic, index, _]| format!("{topic}{index}"));
     line("")?;
-    Ok(table(
-        [
-            ("TOPIC", Fit(15)),
-            ("PARTITION", Fixed(10)),
-            ("STATUS", Fixed(15)),
-        ],
-        &rows,
-    )?)
+    Ok(table([("TOPIC", Fit(15)), ("PARTITION", Fixed(10)), ("STATUS", Fixed(15))], &rows)?)
 }

@@ -31,20 +31,12 @@ impl LineReader {
             null_marker: properties.0.remove("null.marker"),
         };
         warn_ignored(properties.0.into_keys());
-        let (end, between, within) = (
-            &reader.headers_delimiter,
-            &reader.headers_separator,
-            &reader.header_key_separator,
-        );
+        let (end, between, within) =
+            (&reader.headers_delimiter, &reader.headers_separator, &reader.header_key_separator);
         let is_invalid =
             |text: &String| text.is_empty() || reader.null_marker.as_ref() == Some(text);
-        if [end, between, within, &reader.key_separator]
-            .into_iter()
-            .any(is_invalid)
-        {
-            return Err(Failure::new(
-                "a separator must not be empty or equal to null.marker",
-            ));
+        if [end, between, within, &reader.key_separator].into_iter().any(is_invalid) {
+            return Err(Failure::new("a separator must not be empty or equal to null.marker"));
         }
         if end == between || end == within || between == within {
             return Err(Failure::new("the three separators of headers must differ"));
@@ -65,9 +57,7 @@ impl LineReader {
     ) -> Result<Record, Failure> {
         if self.parses_headers {
             let headers = self.field(&mut line, &self.headers_delimiter, "headers delimiter")?;
-            let mut headers = headers
-                .and_then(|text| self.nullable(text))
-                .unwrap_or_default();
+            let mut headers = headers.and_then(|text| self.nullable(text)).unwrap_or_default();
             while !headers.is_empty() {
                 let pair = split_off(&mut headers, &self.headers_separator);
                 record
@@ -84,14 +74,11 @@ impl LineReader {
     }
 
     fn header(&self, mut pair: Bytes) -> Result<RecordHeader, Failure> {
-        let (key, value) = match self.field(
-            &mut pair,
-            &self.header_key_separator,
-            "header key separator",
-        )? {
-            Some(key) => (self.nullable(key), self.nullable(pair)),
-            None => (Some(pair), None),
-        };
+        let (key, value) =
+            match self.field(&mut pair, &self.header_key_separator, "header key separator")? {
+                Some(key) => (self.nullable(key), self.nullable(pair)),
+                None => (Some(pair), None),
+            };
         let key = key.ok_or_else(|| Failure::new("a header's key must not be null.marker"))?;
         Ok(RecordHeader { key, value })
     }
@@ -109,18 +96,13 @@ impl LineReader {
     }
 
     fn nullable(&self, text: Bytes) -> Option<Bytes> {
-        self.null_marker
-            .as_ref()
-            .is_none_or(|marker| text != marker.as_bytes())
-            .then_some(text)
+        self.null_marker.as_ref().is_none_or(|marker| text != marker.as_bytes()).then_some(text)
     }
 }
 
 /// Removes the first separator and the text before it, and returns that text.
 fn split_off(text: &mut Bytes, separator: &str) -> Option<Bytes> {
-    let at = text
-        .windows(separator.len())
-        .position(|window| window == separator.as_bytes())?;
+    let at = text.windows(separator.len()).position(|window| window == separator.as_bytes())?;
     let field = text.split_to(at);
     text.advance(separator.len());
     Some(field)

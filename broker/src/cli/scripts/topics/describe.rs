@@ -25,10 +25,7 @@ pub(super) async fn print(
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
             BTreeMap::new()
         }
-        result => result?
-            .into_iter()
-            .map(|one| (one.partition.clone(), one))
-            .collect(),
+        result => result?.into_iter().map(|one| (one.partition.clone(), one)).collect(),
     };
     let is_report = args.under_replicated_partitions
         || args.unavailable_partitions
@@ -46,17 +43,12 @@ pub(super) async fn print(
         for (_, result) in admin.topics_configs(&[name], &[]).await? {
             configs.extend(result?);
         }
-        let min_isr = configs
-            .iter()
-            .find(|config| config.name == "min.insync.replicas");
-        let min_isr: usize = min_isr
-            .and_then(|config| config.value.as_ref()?.parse().ok())
-            .ok_or_else(|| {
+        let min_isr = configs.iter().find(|config| config.name == "min.insync.replicas");
+        let min_isr: usize =
+            min_isr.and_then(|config| config.value.as_ref()?.parse().ok()).ok_or_else(|| {
                 ScriptError::new(format!("topic '{name}' reports no min.insync.replicas"))
             })?;
-        java::sort_as_map(&mut configs, java::DEFAULT_CAPACITY, |config| {
-            java::hash(&config.name)
-        });
+        java::sort_as_map(&mut configs, java::DEFAULT_CAPACITY, |config| java::hash(&config.name));
         configs.retain(|config| config.source != ConfigSource::Default);
         if !(is_report || args.topics_with_overrides && configs.is_empty()) {
             let configs = configs
@@ -90,14 +82,11 @@ pub(super) async fn print(
             line(&format!(
                 "\tTopic: {name}\tPartition: {}\tLeader: {}\tReplicas: {}\tIsr: {}{}\t{}",
                 one.index,
-                one.leader
-                    .map_or_else(|| "none".to_owned(), |id| id.to_string()),
+                one.leader.map_or_else(|| "none".to_owned(), |id| id.to_string()),
                 join(&one.replicas, ","),
                 join(&one.isr, ","),
                 moving.unwrap_or_default(),
-                eligible
-                    .get(&one.index)
-                    .map_or("Elr: N/A\tLastKnownElr: N/A", String::as_str),
+                eligible.get(&one.index).map_or("Elr: N/A\tLastKnownElr: N/A", String::as_str),
             ))?;
         }
     }
@@ -111,10 +100,7 @@ async fn eligible_leaders(
 ) -> Result<BTreeMap<PartitionId, String>, ClientError> {
     let mut columns = BTreeMap::new();
     let mut request = DescribeTopicPartitionsRequest::default();
-    request.topics.push(TopicRequest {
-        name: topic.to_owned(),
-        ..Default::default()
-    });
+    request.topics.push(TopicRequest { name: topic.to_owned(), ..Default::default() });
     loop {
         let response = match call(client, None, 0, &request).await {
             Err(ClientError::Unsupported { .. }) => return Ok(columns),
@@ -122,18 +108,11 @@ async fn eligible_leaders(
         };
         let before = columns.len();
         for described in response.topics {
-            check(
-                &format!("describe topic '{topic}'"),
-                described.error_code,
-                None,
-            )?;
+            check(&format!("describe topic '{topic}'"), described.error_code, None)?;
             for one in described.partitions {
                 let lists = [one.eligible_leader_replicas, one.last_known_elr];
                 let [elr, last] = lists.map(|ids| join(ids.unwrap_or_default(), ","));
-                columns.insert(
-                    one.partition_index,
-                    format!("Elr: {elr}\tLastKnownElr: {last}"),
-                );
+                columns.insert(one.partition_index, format!("Elr: {elr}\tLastKnownElr: {last}"));
             }
         }
         let Some(next) = response.next_cursor.filter(|_| columns.len() > before) else {

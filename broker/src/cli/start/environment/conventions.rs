@@ -19,14 +19,8 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ("BROKER_ID_COMMAND", "KAFKA_BROKER_ID"),
     ("CUSTOM_INIT_SCRIPT", "the container's command"),
     ("KAFKA_BROKER_ID_COMMAND", "KAFKA_BROKER_ID"),
-    (
-        "KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND",
-        "KAFKA_CONTROLLER_QUORUM_VOTERS",
-    ),
-    (
-        "KAFKA_MOUNTED_CONF_DIR",
-        "the command `start --config FILE`",
-    ),
+    ("KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "KAFKA_CONTROLLER_QUORUM_VOTERS"),
+    ("KAFKA_MOUNTED_CONF_DIR", "the command `start --config FILE`"),
     ("KAFKA_NODE_ID_COMMAND", "KAFKA_NODE_ID"),
     ("RACK_COMMAND", "KAFKA_BROKER_RACK"),
 ];
@@ -114,10 +108,7 @@ impl Environment {
 
     fn take_port(&mut self, name: &str) -> Result<Option<u16>, Failure> {
         // Kubernetes sets KAFKA_PORT to a URL if a service is named kafka.
-        if self
-            .value(name)
-            .is_some_and(|text| text.starts_with("tcp://"))
-        {
+        if self.value(name).is_some_and(|text| text.starts_with("tcp://")) {
             return Ok(None);
         }
         let port = self.take(name).map(|text| text.parse::<u16>()).transpose();
@@ -127,17 +118,12 @@ impl Environment {
     }
 
     fn set_default(&mut self, key: &str, value: &str) {
-        self.settings
-            .entry(key.to_owned())
-            .or_insert_with(|| value.to_owned());
+        self.settings.entry(key.to_owned()).or_insert_with(|| value.to_owned());
     }
 
     /// Before version 3, Kafka made its `PLAINTEXT` listener from a host name and a port.
     fn apply_host_and_port(&mut self) -> Result<(), Failure> {
-        let (host, port) = match self
-            .settings
-            .get(LISTENERS)
-            .map(|text| only_plaintext_port(text))
+        let (host, port) = match self.settings.get(LISTENERS).map(|text| only_plaintext_port(text))
         {
             None => (self.take("HOST_NAME"), self.take_port("PORT")?),
             Some(Some(port))
@@ -175,12 +161,7 @@ impl Environment {
     }
 
     fn is_for_bitnami(&self) -> bool {
-        let keys = [
-            LISTENERS,
-            ADVERTISED,
-            "controller.quorum.voters",
-            "zookeeper.connect",
-        ];
+        let keys = [LISTENERS, ADVERTISED, "controller.quorum.voters", "zookeeper.connect"];
         let mut variables = keys.iter().filter_map(|key| self.variable(key));
         variables.any(|variable| variable.starts_with(BITNAMI_PREFIX))
             || self.ignored.contains_key("ALLOW_PLAINTEXT_LISTENER")
@@ -199,11 +180,7 @@ impl Environment {
         if self.settings.contains_key("controller.quorum.voters") {
             self.set_default("process.roles", "broker,controller");
             self.set_default("controller.listener.names", "CONTROLLER");
-            if self
-                .settings
-                .get("process.roles")
-                .is_some_and(|roles| roles.contains(','))
-            {
+            if self.settings.get("process.roles").is_some_and(|roles| roles.contains(',')) {
                 self.set_default(LISTENERS, "PLAINTEXT://:9092,CONTROLLER://:9093");
             }
         }
@@ -213,27 +190,20 @@ impl Environment {
         // Bitnami's image listens on 9092, and the others at the advertised port. Files mix the images' variables,
         // so the node listens on both.
         let protocols = self.settings.get(PROTOCOLS);
-        let protocols = protocols
-            .map_or("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", String::as_str)
-            .to_owned();
+        let protocols =
+            protocols.map_or("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT", String::as_str).to_owned();
         if !self.settings.contains_key(LISTENERS)
-            && protocols
-                .split(',')
-                .any(|entry| entry.trim() == "PLAINTEXT:PLAINTEXT")
+            && protocols.split(',').any(|entry| entry.trim() == "PLAINTEXT:PLAINTEXT")
             && let Some(address) = advertised.strip_prefix("PLAINTEXT://")
             && let Some(port) =
                 only_plaintext_port(&advertised).filter(|port| *port != DEFAULT_PORT)
         {
             let settings = [
-                (
-                    LISTENERS,
-                    format!("PLAINTEXT://:{port},BITNAMI://:{DEFAULT_PORT}"),
-                ),
+                (LISTENERS, format!("PLAINTEXT://:{port},BITNAMI://:{DEFAULT_PORT}")),
                 (ADVERTISED, format!("{advertised},BITNAMI://{address}")),
                 (PROTOCOLS, format!("{protocols},BITNAMI:PLAINTEXT")),
             ];
-            self.settings
-                .extend(settings.map(|(key, value)| (key.to_owned(), value)));
+            self.settings.extend(settings.map(|(key, value)| (key.to_owned(), value)));
         }
     }
 
@@ -254,16 +224,12 @@ impl Environment {
             KAFKA_CONTROLLER_QUORUM_VOTERS, KAFKA_CONTROLLER_LISTENER_NAMES, that listener in KAFKA_LISTENERS and in \
             any KAFKA_LISTENER_SECURITY_PROTOCOL_MAP, and KAFKA_ODEON_CLUSTER_SECRET";
         self.value("ZOOKEEPER_CONNECT")?;
-        let variable = self
-            .variable("zookeeper.connect")
-            .unwrap_or("KAFKA_ZOOKEEPER_CONNECT");
+        let variable = self.variable("zookeeper.connect").unwrap_or("KAFKA_ZOOKEEPER_CONNECT");
         let settings = SIGNS_OF_PEERS.iter().filter_map(|key| {
             let number = self.settings.get(*key)?.trim().parse::<i64>().ok()?;
             (number > 1).then_some(format!("{}={number}", self.variable(key)?))
         });
-        let replicated = topics
-            .iter()
-            .filter(|topic| topic.replication_factor > Some(1));
+        let replicated = topics.iter().filter(|topic| topic.replication_factor > Some(1));
         let replicated = replicated.map(|_| topics::VARIABLE.to_owned());
         let has_id_zero = self.value("BROKER_ID").or(self.value("NODE_ID")) == Some("0");
         let hosts = config.network.advertised_listeners.iter().filter(|one| {
@@ -289,14 +255,9 @@ impl Environment {
 
 /// The port of `PLAINTEXT`, if the list has no other listener for clients.
 fn only_plaintext_port(listeners: &str) -> Option<u16> {
-    let mut entries = listeners
-        .split(',')
-        .map(str::trim)
-        .filter(|entry| !entry.starts_with("CONTROLLER:"));
-    let (_, port) = entries
-        .next()?
-        .strip_prefix("PLAINTEXT://")?
-        .rsplit_once(':')?;
+    let mut entries =
+        listeners.split(',').map(str::trim).filter(|entry| !entry.starts_with("CONTROLLER:"));
+    let (_, port) = entries.next()?.strip_prefix("PLAINTEXT://")?.rsplit_once(':')?;
     port.parse().ok().filter(|_| entries.next().is_none())
 }
 

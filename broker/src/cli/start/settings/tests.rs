@@ -15,10 +15,7 @@ fn start(line: &[&str]) -> Result<Settings, Failure> {
 
 fn start_in(variables: &str, line: &[&str]) -> Result<Settings, Failure> {
     let line = std::iter::once("odeon").chain(line.iter().copied());
-    settings(
-        &Line::try_parse_from(line).unwrap().args,
-        &environment(variables),
-    )
+    settings(&Line::try_parse_from(line).unwrap().args, &environment(variables))
 }
 
 /// A file as Kafka ships it for a combined node, shortened.
@@ -55,10 +52,7 @@ impl File {
 
 fn listeners(settings: &Settings) -> String {
     let listeners = settings.config.network.listeners.iter();
-    listeners
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(" ")
+    listeners.map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -96,22 +90,11 @@ fn the_http_ports_follow_from_a_nodes_position_on_its_host() {
 
 #[test]
 fn options_replace_the_defaults_and_set_replaces_all() {
-    let line = [
-        "--listen",
-        "localhost:0",
-        "--data",
-        "d",
-        "--set",
-        "num.partitions=5",
-    ];
+    let line = ["--listen", "localhost:0", "--data", "d", "--set", "num.partitions=5"];
     let settings = start(&line).unwrap();
     assert!(listeners(&settings).starts_with("PLAINTEXT://localhost:0 "));
     assert_eq!(settings.config.topics.num_partitions, 5);
-    assert_eq!(
-        settings.console.unwrap().port,
-        0,
-        "any port, as for clients"
-    );
+    assert_eq!(settings.console.unwrap().port, 0, "any port, as for clients");
     let settings = start(&["--console", "off", "--data", "d", "--set", "log.dirs=e"]).unwrap();
     assert!(settings.console.is_none());
     assert_eq!(settings.config.log_dirs, ["e"]);
@@ -120,26 +103,15 @@ fn options_replace_the_defaults_and_set_replaces_all() {
 #[test]
 fn a_kafka_file_is_taken_as_it_is_and_unknown_keys_are_kept() {
     let settings = File::new(FILE).start(&[]).unwrap();
-    assert_eq!(
-        (
-            settings.config.node_id,
-            settings.config.topics.num_partitions
-        ),
-        (7, 3)
-    );
+    assert_eq!((settings.config.node_id, settings.config.topics.num_partitions), (7, 3));
     assert_eq!(settings.config.properties["no.such.key"], "1");
     assert_eq!(settings.config.log_dirs, ["/tmp/kraft-combined-logs"]);
 }
 
 #[test]
 fn options_go_before_a_file() {
-    let settings = File::new(FILE)
-        .start(&["--listen", "0.0.0.0:19092", "--data", "d"])
-        .unwrap();
-    assert_eq!(
-        listeners(&settings),
-        "PLAINTEXT://:19092 CONTROLLER://:9093"
-    );
+    let settings = File::new(FILE).start(&["--listen", "0.0.0.0:19092", "--data", "d"]).unwrap();
+    assert_eq!(listeners(&settings), "PLAINTEXT://:19092 CONTROLLER://:9093");
     assert_eq!(settings.config.log_dirs, ["d"]);
     let two = FILE.replace("PLAINTEXT://:9092,", "PLAINTEXT://:9092,EXTERNAL://:9094,");
     let failure = File::new(&two).start(&["--listen", ":1"]);
@@ -172,15 +144,9 @@ fn a_node_of_many_has_its_address_its_data_and_three_replicas() {
     assert_eq!(listeners(&settings), listening);
     assert_eq!(config.log_dirs, ["odeon-data-2"]);
     assert_eq!(config.topics.default_replication_factor, 3);
-    assert!(matches!(
-        MeshSource::of_process(config),
-        MeshSource::Cluster
-    ));
+    assert!(matches!(MeshSource::of_process(config), MeshSource::Cluster));
     let refused = start(&["--cluster", cluster, "--node", "4"]).unwrap_err();
-    assert!(
-        format!("{refused:?}").contains("not one of the 3"),
-        "{refused:?}"
-    );
+    assert!(format!("{refused:?}").contains("not one of the 3"), "{refused:?}");
 }
 
 #[test]
@@ -213,16 +179,7 @@ fn variables_override_the_file_and_options_override_variables() {
     assert_eq!(settings.config.topics.num_partitions, 5);
     assert_eq!(settings.config.log_dirs, ["e"]);
     assert_eq!(listeners(&settings), "PLAINTEXT://:9092 CONTROLLER://:9093");
-    let line = [
-        "-c",
-        path,
-        "-d",
-        "d",
-        "-l",
-        "b:2",
-        "--set",
-        "num.partitions=6",
-    ];
+    let line = ["-c", path, "-d", "d", "-l", "b:2", "--set", "num.partitions=6"];
     let settings = start_in(variables, &line).unwrap();
     assert_eq!(settings.config.topics.num_partitions, 6);
     assert_eq!(settings.config.log_dirs, ["d"]);
@@ -266,10 +223,7 @@ fn a_container_listens_on_every_interface_and_advertises_loopback() {
 #[test]
 fn an_invalid_value_names_its_variable() {
     let failure = start_in("KAFKA_NUM_PARTITIONS=many", &[]).unwrap_err();
-    assert!(
-        failure.to_string().starts_with("KAFKA_NUM_PARTITIONS: "),
-        "{failure}"
-    );
+    assert!(failure.to_string().starts_with("KAFKA_NUM_PARTITIONS: "), "{failure}");
 }
 
 #[test]
@@ -291,47 +245,20 @@ fn a_node_that_joins_is_only_a_broker_and_has_the_defaults_of_the_cluster() {
 fn a_container_derives_its_listeners_as_kafkas_images_do() {
     for (variables, port, advertised) in [
         ("KAFKA_ADVERTISED_HOST_NAME=a", 9092, "a:9092"),
-        (
-            "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_PORT=1",
-            9092,
-            "a:1",
-        ),
+        ("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_PORT=1", 9092, "a:1"),
         ("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_PORT=2", 2, "a:2"),
-        (
-            "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:3",
-            3,
-            "a:3",
-        ),
-        (
-            "KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:4",
-            4,
-            "b:4",
-        ),
-        (
-            "KAFKA_PORT=tcp://127.0.0.1:5 KAFKA_BROKER_ID=-1",
-            9092,
-            "127.0.0.1:9092",
-        ),
+        ("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_LISTENERS=PLAINTEXT://0.0.0.0:3", 3, "a:3"),
+        ("KAFKA_ADVERTISED_HOST_NAME=a KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://b:4", 4, "b:4"),
+        ("KAFKA_PORT=tcp://127.0.0.1:5 KAFKA_BROKER_ID=-1", 9092, "127.0.0.1:9092"),
         ("ALLOW_PLAINTEXT_LISTENER=yes", 9092, ":9092"),
-        (
-            "KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:6",
-            9092,
-            "a:6",
-        ),
+        ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:6", 9092, "a:6"),
         ("KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://a:6", 6, "a:6"),
     ] {
         let settings = start_in(&variables.replace(' ', "\n"), &["--container"]).unwrap();
         let network = &settings.config.network;
-        assert!(
-            network.listeners.iter().any(|one| one.port == port),
-            "{variables}"
-        );
+        assert!(network.listeners.iter().any(|one| one.port == port), "{variables}");
         for one in &network.advertised_listeners {
-            assert_eq!(
-                format!("{}:{}", one.host, one.port),
-                advertised,
-                "{variables}"
-            );
+            assert_eq!(format!("{}:{}", one.host, one.port), advertised, "{variables}");
         }
     }
 }
@@ -366,10 +293,7 @@ fn a_single_voter_has_one_replica_unless_brokers_can_join_it() {
         ("", 1),
         ("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@:9093", 1),
         ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2", 2),
-        (
-            "KAFKA_ODEON_CLUSTER_SECRET=0123456789abcdef0123456789abcdef",
-            3,
-        ),
+        ("KAFKA_ODEON_CLUSTER_SECRET=0123456789abcdef0123456789abcdef", 3),
     ] {
         let variables =
             format!("KAFKA_CFG_NODE_ID=0\nKAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:9093\n{variable}");

@@ -6,18 +6,13 @@ const CONFLUENT: &str = "/var/lib/kafka/data";
 /// A container with the image's anonymous volume, and these mounts: `SOURCE POINT OPTIONS`.
 fn container(mounted: &[&str], found: &[(&str, Contents)]) -> Volumes {
     let anonymous = format!("/volumes/{}/_data", "0a".repeat(32));
-    let lines = ["/ / rw", "ANONYMOUS /var/lib/odeon rw"]
-        .iter()
-        .chain(mounted);
+    let lines = ["/ / rw", "ANONYMOUS /var/lib/odeon rw"].iter().chain(mounted);
     let lines =
         Vec::from_iter(lines.map(|line| format!("2 1 8:1 {line} master:1 - ext4 /dev/sda rw")));
     Volumes {
         own: OWN.into(),
         mounts: mounts::parse(&lines.join("\n").replace("ANONYMOUS", &anonymous)),
-        found: found
-            .iter()
-            .map(|&(dir, contents)| (PathBuf::from(dir), contents))
-            .collect(),
+        found: found.iter().map(|&(dir, contents)| (PathBuf::from(dir), contents)).collect(),
     }
 }
 
@@ -32,10 +27,7 @@ fn a_new_node_uses_the_mounted_volume() {
         (&["/a /kafka ro,relatime"], OWN),
         (&["/a /tmp rw", "/b /bitnami/kafka/config rw"], OWN),
         (&["ANONYMOUS /kafka rw", "/a /var/lib/odeon rw"], OWN),
-        (
-            &["ANONYMOUS /bitnami rw", "/a /kafka rw"],
-            "/kafka/kafka-logs",
-        ),
+        (&["ANONYMOUS /bitnami rw", "/a /kafka rw"], "/kafka/kafka-logs"),
     ];
     for (mounted, expected) in cases {
         let chosen = container(mounted, &[]).choose(false).unwrap();
@@ -58,10 +50,7 @@ fn existing_data_is_used_or_stops_the_start() {
     assert_eq!(choose(&[(OWN, Odeon), (CONFLUENT, Unknown)]), OWN);
     assert!(choose(&[(OWN, Odeon), (CONFLUENT, Odeon)]).contains("both"));
     assert!(choose(&[(CONFLUENT, Kafka)]).contains("topic adopt"));
-    let two = choose(&[
-        ("/kafka/kafka-logs-a", Kafka),
-        ("/kafka/kafka-logs-b", Kafka),
-    ]);
+    let two = choose(&[("/kafka/kafka-logs-a", Kafka), ("/kafka/kafka-logs-b", Kafka)]);
     assert!(two.contains("kafka-logs-b also holds"), "{two}");
 }
 

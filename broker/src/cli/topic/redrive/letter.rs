@@ -15,11 +15,7 @@ pub(super) fn header<'a>(letter: &'a ConsumedRecord, name: &str) -> Option<&'a s
 /// The prefix of the headers that the letter's last writer added.
 fn writer(letter: &ConsumedRecord) -> Option<&'static str> {
     let mut names = letter.headers.iter().rev().map(|header| &header.key);
-    names.find_map(|name| {
-        PREFIXES
-            .into_iter()
-            .find(|prefix| name.starts_with(prefix.as_bytes()))
-    })
+    names.find_map(|name| PREFIXES.into_iter().find(|prefix| name.starts_with(prefix.as_bytes())))
 }
 
 /// A header that the letter's last writer added, such as `offset`.
@@ -37,10 +33,7 @@ pub(super) fn restore(letter: &ConsumedRecord, args: &RedriveArgs) -> Result<Rec
     if header(letter, "odeon-call").is_some() {
         return Err("the argument of a call");
     }
-    let actors = args
-        .name
-        .strip_suffix("-dead-letters")
-        .filter(|_| prefix == STREAMS);
+    let actors = args.name.strip_suffix("-dead-letters").filter(|_| prefix == STREAMS);
     let commands = actors.map(|name| format!("{name}-commands"));
     // The dead letter of a timer or of a held command names no topic.
     let source = own("topic").or(commands.as_deref());
@@ -48,15 +41,9 @@ pub(super) fn restore(letter: &ConsumedRecord, args: &RedriveArgs) -> Result<Rec
     if is_command && header(letter, "reply-to").is_some() && !args.answered {
         return Err("answered to a caller (see --answered)");
     }
-    let mut record = Record::to(
-        args.to
-            .as_deref()
-            .or(source)
-            .ok_or("without a topic (see --to)")?,
-    );
-    if let Some(partition) = own("partition")
-        .filter(|_| args.to.is_none())
-        .and_then(|text| text.parse().ok())
+    let mut record = Record::to(args.to.as_deref().or(source).ok_or("without a topic (see --to)")?);
+    if let Some(partition) =
+        own("partition").filter(|_| args.to.is_none()).and_then(|text| text.parse().ok())
     {
         record = record.partition(partition);
     }
@@ -67,20 +54,14 @@ pub(super) fn restore(letter: &ConsumedRecord, args: &RedriveArgs) -> Result<Rec
     // An actor would ignore a command whose failure it remembers under the request id.
     let is_id_used = header(letter, "odeon-retriable").is_none();
     let is_stale = |name: &[u8]| {
-        PREFIXES
-            .iter()
-            .any(|prefix| name.starts_with(prefix.as_bytes()))
+        PREFIXES.iter().any(|prefix| name.starts_with(prefix.as_bytes()))
             || is_command
                 && (name == b"reply-to"
                     || name == b"odeon-retriable"
                     || name == b"request-id" && is_id_used)
     };
-    record.headers = letter
-        .headers
-        .iter()
-        .filter(|header| !is_stale(&header.key))
-        .cloned()
-        .collect();
+    record.headers =
+        letter.headers.iter().filter(|header| !is_stale(&header.key)).cloned().collect();
     (record.key, record.value) = (letter.key.clone(), letter.value.clone());
     Ok(record)
 }

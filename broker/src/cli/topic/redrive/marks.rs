@@ -83,9 +83,7 @@ impl Marks {
 
     /// Returns the topic to which an earlier run has sent the letter.
     pub(super) fn target_of(&self, letter: &ConsumedRecord) -> Option<String> {
-        self.letters
-            .get(&(letter.partition.partition, letter.offset))
-            .cloned()
+        self.letters.get(&(letter.partition.partition, letter.offset)).cloned()
     }
 
     /// Notes that the letter's record goes to `target`. Returns false if that of another letter has.
@@ -102,10 +100,7 @@ impl Marks {
     }
 
     pub(super) fn mark(&self, letter: &ConsumedRecord, target: &str) -> Record {
-        let key = format!(
-            "{}:{}:{}",
-            self.letters_id, letter.partition.partition, letter.offset
-        );
+        let key = format!("{}:{}:{}", self.letters_id, letter.partition.partition, letter.offset);
         let mark = Record::to(&*self.topic).key(key).value(target.to_owned());
         match origin(letter) {
             Some(origin) => mark.header("origin", origin),

@@ -53,10 +53,7 @@ impl Target {
         name: &str,
         overwrites: bool,
     ) -> Result<Self, Failure> {
-        let mut target = Self {
-            topic: find_topic(client, name).await?,
-            ..Self::default()
-        };
+        let mut target = Self { topic: find_topic(client, name).await?, ..Self::default() };
         if target.topic.is_none() {
             return Ok(target);
         }
@@ -72,14 +69,9 @@ impl Target {
             })?,
         };
         let value = |key: &str| configs.iter().find(|one| one.name == key)?.value.as_deref();
-        let unknown = || {
-            Failure::new(format!(
-                "the cluster does not report the cleanup.policy of {name}"
-            ))
-        };
-        target.is_compacted = value("cleanup.policy")
-            .ok_or_else(unknown)?
-            .contains("compact");
+        let unknown =
+            || Failure::new(format!("the cluster does not report the cleanup.policy of {name}"));
+        target.is_compacted = value("cleanup.policy").ok_or_else(unknown)?.contains("compact");
         target.max_bytes = value("max.message.bytes").and_then(|text| text.parse().ok());
         Ok(target)
     }
@@ -145,10 +137,7 @@ impl Target {
         }
         let offset = failed_offset(letter);
         let is_newest = offset >= key.sent_offset
-            && key
-                .latest
-                .values()
-                .all(|latest| *latest == value || key.sent.contains(latest));
+            && key.latest.values().all(|latest| *latest == value || key.sent.contains(latest));
         if is_newest {
             key.sent.push(value);
             key.sent_offset = offset;
@@ -172,10 +161,8 @@ impl Target {
 
     pub(super) fn may_be_too_large(&self, record: &Record) -> bool {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let headers = record
-            .headers
-            .iter()
-            .map(|one| OVERHEAD_BYTES + one.key.len() + length(&one.value));
+        let headers =
+            record.headers.iter().map(|one| OVERHEAD_BYTES + one.key.len() + length(&one.value));
         let bytes =
             OVERHEAD_BYTES + length(&record.key) + length(&record.value) + headers.sum::<usize>();
         self.max_bytes.is_some_and(|max| bytes > max)

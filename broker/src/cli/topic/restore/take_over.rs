@@ -59,23 +59,17 @@ pub(super) async fn prepare(
             .partitions
             .iter()
             .filter(|one| one.is_foreign || blocked.contains(&one.partition));
-        let numbers: Watched = others
-            .map(|one| (one.partition, one.manifest_number))
-            .collect();
+        let numbers: Watched = others.map(|one| (one.partition, one.manifest_number)).collect();
         watched.extend((!numbers.is_empty()).then_some((name, id, numbers)));
     }
     if args.take_over && !args.force && !watched.is_empty() {
         bar.set_message("checking that the previous owner has stopped writing");
         clock.sleep(OWNER_WAIT).await;
         for (name, id, before) in watched {
-            let topic = describe(admin, args, id)
-                .await
-                .map_err(|error| error.prefix(name))?;
+            let topic = describe(admin, args, id).await.map_err(|error| error.prefix(name))?;
             let mut partitions = topic.partitions.iter();
             if partitions.any(|one| {
-                before
-                    .get(&one.partition)
-                    .is_some_and(|number| *number != one.manifest_number)
+                before.get(&one.partition).is_some_and(|number| *number != one.manifest_number)
             }) {
                 bar.finish_and_clear();
                 let failure = Failure::new(format!(
@@ -99,25 +93,18 @@ pub(super) async fn finish(
     let deadline = clock.monotonic() + LEADER_TIMEOUT;
     loop {
         let now = describe(admin, args, &topic.id).await?;
-        let Some(waiting) = now
-            .partitions
-            .iter()
-            .find(|one| one.leader_epoch < 0 || one.is_foreign)
+        let Some(waiting) =
+            now.partitions.iter().find(|one| one.leader_epoch < 0 || one.is_foreign)
         else {
             topic.notes.retain(|note| !now.notes.contains(note));
             topic.notes.extend(now.notes);
             topic.partitions = now.partitions;
             let is_writing =
                 |stats: &TieredStats| stats.remote_bytes.is_some() && !stats.needs_take_over;
-            return poll(admin, args, topic, COMPARISON_WAIT, is_writing)
-                .await
-                .map(drop);
+            return poll(admin, args, topic, COMPARISON_WAIT, is_writing).await.map(drop);
         };
         let mut stats = poll(admin, args, topic, Duration::ZERO, |_| true).await?;
-        let stats = stats
-            .remove(&waiting.partition)
-            .flatten()
-            .unwrap_or_default();
+        let stats = stats.remove(&waiting.partition).flatten().unwrap_or_default();
         let lacks_records =
             stats.is_unreadable && !stats.needs_take_over && stats.remote_bytes.is_some();
         if lacks_records || clock.monotonic() > deadline {
@@ -172,19 +159,13 @@ async fn poll(
 ) -> Result<BTreeMap<PartitionId, Option<TieredStats>>, Failure> {
     let clock = SystemClock::new();
     let deadline = clock.monotonic() + wait;
-    let partitions = topic
-        .partitions
-        .iter()
-        .map(|one| TopicPartition::new(&*topic.topic, one.partition));
+    let partitions =
+        topic.partitions.iter().map(|one| TopicPartition::new(&*topic.topic, one.partition));
     let partitions: Vec<_> = partitions.collect();
     loop {
-        let stats = admin
-            .partition_stats(&partitions, args.cluster.node_timeout())
-            .await?;
-        let stats: BTreeMap<_, _> = stats
-            .into_iter()
-            .map(|(one, stats)| (one.partition, stats.tiered))
-            .collect();
+        let stats = admin.partition_stats(&partitions, args.cluster.node_timeout()).await?;
+        let stats: BTreeMap<_, _> =
+            stats.into_iter().map(|(one, stats)| (one.partition, stats.tiered)).collect();
         if stats.values().all(|one| one.as_ref().is_some_and(is_ready))
             || clock.monotonic() >= deadline
         {

@@ -15,12 +15,7 @@ use super::*;
 fn stale_image() -> MetadataImage {
     let topic_id = Uuid([7; 16]);
     let records: [MetadataRecord; 7] = [
-        TopicRecord {
-            name: "orders".to_owned(),
-            topic_id,
-            ..Default::default()
-        }
-        .into(),
+        TopicRecord { name: "orders".to_owned(), topic_id, ..Default::default() }.into(),
         PartitionRecord {
             topic_id,
             partition_id: 0,
@@ -31,19 +26,11 @@ fn stale_image() -> MetadataImage {
             ..Default::default()
         }
         .into(),
-        ProducerIdsRecord {
-            next_producer_id: 1 << 41,
-            ..Default::default()
-        }
-        .into(),
+        ProducerIdsRecord { next_producer_id: 1 << 41, ..Default::default() }.into(),
         UserScramCredentialRecord::default().into(),
         AccessControlEntryRecord::default().into(),
         BeginTransactionRecord::default().into(),
-        RemoveTopicRecord {
-            topic_id,
-            ..Default::default()
-        }
-        .into(),
+        RemoveTopicRecord { topic_id, ..Default::default() }.into(),
     ];
     let mut image = MetadataImage::new("old");
     image.apply_entry(&records, Position { index: 9, term: 2 });
@@ -82,11 +69,9 @@ fn a_power_loss_leaves_the_old_cluster_or_the_new_one_or_a_node_that_does_not_st
     let mut interruptions = 0;
     for limit in 0.. {
         let (sim, count) = (original.fork(), AtomicU64::new(0));
-        sim.set_hook(Arc::new(move |_, _| {
-            match count.fetch_add(1, Ordering::Relaxed) < limit {
-                true => Ok(()),
-                false => Err(io::Error::other("power loss")),
-            }
+        sim.set_hook(Arc::new(move |_, _| match count.fetch_add(1, Ordering::Relaxed) < limit {
+            true => Ok(()),
+            false => Err(io::Error::other("power loss")),
         }));
         let disk: SharedDisk = Arc::new(sim.clone());
         let outcome = recover(&config, &disk, &rng);
@@ -108,19 +93,10 @@ fn a_power_loss_leaves_the_old_cluster_or_the_new_one_or_a_node_that_does_not_st
         let image = read().unwrap();
         let partition = image.partition("orders", 0).unwrap();
         assert!(is_successor(image.cluster_id(), "old") && !image.has_open_transaction());
-        assert_eq!(
-            (partition.leader, partition.leader_epoch),
-            (NO_LEADER, 1_000_005)
-        );
-        assert_eq!(
-            (&partition.replicas, &partition.elr),
-            (&vec![2, 1, 3], &vec![2, 1])
-        );
+        assert_eq!((partition.leader, partition.leader_epoch), (NO_LEADER, 1_000_005));
+        assert_eq!((&partition.replicas, &partition.elr), (&vec![2, 1, 3], &vec![2, 1]));
         assert!(image.next_producer_id() >= (1 << 41) + (1 << 32));
-        assert_eq!(
-            (image.scram_credentials().count(), image.acls().count()),
-            (1, 1)
-        );
+        assert_eq!((image.scram_credentials().count(), image.acls().count()), (1, 1));
         if outcome.is_ok() {
             break;
         }

@@ -2,11 +2,7 @@ use super::*;
 
 /// The decision of controller 1, whose bootstrap servers are nodes 2 and 3.
 fn decision(state: State, cluster_id: Option<&str>, presences: &[(NodeId, Presence)]) -> Decision {
-    let server = |node| Server {
-        address: format!("n{node}"),
-        node: Some(node),
-        problem: None,
-    };
+    let server = |node| Server { address: format!("n{node}"), node: Some(node), problem: None };
     decide(&Round {
         own: 1,
         is_controller: true,
@@ -28,16 +24,11 @@ fn voters(ids: &[NodeId]) -> Voters {
 }
 
 fn new(voters: &[NodeId]) -> Presence {
-    Presence::NewController {
-        voters: voters.to_vec(),
-    }
+    Presence::NewController { voters: voters.to_vec() }
 }
 
 fn member(ids: &[NodeId]) -> Presence {
-    Presence::Member {
-        cluster_id: "a".to_owned(),
-        voters: voters(ids),
-    }
+    Presence::Member { cluster_id: "a".to_owned(), voters: voters(ids) }
 }
 
 #[test]
@@ -52,9 +43,8 @@ fn a_cluster_is_bootstrapped_only_if_every_node_is_new_and_proposes_the_same_vot
         Some(member(&all)),
     ];
     for state in [State::New, State::LostMetadata("lost".to_owned())] {
-        for (two, three) in presences
-            .iter()
-            .flat_map(|two| presences.iter().map(move |three| (two, three)))
+        for (two, three) in
+            presences.iter().flat_map(|two| presences.iter().map(move |three| (two, three)))
         {
             let responses = [(2, two), (3, three)].map(|(id, one)| Some((id, one.clone()?)));
             let responses: Vec<_> = responses.into_iter().flatten().collect();
@@ -66,11 +56,7 @@ fn a_cluster_is_bootstrapped_only_if_every_node_is_new_and_proposes_the_same_vot
                     matches!(decided, Decision::Wait { .. })
                 }
                 _ if count(member(&all)) > 0 => {
-                    decided
-                        == Decision::Join {
-                            cluster_id: "a".to_owned(),
-                            voters: voters(&all),
-                        }
+                    decided == Decision::Join { cluster_id: "a".to_owned(), voters: voters(&all) }
                 }
                 State::New if count(new(&all)) == 2 => decided == Decision::Bootstrap(voters(&all)),
                 State::LostMetadata(_) if responses.len() == 2 => {
@@ -85,11 +71,7 @@ fn a_cluster_is_bootstrapped_only_if_every_node_is_new_and_proposes_the_same_vot
 
 #[test]
 fn a_broker_among_the_bootstrap_servers_does_not_become_a_voter() {
-    let decided = decision(
-        State::New,
-        None,
-        &[(2, new(&[1, 2])), (3, Presence::NewBroker)],
-    );
+    let decided = decision(State::New, None, &[(2, new(&[1, 2])), (3, Presence::NewBroker)]);
     assert_eq!(decided, Decision::Bootstrap(voters(&[1, 2])));
 }
 

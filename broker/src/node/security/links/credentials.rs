@@ -81,19 +81,14 @@ impl<'a> Rules<'a> {
         disk: &SharedDisk,
         is_local: bool,
     ) -> Result<Self, String> {
-        let (current, previous) = (
-            secret(config, disk, SECRET)?,
-            secret(config, disk, PREVIOUS)?,
-        );
+        let (current, previous) = (secret(config, disk, SECRET)?, secret(config, disk, PREVIOUS)?);
         if current.is_none() && previous.is_some() {
             return Err(format!("{PREVIOUS} is set, but {SECRET} is not"));
         }
         let allows_no_secret = current.is_none() || previous.as_deref() == Some("");
         let mut secrets = Vec::new();
-        for (key, text) in [
-            (PREVIOUS, previous.filter(|text| !text.is_empty())),
-            (SECRET, current),
-        ] {
+        for (key, text) in [(PREVIOUS, previous.filter(|text| !text.is_empty())), (SECRET, current)]
+        {
             let Some(text) = text else { continue };
             let (length, min) = (text.len(), Secret::MIN_BYTES);
             if length < min {
@@ -108,13 +103,7 @@ impl<'a> Rules<'a> {
         let mut names = names.chain(network.controller_listener_names.first());
         let is_secured = names.any(|name| protocol(config, name) != SecurityProtocol::Plaintext)
             || !text(config, "authorizer.class.name").is_empty();
-        Ok(Self {
-            config,
-            secrets,
-            allows_no_secret,
-            is_local,
-            is_secured,
-        })
+        Ok(Self { config, secrets, allows_no_secret, is_local, is_secured })
     }
 
     /// Returns the credentials of the links to `listener`, whose own stores are `tls`.
@@ -126,17 +115,15 @@ impl<'a> Rules<'a> {
     ) -> Result<Credentials, String> {
         let mut credentials = Credentials::default();
         if self.allows_no_secret {
-            credentials = self
-                .without_secret(listener, is_controller_listener, tls)
-                .map_err(|need| match self.secrets.is_empty() {
-                    true => format!("{need}; generate one with `openssl rand -hex 32`"),
-                    false => format!("{PREVIOUS} is empty, but {need}"),
+            credentials =
+                self.without_secret(listener, is_controller_listener, tls).map_err(|need| {
+                    match self.secrets.is_empty() {
+                        true => format!("{need}; generate one with `openssl rand -hex 32`"),
+                        false => format!("{PREVIOUS} is empty, but {need}"),
+                    }
                 })?;
         }
-        credentials
-            .keys
-            .secrets
-            .extend(self.secrets.iter().cloned());
+        credentials.keys.secrets.extend(self.secrets.iter().cloned());
         Ok(credentials)
     }
 
@@ -151,18 +138,13 @@ impl<'a> Rules<'a> {
             Secret::MIN_BYTES
         );
         if !self.is_secured {
-            let open = Credentials {
-                keys: Keys::of(Secret::new(b"")),
-                ..Credentials::default()
-            };
+            let open = Credentials { keys: Keys::of(Secret::new(b"")), ..Credentials::default() };
             let error = || format!("cluster nodes that listen on a non-loopback address {need}");
             return self.is_local.then_some(open).ok_or_else(error);
         }
         let super_users = text(self.config, "super.users").split(';').map(str::trim);
-        let super_users: BTreeSet<String> = super_users
-            .filter(|user| !user.is_empty())
-            .map(str::to_owned)
-            .collect();
+        let super_users: BTreeSet<String> =
+            super_users.filter(|user| !user.is_empty()).map(str::to_owned).collect();
         let by_certificate =
             || tls.map(|tls| by_certificate(tls, protocol(self.config, listener), &super_users));
         let found = match protocol(self.config, listener).uses_sasl() {
@@ -198,23 +180,12 @@ impl<'a> Rules<'a> {
             has_password_check: false,
             has_gssapi: false,
         };
-        let modules = sources
-            .modules(Mechanism::Plain)
-            .map_err(|error| error.message)?;
-        let plain = modules
-            .iter()
-            .filter(|module| module.class == odeon_sasl::jaas::PLAIN_MODULE);
+        let modules = sources.modules(Mechanism::Plain).map_err(|error| error.message)?;
+        let plain = modules.iter().filter(|module| module.class == odeon_sasl::jaas::PLAIN_MODULE);
         let options = || {
-            plain
-                .clone()
-                .flat_map(|module| &module.options)
-                .filter(|(_, value)| !value.is_empty())
+            plain.clone().flat_map(|module| &module.options).filter(|(_, value)| !value.is_empty())
         };
-        let option = |name: &str| {
-            options()
-                .find(|(key, _)| *key == name)
-                .map(|(_, value)| value)
-        };
+        let option = |name: &str| options().find(|(key, _)| *key == name).map(|(_, value)| value);
         let (Some(user), Some(password)) = (option("username"), option("password")) else {
             return Err("its JAAS entry for PLAIN has no username and password".to_owned());
         };
@@ -231,10 +202,7 @@ impl<'a> Rules<'a> {
             users: Arc::new(users.collect::<BTreeMap<_, _>>()),
             ..Keys::default()
         };
-        Ok(Credentials {
-            keys,
-            ..Credentials::default()
-        })
+        Ok(Credentials { keys, ..Credentials::default() })
     }
 }
 
@@ -251,13 +219,12 @@ fn by_certificate(
         return Err("it lacks a key store or a trust store".to_owned());
     };
     match context.principal(store.certificate()) {
-        Some(principal) if super_users.contains(&principal) => Ok(Credentials {
-            nodes: super_users.clone(),
-            ..Credentials::default()
-        }),
-        Some(principal) => Err(format!(
-            "its certificate's principal {principal} is not in super.users"
-        )),
+        Some(principal) if super_users.contains(&principal) => {
+            Ok(Credentials { nodes: super_users.clone(), ..Credentials::default() })
+        }
+        Some(principal) => {
+            Err(format!("its certificate's principal {principal} is not in super.users"))
+        }
         None => Err("no mapping rule matches its certificate".to_owned()),
     }
 }
@@ -273,10 +240,7 @@ pub(super) fn protocol(config: &BrokerConfig, listener: &str) -> SecurityProtoco
 
 /// Returns the value of `key`, or the contents of the file that `<key>.file` names.
 fn secret(config: &BrokerConfig, disk: &SharedDisk, key: &str) -> Result<Option<String>, String> {
-    match (
-        config.properties.get(key),
-        config.properties.get(&format!("{key}.file")),
-    ) {
+    match (config.properties.get(key), config.properties.get(&format!("{key}.file"))) {
         (Some(_), Some(_)) => Err(format!("only one of {key} and {key}.file may be set")),
         (text, None) => Ok(text.cloned()),
         (None, Some(file)) => {

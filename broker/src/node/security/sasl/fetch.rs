@@ -38,10 +38,7 @@ impl Endpoint {
     pub(super) fn new(issuer: &Issuer, sources: Sources<'_>) -> Result<Self, ConfigError> {
         let (url, listener) = (&issuer.key_set_url, sources.listener);
         if let Some(path) = url.strip_prefix("file:") {
-            let path = path
-                .strip_prefix("//localhost")
-                .or(path.strip_prefix("//"))
-                .unwrap_or(path);
+            let path = path.strip_prefix("//localhost").or(path.strip_prefix("//")).unwrap_or(path);
             let path = percent_decode_str(path).decode_utf8_lossy().into_owned();
             return Ok(Self {
                 description: format!("{KEY} of listener {listener} ({path})"),
@@ -128,10 +125,7 @@ fn tls_config(sources: Sources<'_>) -> Result<odeon_tls::rustls::ClientConfig, C
     let config = TlsSettings::of_client(&options.collect())
         .and_then(|settings| TlsContext::load(&settings, &settings.read_files()?)?.client_config());
     config.map_err(|error| {
-        ConfigError::new(
-            KEY,
-            format!("{KEY} of listener {}: {error}", sources.listener),
-        )
+        ConfigError::new(KEY, format!("{KEY} of listener {}: {error}", sources.listener))
     })
 }
 
@@ -139,15 +133,11 @@ fn get(agent: &ureq::Agent, uri: &Uri) -> io::Result<Vec<u8>> {
     let response = agent.get(uri).call().map_err(ureq::Error::into_io)?;
     match response.status().as_u16() {
         200 => read_bounded(response.into_body().into_reader(), MAX_KEY_SET_BYTES),
-        300..400 => Err(unusable(
-            "the server responded with a redirect, which is not followed",
-        )),
-        status @ (408 | 429 | 500..) => Err(io::Error::other(format!(
-            "the server is unavailable (status {status})"
-        ))),
-        status => Err(unusable(format!(
-            "the server responded with status {status}"
-        ))),
+        300..400 => Err(unusable("the server responded with a redirect, which is not followed")),
+        status @ (408 | 429 | 500..) => {
+            Err(io::Error::other(format!("the server is unavailable (status {status})")))
+        }
+        status => Err(unusable(format!("the server responded with status {status}"))),
     }
 }
 
@@ -165,8 +155,6 @@ fn read_bounded(reader: impl Read, max_bytes: usize) -> io::Result<Vec<u8>> {
     reader.take(max_bytes as u64 + 1).read_to_end(&mut bytes)?;
     match bytes.len() <= max_bytes {
         true => Ok(bytes),
-        false => Err(unusable(format!(
-            "it is larger than the limit of {max_bytes} bytes"
-        ))),
+        false => Err(unusable(format!("it is larger than the limit of {max_bytes} bytes"))),
     }
 }

@@ -50,10 +50,7 @@ pub(super) fn acceptor(settings: &KerberosSettings) -> Result<Box<dyn Acceptor>,
         ),
         _ => tracing::info!(principal, default_realm, "loaded the Kerberos keys"),
     }
-    Ok(Box::new(Keytab {
-        credential,
-        default_realm: default_realm.to_owned(),
-    }))
+    Ok(Box::new(Keytab { credential, default_realm: default_realm.to_owned() }))
 }
 
 /// The file decides the default realm, and thereby who gets which user name, so Kafka's option must not be ignored.
@@ -103,9 +100,7 @@ fn text(name: &Name) -> Result<String, Error> {
 
 impl Acceptor for Keytab {
     fn context(&self) -> Box<dyn Context> {
-        Box::new(Login(Mutex::new(ServerCtx::new(Some(
-            self.credential.clone(),
-        )))))
+        Box::new(Login(Mutex::new(ServerCtx::new(Some(self.credential.clone())))))
     }
 
     fn default_realm(&self) -> &str {
@@ -124,9 +119,7 @@ struct Login(Mutex<ServerCtx>);
 
 impl Context for Login {
     fn accept(&mut self, token: &[u8]) -> Result<Vec<u8>, String> {
-        let reply = locks::lock(&self.0)
-            .step(token, None)
-            .map_err(|error| error.to_string())?;
+        let reply = locks::lock(&self.0).step(token, None).map_err(|error| error.to_string())?;
         Ok(reply.map(|token| token.to_vec()).unwrap_or_default())
     }
 
@@ -134,15 +127,11 @@ impl Context for Login {
         if !locks::lock(&self.0).is_complete() {
             return Ok(None);
         }
-        let flags = locks::lock(&self.0)
-            .flags()
-            .map_err(|error| error.to_string())?;
+        let flags = locks::lock(&self.0).flags().map_err(|error| error.to_string())?;
         if flags.contains(CtxFlags::GSS_C_ANON_FLAG) {
             return Err("the ticket is anonymous".to_owned());
         }
-        let client = locks::lock(&self.0)
-            .source_name()
-            .and_then(|name| text(&name));
+        let client = locks::lock(&self.0).source_name().and_then(|name| text(&name));
         client.map(Some).map_err(|error| error.to_string())
     }
 

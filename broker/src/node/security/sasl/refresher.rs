@@ -77,11 +77,7 @@ impl KeySetRefresher {
             let endpoint = self.endpoint.clone();
             let fetched = blocking.run(move || endpoint.fetch()).await;
             stall.record(format_args!("listener {}", self.sasl.name), &fetched);
-            failures = if fetched.is_ok() {
-                0
-            } else {
-                failures.saturating_add(1)
-            };
+            failures = if fetched.is_ok() { 0 } else { failures.saturating_add(1) };
             if let Err(error) = &fetched
                 && failures.is_power_of_two()
             {

@@ -17,10 +17,7 @@ pub(in crate::config) struct View<'a> {
 
 impl View<'_> {
     pub(in crate::config) fn long(&self, name: &str) -> i64 {
-        self.layers
-            .value(name)
-            .and_then(|value| value.as_i64())
-            .unwrap_or_default()
+        self.layers.value(name).and_then(|value| value.as_i64()).unwrap_or_default()
     }
 
     pub(super) fn int(&self, name: &str) -> i32 {
@@ -32,16 +29,11 @@ impl View<'_> {
     }
 
     pub(super) fn boolean(&self, name: &str) -> bool {
-        self.layers
-            .value(name)
-            .and_then(|value| value.as_bool())
-            .unwrap_or_default()
+        self.layers.value(name).and_then(|value| value.as_bool()).unwrap_or_default()
     }
 
     pub(in crate::config) fn optional(&self, name: &str) -> Option<String> {
-        self.layers
-            .value(name)
-            .and_then(|value| value.as_str().map(str::to_owned))
+        self.layers.value(name).and_then(|value| value.as_str().map(str::to_owned))
     }
 
     pub(in crate::config) fn text(&self, name: &str) -> String {
@@ -103,10 +95,7 @@ impl View<'_> {
     }
 
     pub(super) fn quorum(&self) -> Result<QuorumSettings, ConfigError> {
-        let (voters, servers) = (
-            "controller.quorum.voters",
-            "controller.quorum.bootstrap.servers",
-        );
+        let (voters, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
         let in_key = |key: &'static str| {
             move |reason: String| ConfigError::new(key, format!("{key}: {reason}"))
         };

@@ -14,10 +14,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         NULL,
         "Addresses that clients are told to connect to, when they differ from `listeners`.",
     )
-    .valid(Validator::List {
-        of: &[],
-        empty_allowed: false,
-    })
+    .valid(Validator::List { of: &[], empty_allowed: false })
     .high(),
     int(
         "connection.failed.authentication.delay.ms",
@@ -36,21 +33,10 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         text("0"),
         "Longest life of a SASL session before the client must authenticate again; 0 means no bound.",
     ),
-    list(
-        "early.start.listeners",
-        NULL,
-        "Listeners that open before the authorizer is ready.",
-    )
-    .valid(Validator::List {
-        of: &[],
-        empty_allowed: true,
-    })
-    .high(),
-    string(
-        "inter.broker.listener.name",
-        NULL,
-        "Listener over which brokers talk to each other.",
-    ),
+    list("early.start.listeners", NULL, "Listeners that open before the authorizer is ready.")
+        .valid(Validator::List { of: &[], empty_allowed: true })
+        .high(),
+    string("inter.broker.listener.name", NULL, "Listener over which brokers talk to each other."),
     string(
         "listener.security.protocol.map",
         text("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"),
@@ -63,10 +49,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         text("PLAINTEXT://:9092"),
         "Addresses that the node listens on, as `NAME://host:port`.",
     )
-    .valid(Validator::List {
-        of: &[],
-        empty_allowed: false,
-    })
+    .valid(Validator::List { of: &[], empty_allowed: false })
     .high()
     .per_broker(),
     int(
@@ -76,13 +59,9 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
     )
     .min(0)
     .cluster_wide(),
-    int(
-        "max.connections",
-        text("2147483647"),
-        "Maximum number of open connections.",
-    )
-    .min(0)
-    .cluster_wide(),
+    int("max.connections", text("2147483647"), "Maximum number of open connections.")
+        .min(0)
+        .cluster_wide(),
     int(
         "max.connections.per.ip",
         text("2147483647"),
@@ -96,14 +75,10 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         "Exceptions to `max.connections.per.ip`, as `host:count`.",
     )
     .cluster_wide(),
-    int(
-        "num.io.threads",
-        text("8"),
-        "Number of threads that serve requests.",
-    )
-    .min(1)
-    .high()
-    .cluster_wide(),
+    int("num.io.threads", text("8"), "Number of threads that serve requests.")
+        .min(1)
+        .high()
+        .cluster_wide(),
     int(
         "num.network.threads",
         text("3"),
@@ -124,13 +99,9 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         "Maximum bytes of requests in flight on a node; 0 or less means 512 MiB, \
          or a quarter of the node's memory limit if that is less.",
     ),
-    int(
-        "queued.max.requests",
-        text("500"),
-        "Waiting requests above which no more are read.",
-    )
-    .min(1)
-    .high(),
+    int("queued.max.requests", text("500"), "Waiting requests above which no more are read.")
+        .min(1)
+        .high(),
     int(
         "request.timeout.ms",
         text("30000"),
@@ -142,12 +113,7 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         text("PLAINTEXT"),
         "Security protocol between brokers; not together with `inter.broker.listener.name`.",
     )
-    .valid(Validator::OneOf(&[
-        "PLAINTEXT",
-        "SSL",
-        "SASL_PLAINTEXT",
-        "SASL_SSL",
-    ])),
+    .valid(Validator::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"])),
     long(
         "socket.connection.setup.timeout.max.ms",
         text("30000"),
@@ -158,25 +124,17 @@ pub(in crate::config) static KEYS: &[ConfigDef] = &[
         text("10000"),
         "Time that setting up a connection may take at first.",
     ),
-    int(
-        "socket.listen.backlog.size",
-        text("50"),
-        "Connections that may wait to be accepted.",
-    )
-    .min(1),
+    int("socket.listen.backlog.size", text("50"), "Connections that may wait to be accepted.")
+        .min(1),
     int(
         "socket.receive.buffer.bytes",
         text("102400"),
         "Receive buffer of the server's sockets; -1 leaves it to the system.",
     )
     .high(),
-    int(
-        "socket.request.max.bytes",
-        text("104857600"),
-        "Largest request that is read.",
-    )
-    .min(1)
-    .high(),
+    int("socket.request.max.bytes", text("104857600"), "Largest request that is read.")
+        .min(1)
+        .high(),
     int(
         "socket.send.buffer.bytes",
         text("102400"),

@@ -19,9 +19,7 @@ fn review(node: &str, line: &str) -> Option<IgnoredSetting> {
 
 fn is_rejected(node: &str, line: &str) -> bool {
     let found = review(node, line);
-    found
-        .unwrap_or_else(|| panic!("{line} was not reported"))
-        .is_rejected
+    found.unwrap_or_else(|| panic!("{line} was not reported")).is_rejected
 }
 
 #[test]
@@ -108,10 +106,7 @@ fn a_security_setting_without_effect_is_rejected_only_on_a_secured_node() {
 fn a_broker_uses_the_protocol_of_its_controllers_listener() {
     let node = "listeners=A://:1\ncontroller.listener.names=c\n\
                 listener.security.protocol.map=a:plaintext, C : sasl_ssl,B:SSL";
-    let expected = [
-        ("A", SecurityProtocol::Plaintext),
-        ("C", SecurityProtocol::SaslSsl),
-    ];
+    let expected = [("A", SecurityProtocol::Plaintext), ("C", SecurityProtocol::SaslSsl)];
     assert_eq!(security(node).listeners().collect::<Vec<_>>(), expected);
 }
 

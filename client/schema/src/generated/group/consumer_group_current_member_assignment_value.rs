@@ -90,11 +90,7 @@ impl Wire for TopicPartitions {
         e.array(&self.partitions, v)?;
         if e.is_flexible() {
             let mut t = TagWriter::new(&self.unknown_tagged_fields);
-            if self
-                .assignment_epochs
-                .as_ref()
-                .is_none_or(|x| !x.is_empty())
-            {
+            if self.assignment_epochs.as_ref().is_none_or(|x| !x.is_empty()) {
                 t.put(0, &mut |e| e.nullable_array(&self.assignment_epochs, v))?;
             }
             t.finish(e)?;

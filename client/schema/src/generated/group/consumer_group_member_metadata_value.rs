@@ -81,9 +81,7 @@ impl Wire for ConsumerGroupMemberMetadataValue {
         if e.is_flexible() {
             let mut t = TagWriter::new(&self.unknown_tagged_fields);
             if self.classic_member_metadata != Some(Default::default()) {
-                t.put(0, &mut |e| {
-                    e.nullable_tagged_struct(&self.classic_member_metadata, v)
-                })?;
+                t.put(0, &mut |e| e.nullable_tagged_struct(&self.classic_member_metadata, v))?;
             }
             t.finish(e)?;
         } else {

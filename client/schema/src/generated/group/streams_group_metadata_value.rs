@@ -66,14 +66,8 @@ impl Wire for StreamsGroupMetadataValue {
                     Ok(())
                 })?;
             }
-            if self
-                .last_assignment_configs
-                .as_ref()
-                .is_none_or(|x| !x.is_empty())
-            {
-                t.put(1, &mut |e| {
-                    e.nullable_array(&self.last_assignment_configs, v)
-                })?;
+            if self.last_assignment_configs.as_ref().is_none_or(|x| !x.is_empty()) {
+                t.put(1, &mut |e| e.nullable_array(&self.last_assignment_configs, v))?;
             }
             if self.stored_description_topology_epoch != -1 {
                 t.put(2, &mut |e| {

@@ -47,11 +47,7 @@ impl Wire for BrokerRegistrationChangeRecord {
         e.i32(self.broker_id);
         e.i64(self.broker_epoch);
         if !(1..=3).contains(&v) {
-            e.absent(
-                self.in_controlled_shutdown != 0,
-                "in_controlled_shutdown",
-                v,
-            )?;
+            e.absent(self.in_controlled_shutdown != 0, "in_controlled_shutdown", v)?;
         }
         if !(2..=3).contains(&v) {
             e.absent(!self.log_dirs.is_empty(), "log_dirs", v)?;

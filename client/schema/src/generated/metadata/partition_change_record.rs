@@ -81,11 +81,7 @@ impl Wire for PartitionChangeRecord {
         e.i32(self.partition_id);
         e.uuid(self.topic_id);
         if !(2..=2).contains(&v) {
-            e.absent(
-                self.eligible_leader_replicas.is_some(),
-                "eligible_leader_replicas",
-                v,
-            )?;
+            e.absent(self.eligible_leader_replicas.is_some(), "eligible_leader_replicas", v)?;
         }
         if !(2..=2).contains(&v) {
             e.absent(self.last_known_elr.is_some(), "last_known_elr", v)?;
@@ -120,9 +116,7 @@ impl Wire for PartitionChangeRecord {
                 })?;
             }
             if v == 2 && self.eligible_leader_replicas.is_some() {
-                t.put(6, &mut |e| {
-                    e.nullable_array(&self.eligible_leader_replicas, v)
-                })?;
+                t.put(6, &mut |e| e.nullable_array(&self.eligible_leader_replicas, v))?;
             }
             if v == 2 && self.last_known_elr.is_some() {
                 t.put(7, &mut |e| e.nullable_array(&self.last_known_elr, v))?;

@@ -103,11 +103,7 @@ impl Wire for PartitionRecord {
             e.absent(!self.directories.is_empty(), "directories", v)?;
         }
         if !(2..=2).contains(&v) {
-            e.absent(
-                self.eligible_leader_replicas.is_some(),
-                "eligible_leader_replicas",
-                v,
-            )?;
+            e.absent(self.eligible_leader_replicas.is_some(), "eligible_leader_replicas", v)?;
         }
         if !(2..=2).contains(&v) {
             e.absent(self.last_known_elr.is_some(), "last_known_elr", v)?;
@@ -121,9 +117,7 @@ impl Wire for PartitionRecord {
                 })?;
             }
             if v == 2 && self.eligible_leader_replicas.is_some() {
-                t.put(1, &mut |e| {
-                    e.nullable_array(&self.eligible_leader_replicas, v)
-                })?;
+                t.put(1, &mut |e| e.nullable_array(&self.eligible_leader_replicas, v))?;
             }
             if v == 2 && self.last_known_elr.is_some() {
                 t.put(2, &mut |e| e.nullable_array(&self.last_known_elr, v))?;

@@ -90,11 +90,7 @@ impl Wire for TransactionLogValue {
             e.absent(self.next_producer_id != -1, "next_producer_id", v)?;
         }
         if !(1..=1).contains(&v) {
-            e.absent(
-                self.client_transaction_version != 0,
-                "client_transaction_version",
-                v,
-            )?;
+            e.absent(self.client_transaction_version != 0, "client_transaction_version", v)?;
         }
         if !(1..=1).contains(&v) {
             e.absent(self.next_producer_epoch != -1, "next_producer_epoch", v)?;

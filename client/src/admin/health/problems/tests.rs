@@ -30,14 +30,7 @@ impl Facts {
             partitions: (0..).zip(partitions).map(partition).collect(),
         };
         let broker = |id| RegisteredBroker {
-            broker: Broker {
-                id,
-                address: HostPort {
-                    host: "h".to_owned(),
-                    port: 1,
-                },
-                rack: None,
-            },
+            broker: Broker { id, address: HostPort { host: "h".to_owned(), port: 1 }, rack: None },
             fenced: false,
         };
         Self {
@@ -65,25 +58,13 @@ impl Facts {
 fn found(observations: &Observations<'_>) -> Vec<String> {
     let problems = observations.problems().into_iter();
     problems
-        .map(|one| {
-            format!(
-                "{} {:?} {}",
-                one.kind.name(),
-                one.nodes,
-                one.partitions.len()
-            )
-        })
+        .map(|one| format!("{} {:?} {}", one.kind.name(), one.nodes, one.partitions.len()))
         .collect()
 }
 
 #[test]
 fn each_partition_counts_for_its_worst_problem_and_the_worst_problem_comes_first() {
-    let facts = Facts::new(&[
-        (&[1, 2, 3], &[1, 2]),
-        (&[1, 2, 3], &[1]),
-        (&[5], &[]),
-        (&[1], &[1]),
-    ]);
+    let facts = Facts::new(&[(&[1, 2, 3], &[1, 2]), (&[1, 2, 3], &[1]), (&[5], &[]), (&[1], &[1])]);
     let expected = [
         "offline_partitions [5] 1",
         "under_min_isr [2, 3] 1",
@@ -105,10 +86,7 @@ fn a_problem_names_user_topics_before_internal_ones() {
         "odeon-trial",
         "orders",
     ];
-    let named = |name: &str| Topic {
-        name: name.into(),
-        ..Topic::clone(&facts.topics[0])
-    };
+    let named = |name: &str| Topic { name: name.into(), ..Topic::clone(&facts.topics[0]) };
     facts.topics = names.map(named).map(Arc::new).into();
     let problem = &facts.observations().problems()[0];
     assert_eq!(
@@ -123,10 +101,7 @@ fn a_problem_names_user_topics_before_internal_ones() {
 fn a_replica_that_is_being_added_is_not_a_problem() {
     let facts = Facts::new(&[(&[4, 1], &[1]), (&[4, 2, 3, 1], &[1, 2])]);
     let adding = [0, 1].map(|index| (TopicPartition::new("t", index), vec![4]));
-    let observations = Observations {
-        adding: adding.into(),
-        ..facts.observations()
-    };
+    let observations = Observations { adding: adding.into(), ..facts.observations() };
     assert_eq!(found(&observations), ["under_replicated [3] 1"]);
 }
 
@@ -151,11 +126,8 @@ fn failed_and_full_disks_and_silent_nodes_are_problems_but_a_denial_is_not() {
         losses: Vec::new(),
         tiered: Default::default(),
     };
-    let denied = ClientError::refused(
-        "describe",
-        ErrorCode::ClusterAuthorizationFailed.code(),
-        None,
-    );
+    let denied =
+        ClientError::refused("describe", ErrorCode::ClusterAuthorizationFailed.code(), None);
     let mut facts = Facts::new(&[]);
     facts.log_dirs = LogDirs::from([
         (1, Ok(vec![dir(None, 50), dir(None, 49)])),
@@ -163,21 +135,13 @@ fn failed_and_full_disks_and_silent_nodes_are_problems_but_a_denial_is_not() {
         (3, Err(ClientError::Closed)),
         (4, Err(denied)),
     ]);
-    let expected = [
-        "disk_almost_full [1] 0",
-        "log_dir_offline [2] 0",
-        "node_unreachable [3] 0",
-    ];
+    let expected = ["disk_almost_full [1] 0", "log_dir_offline [2] 0", "node_unreachable [3] 0"];
     assert_eq!(found(&facts.observations()), expected);
 }
 
 #[test]
 fn a_voter_that_has_stopped_fetching_is_behind_although_it_has_the_whole_log() {
-    let voter = |node| QuorumReplica {
-        node,
-        log_end_offset: 7,
-        last_caught_up_ms: 60_000,
-    };
+    let voter = |node| QuorumReplica { node, log_end_offset: 7, last_caught_up_ms: 60_000 };
     let quorum = QuorumState {
         leader: 1,
         leader_epoch: 1,
@@ -201,18 +165,10 @@ fn a_failed_voter_is_reported_with_the_failures_that_the_cluster_still_survives(
     facts.brokers[2].fenced = true;
     for (count, behind, expected) in [
         (2, 0, "Node 3 is down."),
-        (
-            3,
-            3,
-            "2 of its 3 voters, so the cluster survives 0 more failures of a voter.",
-        ),
+        (3, 3, "2 of its 3 voters, so the cluster survives 0 more failures of a voter."),
         (4, 0, "survives 0 more failures of a voter."),
         (5, 0, "survives 1 more failure of a voter."),
-        (
-            7,
-            7,
-            "5 of its 7 voters, so the cluster survives 1 more failure of a voter.",
-        ),
+        (7, 7, "5 of its 7 voters, so the cluster survives 1 more failure of a voter."),
     ] {
         let voter = |node| QuorumReplica {
             node,

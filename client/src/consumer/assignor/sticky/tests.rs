@@ -134,25 +134,15 @@ fn check(
     before: &[BTreeSet<TopicPartition>],
 ) -> Result<(), TestCaseError> {
     for (name, count) in topics {
-        let wanting: Vec<_> = members
-            .iter()
-            .filter(|one| one.topics.contains(name))
-            .collect();
+        let wanting: Vec<_> = members.iter().filter(|one| one.topics.contains(name)).collect();
         let has = |one: &Subscriber| one.owned.iter().filter(|one| *one.topic == **name).count();
         let read: usize = members.iter().map(has).sum();
-        let wanted = if wanting.is_empty() {
-            0
-        } else {
-            *count as usize
-        };
+        let wanted = if wanting.is_empty() { 0 } else { *count as usize };
         prop_assert_eq!(read, wanted);
         // Nobody could take one of it from another and both be more alike.
         let least = wanting.iter().map(|one| one.owned.len()).min();
         for one in wanting.iter().filter(|one| has(one) > 0) {
-            prop_assert!(
-                one.owned.len() <= least.unwrap_or_default() + 1,
-                "{members:?}"
-            );
+            prop_assert!(one.owned.len() <= least.unwrap_or_default() + 1, "{members:?}");
         }
     }
     // Whoever has less than before has as much as others at least: nothing moved without need.
@@ -160,9 +150,8 @@ fn check(
     let least = members.iter().map(|one| one.owned.len()).min().unwrap_or(0);
     for (member, before) in members.iter().zip(before).filter(|_| is_alike) {
         let kept = member.owned.intersection(before).count();
-        let wanted = before
-            .iter()
-            .filter(|one| member.topics.iter().any(|name| **name == *one.topic));
+        let wanted =
+            before.iter().filter(|one| member.topics.iter().any(|name| **name == *one.topic));
         prop_assert!(kept >= wanted.count().min(least), "{members:?}");
     }
     Ok(())

@@ -89,15 +89,10 @@ pub(in crate::consumer::group) async fn leave(
     }
     let group_id = &config.group_id;
     let request = |version| {
-        let mut request = LeaveGroupRequest {
-            group_id: group_id.clone(),
-            ..Default::default()
-        };
+        let mut request = LeaveGroupRequest { group_id: group_id.clone(), ..Default::default() };
         if version >= 3 {
-            request.members = vec![MemberIdentity {
-                member_id: member_id.to_owned(),
-                ..Default::default()
-            }];
+            request.members =
+                vec![MemberIdentity { member_id: member_id.to_owned(), ..Default::default() }];
         } else {
             member_id.clone_into(&mut request.member_id);
         }

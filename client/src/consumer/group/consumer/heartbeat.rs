@@ -30,11 +30,7 @@ pub(super) struct Member {
 impl Member {
     /// One that is about to join.
     pub(super) fn new(standing: Standing) -> Self {
-        Self {
-            standing,
-            assigned: None,
-            ids: HashMap::new(),
-        }
+        Self { standing, assigned: None, ids: HashMap::new() }
     }
 
     pub(super) fn begin_anew(&mut self) {
@@ -102,9 +98,7 @@ impl Member {
         }
         let names: HashMap<_, _> = self.ids.iter().map(|(name, id)| (id, name)).collect();
         self.standing.share.partitions = self.assigned.as_ref().map(|assigned| {
-            let known = assigned
-                .iter()
-                .filter_map(|(id, all)| Some((*names.get(id)?, all)));
+            let known = assigned.iter().filter_map(|(id, all)| Some((*names.get(id)?, all)));
             let partitions = known.flat_map(|(name, partitions)| {
                 let partitions = partitions.iter();
                 partitions.map(|one| TopicPartition::new(Arc::clone(name), *one))
@@ -182,10 +176,7 @@ mod tests {
     }
 
     fn refusal(code: ErrorCode) -> ConsumerGroupHeartbeatResponse {
-        ConsumerGroupHeartbeatResponse {
-            error_code: code.code(),
-            ..Default::default()
-        }
+        ConsumerGroupHeartbeatResponse { error_code: code.code(), ..Default::default() }
     }
 
     fn hear(member: &mut Member, answer: ConsumerGroupHeartbeatResponse) {

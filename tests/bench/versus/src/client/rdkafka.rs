@@ -34,11 +34,7 @@ impl super::Producer for Producer {
         }
         let handle = open(rd::rd_kafka_type_t::RD_KAFKA_PRODUCER, config)?;
         let topic = topic(handle, &target.topic)?;
-        Ok(Self {
-            handle,
-            topic,
-            acks,
-        })
+        Ok(Self { handle, topic, acks })
     }
 
     fn begin(&mut self, warm: Duration) -> Instant {
@@ -154,10 +150,7 @@ const POLL_LIMIT: usize = 10_000;
 
 impl super::Consumer for Consumer {
     fn new(target: &Target, defaults: &Settings<'_>, start: Start) -> Result<Self> {
-        let handle = open(
-            rd::rd_kafka_type_t::RD_KAFKA_CONSUMER,
-            config(target, defaults)?,
-        )?;
+        let handle = open(rd::rd_kafka_type_t::RD_KAFKA_CONSUMER, config(target, defaults)?)?;
         let topic = topic(handle, &target.topic)?;
         let partitions = partitions(handle, topic, Duration::from_secs(10))?;
         // SAFETY: the handle is valid.

@@ -11,10 +11,7 @@ impl Script {
     /// Adds a random change. If the chosen one does not apply to the table, it adds a column.
     pub(super) fn alter(&mut self, table: &mut Table) {
         let index = self.random.below(table.columns.len());
-        let (role, is_mysql) = (
-            table.columns[index].kind.role,
-            self.dialect == Dialect::MySql,
-        );
+        let (role, is_mysql) = (table.columns[index].kind.role, self.dialect == Dialect::MySql);
         match self.random.below(20) {
             0 | 1 if !self.publishes_via_root || self.can_drop_parts(table) => self.rename(table),
             2 | 3 if self.can_drop_parts(table) => self.swap(table),
@@ -42,10 +39,7 @@ impl Script {
         let role = table.columns[index].kind.role;
         let is_free = !table.key.contains(&role) && !matches!(role, Role::Id | Role::Step);
         let is_narrow = |column: &Column| !column.is_retyped && !column.kind.wide_values.is_empty();
-        match (
-            self.random.below(19),
-            table.columns.iter().position(is_narrow),
-        ) {
+        match (self.random.below(19), table.columns.iter().position(is_narrow)) {
             (0, _) => self.truncate(table),
             (1 | 2, _) if table.layout == Layout::Ranges => self.empty_partition(table),
             (1..4, _) if is_free => self.drop_column(table, index),
@@ -67,10 +61,7 @@ impl Script {
             table.path()
         ));
         self.keyless.push(name);
-        self.dml(format!(
-            "DELETE FROM {}.{} WHERE id < 100",
-            self.namespace, self.keyless[0]
-        ));
+        self.dml(format!("DELETE FROM {}.{} WHERE id < 100", self.namespace, self.keyless[0]));
     }
 
     /// Replaces the table by one that lacks some of its rows.
@@ -88,9 +79,7 @@ impl Script {
         } else {
             self.ddl(format!("CREATE TABLE {path}_new LIKE {path}"));
             self.dml(fill);
-            self.ddl(format!(
-                "RENAME TABLE {path} TO {path}_old, {path}_new TO {path}"
-            ));
+            self.ddl(format!("RENAME TABLE {path} TO {path}_old, {path}_new TO {path}"));
             self.ddl(format!("DROP TABLE {path}_old"));
         }
         table.ids.retain(|id| id % 5 > 0);
@@ -145,9 +134,7 @@ impl Script {
         } else {
             self.create(table, &format!("{path}_new"), true);
         }
-        self.dml(format!(
-            "INSERT INTO {path}_new ({columns}) SELECT {columns} FROM {path}"
-        ));
+        self.dml(format!("INSERT INTO {path}_new ({columns}) SELECT {columns} FROM {path}"));
         self.ddl(match self.dialect {
             Dialect::Postgres => {
                 format!("ALTER TABLE {path} RENAME TO {name}_old; ALTER TABLE {path}_new RENAME TO {name}")
@@ -168,31 +155,22 @@ impl Script {
             {
                 format!("TRUNCATE {namespace}.{part}")
             }
-            Dialect::Postgres => format!(
-                "DROP TABLE {namespace}.{part}; {}",
-                create_partition(table, &path, index)
-            ),
+            Dialect::Postgres => {
+                format!("DROP TABLE {namespace}.{part}; {}", create_partition(table, &path, index))
+            }
         });
         table.parts_created_at = self.next_step();
         let is_removed = |id: &usize| id / IDS_PER_PARTITION == index;
-        table
-            .removed_silently
-            .extend(table.ids.iter().copied().filter(is_removed));
+        table.removed_silently.extend(table.ids.iter().copied().filter(is_removed));
         table.ids.retain(|id| !is_removed(id));
     }
 
     pub(super) fn add_column(&mut self, table: &mut Table) {
         let column = self.new_column(table, Role::Value);
         let mut clause = format!("ADD COLUMN {}", column.definition(table.charset));
-        let constant = column
-            .kind
-            .values
-            .iter()
-            .find(|value| !value.contains(['#', '{']));
+        let constant = column.kind.values.iter().find(|value| !value.contains(['#', '{']));
         let allows_default = self.dialect == Dialect::Postgres
-            || !["blob", "json", "long"]
-                .iter()
-                .any(|large| clause.contains(large));
+            || !["blob", "json", "long"].iter().any(|large| clause.contains(large));
         if let Some(value) = constant.filter(|_| self.random.one_in(2) && allows_default) {
             clause += &format!(" DEFAULT {value}");
         }
@@ -209,10 +187,7 @@ impl Script {
         column.named_at = self.next_step();
         column.name = format!("{}_{}", column_identity(&old), column.named_at);
         let clause = match self.dialect == Dialect::MySql && self.random.one_in(2) {
-            true => format!(
-                "CHANGE {old} {} AFTER step",
-                column.definition(table.charset)
-            ),
+            true => format!("CHANGE {old} {} AFTER step", column.definition(table.charset)),
             false => format!("RENAME COLUMN {old} TO {}", column.name),
         };
         self.alter_table(table, &clause);
@@ -225,9 +200,8 @@ impl Script {
             kind.definitions.len() > 1
                 && !(table.layout == Layout::Inherited && table.key.contains(&kind.role))
         };
-        let index = self.random.pick(&Vec::from_iter(
-            (0..table.columns.len()).filter(has_two_types),
-        ));
+        let index =
+            self.random.pick(&Vec::from_iter((0..table.columns.len()).filter(has_two_types)));
         self.retype_column(table, index);
     }
 

@@ -22,9 +22,7 @@ impl Script {
         let mut table = Table {
             namespace: namespace.to_owned(),
             name: self.table_name(&identity),
-            charset: self
-                .random
-                .pick(&[self.charset, types::charset(&self.random)]),
+            charset: self.random.pick(&[self.charset, types::charset(&self.random)]),
             ..Table::default()
         };
         let mut roles = vec![Role::Id, Role::Step, Role::Unique, Role::Prefix];
@@ -32,9 +30,7 @@ impl Script {
         roles.extend(is_padded.then_some(Role::Pad));
         for role in roles {
             let column = self.new_column(&table, role);
-            table
-                .columns
-                .insert(self.random.below(table.columns.len() + 1), column);
+            table.columns.insert(self.random.below(table.columns.len() + 1), column);
         }
         // The tables of the late namespace need an incremental snapshot, and so a key.
         let has_key =
@@ -61,9 +57,7 @@ impl Script {
                 _ => format!("c{step}"),
             },
             kind: self.random.pick(&kinds).clone(),
-            charset: self
-                .random
-                .pick(&[table.charset, types::charset(&self.random)]),
+            charset: self.random.pick(&[table.charset, types::charset(&self.random)]),
             added_at: step,
             named_at: step,
             is_retyped: false,
@@ -116,10 +110,7 @@ impl Script {
             Vec::from_iter((0..IDS / IDS_PER_PARTITION).map(|index| format!("part{step}_{index}")));
         table.parts_created_at = step;
         let key = has_key.then(|| self.new_key(table));
-        let columns = table
-            .columns
-            .iter()
-            .map(|column| column.definition(table.charset));
+        let columns = table.columns.iter().map(|column| column.definition(table.charset));
         let head = format!("CREATE TABLE {path} ({})", list(columns.chain(key)));
         let rest = match self.dialect {
             Dialect::Postgres => self.postgres_layout(table, path),
@@ -134,10 +125,7 @@ impl Script {
             Layout::Ranges => {
                 let partitions =
                     (0..table.parts.len()).map(|index| create_partition(table, path, index));
-                format!(
-                    " PARTITION BY RANGE (id); {}",
-                    Vec::from_iter(partitions).join("; ")
-                )
+                format!(" PARTITION BY RANGE (id); {}", Vec::from_iter(partitions).join("; "))
             }
             Layout::Inherited => {
                 // A child that the list names has the parent's identity, so that both make up one copy.
@@ -146,10 +134,7 @@ impl Script {
                 }
                 let child = format!("{}.{}", table.namespace, table.parts[0]);
                 let identity = replica_identity(table, &child);
-                format!(
-                    "; CREATE TABLE {child} ({}) INHERITS ({path}){identity}",
-                    child_key(table)
-                )
+                format!("; CREATE TABLE {child} ({}) INHERITS ({path}){identity}", child_key(table))
             }
             _ => String::new(),
         };
@@ -165,10 +150,7 @@ impl Script {
             Layout::MyIsam => options + " ENGINE MyISAM",
             Layout::Ranges => {
                 let partitions = table.parts.iter().zip(1..).map(|(name, number)| {
-                    format!(
-                        "PARTITION {name} VALUES LESS THAN ({})",
-                        number * IDS_PER_PARTITION
-                    )
+                    format!("PARTITION {name} VALUES LESS THAN ({})", number * IDS_PER_PARTITION)
                 });
                 format!("{options} PARTITION BY RANGE (id) ({})", list(partitions))
             }
@@ -179,12 +161,7 @@ impl Script {
 
 /// A child does not inherit its parent's key.
 fn child_key(table: &Table) -> String {
-    let columns = list(
-        table
-            .key
-            .iter()
-            .map(|role| &table.column(*role).unwrap().name),
-    );
+    let columns = list(table.key.iter().map(|role| &table.column(*role).unwrap().name));
     match table.key {
         [] => String::new(),
         _ => format!("PRIMARY KEY ({columns})"),

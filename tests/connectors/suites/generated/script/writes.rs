@@ -35,9 +35,8 @@ impl Script {
             }
             _ => {
                 table.versions.extend(chosen.map(|id| (self.step, id)));
-                let changes = self.assignments(table, "id", |role| {
-                    role == Role::Value && self.random.one_in(2)
-                });
+                let changes = self
+                    .assignments(table, "id", |role| role == Role::Value && self.random.one_in(2));
                 format!("UPDATE {path} SET {changes} WHERE id IN ({})", list(chosen))
             }
         }
@@ -45,34 +44,24 @@ impl Script {
 
     /// Three writes, of which the second is rolled back.
     pub(super) fn transaction(&mut self, table: &mut Table) {
-        let (first, undone, last) = (
-            self.write(table),
-            self.write(&mut table.clone()),
-            self.write(table),
-        );
-        self.dml(format!(
-            "BEGIN; {first}; SAVEPOINT s; {undone}; ROLLBACK TO s; {last}; COMMIT"
-        ));
+        let (first, undone, last) =
+            (self.write(table), self.write(&mut table.clone()), self.write(table));
+        self.dml(format!("BEGIN; {first}; SAVEPOINT s; {undone}; ROLLBACK TO s; {last}; COMMIT"));
     }
 
     /// Adds the first phase of a two-phase commit, and returns the statement for the second.
     pub(crate) fn prepare(&mut self) -> Option<String> {
-        let index = self
-            .tables
-            .iter()
-            .position(|table| table.layout != Layout::MyIsam)?;
+        let index = self.tables.iter().position(|table| table.layout != Layout::MyIsam)?;
         let (mut table, name) = (self.tables[index].clone(), format!("'{}'", self.namespace));
         let write = self.write(&mut table);
         self.tables[index] = table;
         let (prepare, commit) = match self.dialect {
-            Dialect::Postgres => (
-                format!("BEGIN; {write}; PREPARE TRANSACTION {name}"),
-                "COMMIT PREPARED",
-            ),
-            Dialect::MySql => (
-                format!("XA START {name}; {write}; XA END {name}; XA PREPARE {name}"),
-                "XA COMMIT",
-            ),
+            Dialect::Postgres => {
+                (format!("BEGIN; {write}; PREPARE TRANSACTION {name}"), "COMMIT PREPARED")
+            }
+            Dialect::MySql => {
+                (format!("XA START {name}; {write}; XA END {name}; XA PREPARE {name}"), "XA COMMIT")
+            }
         };
         self.dml(prepare);
         Some(format!("{commit} {name}"))
@@ -116,11 +105,7 @@ impl Script {
             return "NULL".to_owned();
         }
         let is_wide = column.is_retyped && !column.kind.wide_values.is_empty();
-        let values = if is_wide {
-            &column.kind.wide_values
-        } else {
-            &column.kind.values
-        };
+        let values = if is_wide { &column.kind.wide_values } else { &column.kind.values };
         let value = self.random.pick(values).replace('#', id);
         let value = value.replace("{step}", &self.step.to_string());
         value.replace("{text}", &types::text(&self.random, self.dialect))

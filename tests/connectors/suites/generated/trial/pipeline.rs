@@ -61,9 +61,7 @@ impl Trial {
     ) {
         self.session = source.session(&self.name).await;
         if self.script.dialect == Dialect::MySql {
-            self.session
-                .sql("SET sql_mode = 'ALLOW_INVALID_DATES'")
-                .await;
+            self.session.sql("SET sql_mode = 'ALLOW_INVALID_DATES'").await;
         }
         self.target.as_mut().unwrap().reconnect(target).await;
     }
@@ -104,30 +102,18 @@ impl Trial {
         self.execute(0).await;
         self.proxy.heal();
         let error = odeon.wait_fatal(&self.name).await;
-        assert!(
-            error.contains("restored") && error.contains("empty the copies"),
-            "{error}"
-        );
+        assert!(error.contains("restored") && error.contains("empty the copies"), "{error}");
         for table in &self.script.tables {
             self.target.as_mut().unwrap().empty(&table.name).await;
         }
-        odeon
-            .create(
-                &self.name,
-                merged(self.config.clone(), printed_settings(&error)),
-            )
-            .await;
+        odeon.create(&self.name, merged(self.config.clone(), printed_settings(&error))).await;
         odeon.wait_reported(&self.name, "the topics may lack").await;
     }
 
     /// PostgreSQL's tables without a key are reported, and no table that has had only other migrations.
     async fn check_problems(&self, odeon: &Odeon) {
         let script = &self.script;
-        for table in script
-            .keyless
-            .iter()
-            .filter(|_| script.dialect == Dialect::Postgres)
-        {
+        for table in script.keyless.iter().filter(|_| script.dialect == Dialect::Postgres) {
             odeon.wait_reported(&self.name, table).await;
         }
         for problem in odeon.task_problems(&self.name).await {
@@ -153,10 +139,7 @@ impl Trial {
     async fn copy_mark(&mut self, odeon: &Odeon) {
         self.script.caught_up_at = self.script.step;
         self.marks += 1;
-        self.script.dml(format!(
-            "INSERT INTO {}.zz_marks VALUES ({})",
-            self.name, self.marks
-        ));
+        self.script.dml(format!("INSERT INTO {}.zz_marks VALUES ({})", self.name, self.marks));
         self.execute(0).await;
         while !self.target.as_mut().unwrap().has_mark(self.marks).await {
             self.wait_for_sink(odeon).await;
@@ -173,11 +156,7 @@ impl Trial {
             let source = source.unwrap();
             while let Err(difference) = self.target.as_mut().unwrap().compare(&table, &source).await
             {
-                assert!(
-                    start.elapsed() < REPAIR_TIME,
-                    "{}: {difference}",
-                    table.path()
-                );
+                assert!(start.elapsed() < REPAIR_TIME, "{}: {difference}", table.path());
                 self.wait_for_sink(odeon).await;
             }
         }

@@ -20,10 +20,7 @@ type Place = (&'static str, i32);
 
 async fn start(cluster: &TestCluster, (topic, index): Place) -> Option<(i32, i64)> {
     let leader = Some(cluster.leader_of(topic, index)?.0).filter(|id| *id > 0)?;
-    let start = cluster
-        .client("checker")
-        .offset(leader, topic, index, -2)
-        .await;
+    let start = cluster.client("checker").offset(leader, topic, index, -2).await;
     Some((leader, start.ok()?))
 }
 
@@ -32,12 +29,7 @@ async fn read(cluster: &TestCluster, place: Place) -> Option<(i64, BTreeMap<i64,
     let (leader, start) = start(cluster, place).await?;
     let mut client = cluster.client("checker");
     let (records, is_whole) = committed_records(&mut client, leader, place, start).await?;
-    is_whole.then(|| {
-        (
-            start,
-            records.into_iter().map(|one| (one.offset, one)).collect(),
-        )
-    })
+    is_whole.then(|| (start, records.into_iter().map(|one| (one.offset, one)).collect()))
 }
 
 impl Standby {
@@ -47,11 +39,7 @@ impl Standby {
             let count = image.topic(name).map_or(0, |topic| topic.partition_count());
             (0..count).map(move |index| (name, index))
         };
-        PLAIN
-            .into_iter()
-            .chain([TRANSACTIONAL])
-            .flat_map(partitions)
-            .collect()
+        PLAIN.into_iter().chain([TRANSACTIONAL]).flat_map(partitions).collect()
     }
 
     /// One replica can remove records that the next leader still has.
@@ -60,15 +48,9 @@ impl Standby {
     }
 
     async fn status(&self) -> Option<Status> {
-        let source = Client::with_config(observer(&self.pair.source))
-            .await
-            .ok()?;
-        let target = Client::with_config(observer(&self.pair.target))
-            .await
-            .ok()?;
-        let mirror = Mirror::new(source, target, self.config.clone())
-            .await
-            .ok()?;
+        let source = Client::with_config(observer(&self.pair.source)).await.ok()?;
+        let target = Client::with_config(observer(&self.pair.target)).await.ok()?;
+        let mirror = Mirror::new(source, target, self.config.clone()).await.ok()?;
         Status::of_mirror(&mirror).await.ok()
     }
 
@@ -84,10 +66,7 @@ impl Standby {
         self.clock.sleep(2 * SECOND).await;
         while let Some(problems) = self.check_status().await {
             self.pair.target.note(|| format!("status has {problems:?}"));
-            assert!(
-                self.clock.monotonic() < deadline,
-                "status keeps a lag or {problems:?}"
-            );
+            assert!(self.clock.monotonic() < deadline, "status keeps a lag or {problems:?}");
             for problem in &problems {
                 Box::pin(self.follow_remedy(problem)).await;
             }
@@ -99,19 +78,12 @@ impl Standby {
     async fn follow_remedy(&self, problem: &MirrorProblem) {
         let (cause, topic) = (&problem.cause, problem.topic.as_deref().unwrap_or_default());
         if cause.contains("removed from the copy") && !self.has_replicated_source() {
-            let is_requested = self
-                .at_target
-                .intent()
-                .log
-                .iter()
-                .any(|line| line.contains("delete-records"));
+            let is_requested =
+                self.at_target.intent().log.iter().any(|line| line.contains("delete-records"));
             assert!(is_requested, "a copy has expired records: {cause}");
         }
         let claims_loss = problem.remedy.contains("records that the source lost");
-        assert!(
-            !claims_loss || topic == PLAIN[1],
-            "a lossless topic is stopped: {cause}"
-        );
+        assert!(!claims_loss || topic == PLAIN[1], "a lossless topic is stopped: {cause}");
         if problem.remedy.contains("delete the copy") {
             self.delete_copy(topic).await;
         } else if let Some(command) = problem.remedy.strip_prefix("run `odeon ") {
@@ -158,28 +130,15 @@ impl Standby {
     pub(super) fn check_replicas(&self) {
         for (topic, index) in self.places() {
             let [theirs, ours] = [&self.pair.source, &self.pair.target].map(|cluster| {
-                cluster
-                    .newest_image()
-                    .unwrap()
-                    .partition(topic, index)
-                    .unwrap()
-                    .replicas
-                    .len()
+                cluster.newest_image().unwrap().partition(topic, index).unwrap().replicas.len()
             });
-            assert_eq!(
-                ours,
-                theirs.min(self.pair.target.ids().count()),
-                "the replicas of {topic}"
-            );
+            assert_eq!(ours, theirs.min(self.pair.target.ids().count()), "the replicas of {topic}");
         }
     }
 
     pub(super) async fn check_outage_is_reported(&self) {
         let health = format!("{:?}", health(&self.pair.target).await);
-        assert!(
-            health.contains("disk space"),
-            "health misses the absent copier: {health}"
-        );
+        assert!(health.contains("disk space"), "health misses the absent copier: {health}");
     }
 
     /// The copies must release what the source has deleted.

@@ -33,10 +33,7 @@ impl World {
         for segment in manifest.segments_from(from as i64) {
             let name = format!("/0/{}.log", segment.name());
             let Some((_, bytes)) = objects.iter().find(|(key, _)| key.ends_with(&name)) else {
-                panic!(
-                    "manifest {} lists the missing object {name}",
-                    manifest.number
-                );
+                panic!("manifest {} lists the missing object {name}", manifest.number);
             };
             let found = records::read(bytes).into_iter();
             stored.extend(found.map(|(offset, _, value)| (offset as usize, value)));
@@ -60,10 +57,7 @@ pub(super) struct CheckedStore {
 impl CheckedStore {
     fn check_change(&self, key: &str) {
         let is_read_only = self.is_read_only.load(Ordering::SeqCst);
-        assert!(
-            !is_read_only,
-            "a recovered copy changes {key} before its take-over"
-        );
+        assert!(!is_read_only, "a recovered copy changes {key} before its take-over");
     }
 
     /// Checks a write that would replace an existing object. No object of a partition may be replaced.

@@ -22,9 +22,7 @@ impl World {
     /// The first offset of a history that no total retention may have deleted.
     pub(super) fn first_kept(&self, ledger: &Ledger) -> usize {
         let state = self.state();
-        let in_store = ledger
-            .values
-            .partition_point(|value| state.expired.contains(value));
+        let in_store = ledger.values.partition_point(|value| state.expired.contains(value));
         in_store.max(ledger.expired)
     }
 }
@@ -103,17 +101,13 @@ impl Site {
 
     /// Whether the store's last record is not in this history. Histories that have diverged never agree again.
     fn is_store_foreign(&self) -> bool {
-        let last = self
-            .world
-            .stored(self.world.tiered_end().saturating_sub(1))
-            .pop();
+        let last = self.world.stored(self.world.tiered_end().saturating_sub(1)).pop();
         last.is_some_and(|(offset, value)| self.ledger().values.get(offset) != Some(&value))
     }
 
     pub(super) async fn check_reports_foreign_segments(&self) {
         if self.is_store_foreign() {
-            self.until("it reports foreign segments", || self.needs_take_over())
-                .await;
+            self.until("it reports foreign segments", || self.needs_take_over()).await;
         }
     }
 
@@ -166,14 +160,9 @@ impl Site {
             self.take_over().await;
         }
         self.check_uploads().await;
-        let is_released = |id| {
-            self.log(id)
-                .is_some_and(|log| log.view().local_start() >= end as i64)
-        };
-        self.until("its disks are freed", || {
-            self.cluster.ids().all(is_released)
-        })
-        .await;
+        let is_released =
+            |id| self.log(id).is_some_and(|log| log.view().local_start() >= end as i64);
+        self.until("its disks are freed", || self.cluster.ids().all(is_released)).await;
         self.check_serves_all().await;
     }
 }

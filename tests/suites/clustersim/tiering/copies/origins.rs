@@ -54,21 +54,11 @@ impl Site {
             ledger.acknowledged,
             cluster.running()
         ));
-        let take = |id| {
-            (
-                id,
-                Backup::take(cluster.disk(id), Path::new("/data")).unwrap(),
-            )
-        };
+        let take = |id| (id, Backup::take(cluster.disk(id), Path::new("/data")).unwrap());
         let disks = cluster.ids().map(take).collect();
         self.boot().await;
         self.until_in_sync().await;
-        Arc::new(Snapshot {
-            disks,
-            ledger,
-            local_start,
-            survivors,
-        })
+        Arc::new(Snapshot { disks, ledger, local_start, survivors })
     }
 
     /// Starts another cluster on the store, whose segments must be this cluster's. This one may have ended.
@@ -87,14 +77,10 @@ impl Site {
                 (self.ledger.clone(), snapshot.ledger.acknowledged)
             }
             Origin::Restored => (self.ledger.clone(), world.tiered_end()),
-            Origin::Recovered if is_prefix => (
-                self.ledger.clone(),
-                world.tiered_end().max(snapshot.ledger.acknowledged),
-            ),
-            _ => (
-                Arc::new(Mutex::new(snapshot.ledger.clone())),
-                snapshot.ledger.acknowledged,
-            ),
+            Origin::Recovered if is_prefix => {
+                (self.ledger.clone(), world.tiered_end().max(snapshot.ledger.acknowledged))
+            }
+            _ => (Arc::new(Mutex::new(snapshot.ledger.clone())), snapshot.ledger.acknowledged),
         };
         match origin {
             Origin::Cloned => {
@@ -126,17 +112,11 @@ impl Site {
         let is_waiting = |id| {
             let node = self.cluster.with_node(id, |node| node.handle().clone())?;
             let topic_id = node.image.get().topic(TOPIC)?.id;
-            let cause = node
-                .tiering
-                .as_ref()?
-                .awaited(topic_id, 0, Duration::ZERO)?;
+            let cause = node.tiering.as_ref()?.awaited(topic_id, 0, Duration::ZERO)?;
             Some(cause.contains("--take-over"))
         };
         let has_asked = || self.cluster.ids().any(|id| is_waiting(id) == Some(true));
-        self.until("its leader starts", || {
-            self.stats().is_some() || has_asked()
-        })
-        .await;
+        self.until("its leader starts", || self.stats().is_some() || has_asked()).await;
         if !has_asked() {
             return false;
         }

@@ -98,27 +98,21 @@ impl Site {
                 .get(KEY)
                 .is_some_and(|found| found == value)
         };
-        self.until("the retention is set", || self.cluster.ids().all(has_value))
-            .await;
+        self.until("the retention is set", || self.cluster.ids().all(has_value)).await;
     }
 
     /// Limits total retention for some time in which nothing can be uploaded, and checks that it frees the disks.
     async fn check_retention(&self) {
         self.note("total retention is limited");
         self.ledger().retain(Some(RETAINED));
-        self.set_retention_bytes(&bytes_of(RETAINED).to_string())
-            .await;
+        self.set_retention_bytes(&bytes_of(RETAINED).to_string()).await;
         self.until_written(ON_DISK_MAX / 2).await;
         self.disturb_nodes().await;
         self.until_written(ON_DISK_MAX / 2 + 1).await;
-        let is_within = |id| {
-            self.log(id)
-                .is_some_and(|log| log.reader().size_bytes() <= bytes_of(ON_DISK_MAX))
-        };
-        self.until("its disks are within total retention", || {
-            self.cluster.ids().all(is_within)
-        })
-        .await;
+        let is_within =
+            |id| self.log(id).is_some_and(|log| log.reader().size_bytes() <= bytes_of(ON_DISK_MAX));
+        self.until("its disks are within total retention", || self.cluster.ids().all(is_within))
+            .await;
         // A worker may have read the old limit, but it has read the log's size before that.
         self.set_retention_bytes("-1").await;
         self.ledger().retain(None);
@@ -129,10 +123,7 @@ impl Site {
 async fn outage(site: &Site) {
     site.note("the store is down");
     site.world.state().counts.outages += 1;
-    site.set_store_faults(StoreFaults {
-        failure_percent: 100,
-        ..StoreFaults::default()
-    });
+    site.set_store_faults(StoreFaults { failure_percent: 100, ..StoreFaults::default() });
     site.check_retention().await;
     site.expire_in_store();
     site.set_store_faults(StoreFaults::default());
@@ -200,11 +191,7 @@ async fn copy(original: Site) -> Site {
     match world.rng.below(8) {
         0 => Box::pin(outage(&original)).await,
         1..6 => original.check_uploads().await,
-        _ => {
-            original
-                .until("the store has the topic", || world.tiered_end() > 0)
-                .await
-        }
+        _ => original.until("the store has the topic", || world.tiered_end() > 0).await,
     }
     let origin = world.pick(&[
         Origin::Cloned,
@@ -221,13 +208,7 @@ async fn copy(original: Site) -> Site {
     // A diverged log often grows past the tiered end, and is then restarted.
     for _ in 0..2 {
         copy.work().await;
-        if is_replaced || world.one_in(2) {
-            &copy
-        } else {
-            &original
-        }
-        .disturb()
-        .await;
+        if is_replaced || world.one_in(2) { &copy } else { &original }.disturb().await;
     }
     copy.check_reports_foreign_segments().await;
     copy.check_serves_all().await;
@@ -258,11 +239,7 @@ async fn compete(sites: [Site; 2]) -> Site {
         // A failed request hides the report until the next attempt.
         until_one_reports(&sites).await;
         let (loser, owner) = world.pick(&[(&sites[0], &sites[1]), (&sites[1], &sites[0])]);
-        let (loser, owner) = if loser.needs_take_over() {
-            (loser, owner)
-        } else {
-            (owner, loser)
-        };
+        let (loser, owner) = if loser.needs_take_over() { (loser, owner) } else { (owner, loser) };
         if world.one_in(6) {
             Box::pin(loser.check_retention()).await;
             owner.check_serves_all().await;
@@ -285,7 +262,5 @@ async fn compete(sites: [Site; 2]) -> Site {
 
 async fn until_one_reports(sites: &[Site; 2]) {
     let reports = || sites.iter().any(Site::needs_take_over);
-    sites[0]
-        .until("one of two clusters reports the other", reports)
-        .await;
+    sites[0].until("one of two clusters reports the other", reports).await;
 }

@@ -84,11 +84,7 @@ impl Site {
         let is_read_only = Arc::<AtomicBool>::default();
         let (bucket, flag) = (world.bucket.clone(), is_read_only.clone());
         let check = move |inner| -> SharedStore {
-            Arc::new(CheckedStore {
-                inner,
-                bucket: bucket.clone(),
-                is_read_only: flag.clone(),
-            })
+            Arc::new(CheckedStore { inner, bucket: bucket.clone(), is_read_only: flag.clone() })
         };
         let builder = ClusterBuilder::new(world.nodes)
             .simulated(&world.clock, &world.rng)
@@ -121,13 +117,8 @@ impl Site {
         let mut settings = TOPIC_SETTINGS.to_vec();
         settings.retain(|(key, _)| *key != "internal.segment.bytes");
         settings.push(("internal.segment.bytes", &segment_bytes));
-        settings.push((
-            "min.insync.replicas",
-            if world.nodes > 1 { "2" } else { "1" },
-        ));
-        site.cluster
-            .create_topic_with(TOPIC, 1, world.nodes as i16, &settings)
-            .await;
+        settings.push(("min.insync.replicas", if world.nodes > 1 { "2" } else { "1" }));
+        site.cluster.create_topic_with(TOPIC, 1, world.nodes as i16, &settings).await;
         site.begin(&Arc::default(), 0).await;
         site.work().await;
         site
@@ -138,8 +129,7 @@ impl Site {
     }
 
     pub(super) fn note(&self, what: &str) {
-        self.cluster
-            .note(|| format!("cluster {}: {what}", self.number));
+        self.cluster.note(|| format!("cluster {}: {what}", self.number));
     }
 
     /// Starts the nodes that are off, concurrently.
@@ -166,15 +156,9 @@ impl Site {
         self.note(&format!("its own records begin at offset {offset}"));
         values.truncate(offset);
         values.push(value);
-        *self.ledger() = Ledger {
-            values,
-            acknowledged: offset + 1,
-            ..Ledger::default()
-        };
-        *lock(&self.clients) = vec![
-            TaskGuard::spawn(self.clone().produce()),
-            TaskGuard::spawn(self.clone().sample()),
-        ];
+        *self.ledger() = Ledger { values, acknowledged: offset + 1, ..Ledger::default() };
+        *lock(&self.clients) =
+            vec![TaskGuard::spawn(self.clone().produce()), TaskGuard::spawn(self.clone().sample())];
     }
 
     /// Kills the cluster permanently.
@@ -210,8 +194,7 @@ impl Site {
 
     pub(super) async fn until_written(&self, count: usize) {
         let end = self.ledger().acknowledged + count;
-        self.until("it takes writes", || self.ledger().acknowledged >= end)
-            .await;
+        self.until("it takes writes", || self.ledger().acknowledged >= end).await;
     }
 
     /// The first offset that no total retention may have deleted.
@@ -222,24 +205,18 @@ impl Site {
     /// Records that the cluster's total retention applies to the store, which other clusters read too.
     pub(super) fn expire_in_store(&self) {
         let ledger = self.ledger().clone();
-        self.world
-            .state()
-            .expired
-            .extend(ledger.values.into_iter().take(ledger.expired));
+        self.world.state().expired.extend(ledger.values.into_iter().take(ledger.expired));
     }
 
     pub(super) fn log(&self, id: NodeId) -> Option<Log> {
         let partition = TopicPartition::new(TOPIC, 0);
-        self.cluster
-            .with_node(id, |node| node.handle().logs.get(&partition))?
+        self.cluster.with_node(id, |node| node.handle().logs.get(&partition))?
     }
 
     /// What the leader reports.
     pub(super) fn stats(&self) -> Option<TieredStats> {
         let (leader, _) = self.cluster.leader_of(TOPIC, 0).filter(|(id, _)| *id > 0)?;
-        let node = self
-            .cluster
-            .with_node(leader, |node| node.handle().clone())?;
+        let node = self.cluster.with_node(leader, |node| node.handle().clone())?;
         let route = node.routing.get(node.image.get().topic(TOPIC)?.id, 0)?;
         node.tiering.as_ref()?.stats(&route.view)
     }
@@ -249,9 +226,7 @@ impl Site {
     }
 
     pub(super) fn set_store_faults(&self, faults: StoreFaults) {
-        self.cluster
-            .ids()
-            .for_each(|id| self.cluster.store(id).set_faults(faults));
+        self.cluster.ids().for_each(|id| self.cluster.store(id).set_faults(faults));
     }
 
     /// Runs `odeon topic restore --take-over --force`. After a failure, it runs again on a store without faults.
@@ -292,11 +267,7 @@ impl Site {
             }
             self.world.sleep(50).await;
         }
-        panic!(
-            "cluster {} timed out until {what}: {}",
-            self.number,
-            self.describe()
-        );
+        panic!("cluster {} timed out until {what}: {}", self.number, self.describe());
     }
 
     /// Waits until every node sees all replicas in sync.
@@ -306,22 +277,14 @@ impl Site {
             let partition = image.partition(TOPIC, 0);
             partition.is_some_and(|one| one.has_leader() && one.isr.len() == one.replicas.len())
         };
-        self.until("all replicas are in sync", || {
-            self.cluster.ids().all(is_in_sync)
-        })
-        .await;
+        self.until("all replicas are in sync", || self.cluster.ids().all(is_in_sync)).await;
     }
 
     /// The cluster's state, for the message of a failure.
     pub(super) fn describe(&self) -> String {
         let logs = self.cluster.ids().filter_map(|id| self.log(id));
-        let logs = logs.map(|log| {
-            (
-                log.view().log_start(),
-                log.view().local_start(),
-                log.view().log_end(),
-            )
-        });
+        let logs = logs
+            .map(|log| (log.view().log_start(), log.view().local_start(), log.view().log_end()));
         let manifest = self.world.manifest();
         format!(
             "(log start, local start, end) {:?}; manifest {} has {}..{}; {:?}",

@@ -53,15 +53,11 @@ const PAUSE: Metric = |sample| sample.figures.ack_max_ms;
 
 const COLUMNS: &[(&str, Metric)] = &[
     ("Records/s", RATE),
-    ("End-to-end p50, ms", |sample| {
-        sample.figures.end_to_end_p50_ms
-    }),
+    ("End-to-end p50, ms", |sample| sample.figures.end_to_end_p50_ms),
     ("End-to-end p99, ms", P99),
     ("Ack p99, ms", |sample| sample.figures.ack_p99_ms),
     ("Broker CPU, µs/record", CPU),
-    ("Client CPU, µs/record", |sample| {
-        sample.client_cores * 1e6 / RATE(sample)
-    }),
+    ("Client CPU, µs/record", |sample| sample.client_cores * 1e6 / RATE(sample)),
     ("JIT compiler or system thread, % of CPU", THREAD_SHARE),
     ("Memory, MB", |sample| sample.peak_mb),
     ("Idle brokers, cores", |sample| sample.idle_cores),
@@ -81,11 +77,7 @@ impl Measured {
     }
 
     fn columns(&self) -> &'static [(&'static str, Metric)] {
-        if self.row.kills {
-            FAILOVER_COLUMNS
-        } else {
-            COLUMNS
-        }
+        if self.row.kills { FAILOVER_COLUMNS } else { COLUMNS }
     }
 }
 
@@ -95,12 +87,7 @@ fn lines(measured: &Measured) -> String {
         let spreads = measured.columns().iter();
         let spreads = spreads.filter_map(|(_, metric)| measured.spread(*system, *metric));
         let cells: Vec<String> = spreads.map(|spread| spread.to_string()).collect();
-        format!(
-            "| {} | {} | {} |\n",
-            measured.row.load(),
-            system.name(),
-            cells.join(" | ")
-        )
+        format!("| {} | {} | {} |\n", measured.row.load(), system.name(), cells.join(" | "))
     };
     measured.samples.iter().map(line).collect()
 }
@@ -137,21 +124,14 @@ pub(super) fn verdicts(measured: &Measured) -> Vec<(bool, String)> {
             Goal::P99 => (over("p99"), measured.ratio(other, P99)?, 1.0),
             Goal::Cpu(share) => (over("CPU"), measured.ratio(other, CPU)?, share),
             Goal::Rate => (over("rate"), measured.ratio(other, RATE)?, 1.0),
-            Goal::SystemThread => (
-                "system thread, %".to_owned(),
-                own(THREAD_SHARE)?.median,
-                5.0,
-            ),
+            Goal::SystemThread => ("system thread, %".to_owned(), own(THREAD_SHARE)?.median, 5.0),
             Goal::Pause(ms) => ("longest wait, ms".to_owned(), own(PAUSE)?.most, ms),
         };
         let (is_met, words) = match goal {
             Goal::Rate => (figure >= bound, "at least"),
             _ => (figure <= bound, "at most"),
         };
-        Some((
-            is_met,
-            verdict(is_met, &row.name(), &what, figure, words, bound),
-        ))
+        Some((is_met, verdict(is_met, &row.name(), &what, figure, words, bound)))
     };
     let mut goals = Vec::from_iter(row.goals.iter().map(|goal| (goal, System::Kafka)));
     goals.extend((!row.kills).then_some((&Goal::Cpu(1.0), System::Baseline)));
@@ -182,19 +162,12 @@ mod tests {
             samples: vec![(System::Odeon, odeon)],
         };
         assert_eq!(verdicts(&measured), []);
-        measured
-            .samples
-            .push((System::Kafka, vec![sample(10.0, 0.1)]));
-        measured
-            .samples
-            .push((System::Baseline, vec![sample(10.0, 0.05)]));
+        measured.samples.push((System::Kafka, vec![sample(10.0, 0.1)]));
+        measured.samples.push((System::Baseline, vec![sample(10.0, 0.05)]));
         let [(true, p99), (false, cpu)] = &verdicts(&measured)[..] else {
             panic!("{:?}", verdicts(&measured));
         };
         assert!(p99.ends_with("p99 over Kafka's 0.900 (at most 1)"), "{p99}");
-        assert!(
-            cpu.ends_with("CPU over baseline's 1.20 (at most 1)"),
-            "{cpu}"
-        );
+        assert!(cpu.ends_with("CPU over baseline's 1.20 (at most 1)"), "{cpu}");
     }
 }

@@ -91,11 +91,7 @@ impl Row {
     /// The load that fills a [`Neighbour`]'s topic.
     pub(super) fn flood(&self) -> Self {
         // More partitions have smaller batches, which go through the journal and leave their segments unsynced.
-        let partitions = if self.neighbour == Some(Neighbour::EndedFlood) {
-            48
-        } else {
-            12
-        };
+        let partitions = if self.neighbour == Some(Neighbour::EndedFlood) { 48 } else { 12 };
         row(self.nodes, FranzGo, partitions, 0, &[])
     }
 }
@@ -117,13 +113,7 @@ impl FromStr for Row {
                 "encoded" => (Encoded, 0),
                 rate => (FranzGo, positive(rate)?),
             };
-            Some(row(
-                nodes as usize,
-                client,
-                positive(partitions)?,
-                rate,
-                &[],
-            ))
+            Some(row(nodes as usize, client, positive(partitions)?, rate, &[]))
         };
         let parsed = parse()
             .ok_or("expected 1 to 9 nodes, partitions and a rate, as in 1/6/1000 or 3/48/full")?;
@@ -144,29 +134,15 @@ const fn row(
     rate: u32,
     goals: &'static [Goal],
 ) -> Row {
-    Row {
-        nodes,
-        client,
-        partitions,
-        rate,
-        kills: false,
-        neighbour: None,
-        goals,
-    }
+    Row { nodes, client, partitions, rate, kills: false, neighbour: None, goals }
 }
 
 const fn beside(neighbour: Neighbour) -> Row {
-    Row {
-        neighbour: Some(neighbour),
-        ..row(1, FranzGo, 6, 1_000, &[P99, Cpu(0.5)])
-    }
+    Row { neighbour: Some(neighbour), ..row(1, FranzGo, 6, 1_000, &[P99, Cpu(0.5)]) }
 }
 
 const fn failover(client: Client, partitions: u32, rate: u32) -> Row {
-    Row {
-        kills: true,
-        ..row(3, client, partitions, rate, &[Pause(300.0)])
-    }
+    Row { kills: true, ..row(3, client, partitions, rate, &[Pause(300.0)]) }
 }
 
 use Client::{Encoded, FranzGo, Librdkafka, LibrdkafkaConnected};

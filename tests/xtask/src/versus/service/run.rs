@@ -88,9 +88,7 @@ impl Load<'_> {
     pub(super) fn command(&self, seconds: f64) -> Command {
         let mut command = Command::new(self.program);
         match &self.cluster.tls {
-            Some(tls) => command
-                .args(["-bootstrap", &tls.addresses, "-ca"])
-                .arg(&tls.authority),
+            Some(tls) => command.args(["-bootstrap", &tls.addresses, "-ca"]).arg(&tls.authority),
             None => command.args(["-bootstrap", &self.cluster.addresses]),
         };
         command.args([
@@ -110,7 +108,7 @@ impl Load<'_> {
         while !self.cluster.folders(&self.topic)?.is_empty() {
             if began.elapsed() > DELETION_TIMEOUT {
                 return Err(
-                    format!("the files of the topic {} were not deleted", self.topic).into(),
+                    format!("the files of the topic {} were not deleted", self.topic).into()
                 );
             }
             sleep(Duration::from_millis(100));
@@ -129,14 +127,8 @@ impl Load<'_> {
         if self.row.neighbour != Some(Neighbour::EndedFlood) {
             rustix::fs::sync();
         }
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .spawn()?;
-        let output = child
-            .stdout
-            .take()
-            .ok_or("the load program has no output")?;
+        let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+        let output = child.stdout.take().ok_or("the load program has no output")?;
         let sample = self.observe(output, child.id(), at_start);
         if sample.is_err() {
             let _ = child.kill();
@@ -151,12 +143,7 @@ impl Load<'_> {
             || -> Result<String> { Ok(lines.next().ok_or("the load program failed")??) };
         let pids = self.cluster.pids();
         let times = || {
-            [
-                cpu_s(&pids),
-                threads_cpu_s(&pids, &WATCHED_THREADS),
-                cpu_s(&[client]),
-                machine_s(),
-            ]
+            [cpu_s(&pids), threads_cpu_s(&pids, &WATCHED_THREADS), cpu_s(&[client]), machine_s()]
         };
         next_line()?;
         forget_peak(&pids);

@@ -31,23 +31,13 @@ pub(super) fn value(
     replace_null: bool,
 ) -> Result<(Value, u64), DataError> {
     let context = Context {
-        strings: Schemaless {
-            source,
-            depth: 0,
-            has_wide_number: false,
-        },
+        strings: Schemaless { source, depth: 0, has_wide_number: false },
         replace_null,
         implied_bytes: Cell::new(0),
         replaced_nulls: Cell::new(0),
     };
-    json::parse(
-        json,
-        Typed {
-            schema,
-            context: &context,
-        },
-    )
-    .map(|value| (value, context.replaced_nulls.get()))
+    json::parse(json, Typed { schema, context: &context })
+        .map(|value| (value, context.replaced_nulls.get()))
 }
 
 struct Context<'a> {
@@ -128,11 +118,7 @@ impl<'a> Typed<'a> {
             Error::custom(format_args!("field {}: {error}", quoted(&field.name)))
         };
         let mut values: Vec<Option<Value>> = vec![None; fields.len()];
-        let mut names = FieldNames {
-            fields,
-            expected: 0,
-            positions: None,
-        };
+        let mut names = FieldNames { fields, expected: 0, positions: None };
         while let Some(position) = access.next_key_seed(&mut names)? {
             let Some(position) = position else {
                 access.next_value::<IgnoredAny>()?;
@@ -142,31 +128,20 @@ impl<'a> Typed<'a> {
             let value = access.next_value_seed(self.of(&field.schema));
             values[position] = Some(value.map_err(|error| in_field(field, error))?);
         }
-        let values = values
-            .into_iter()
-            .zip(fields)
-            .map(|(value, field)| match value {
-                Some(value) => Ok(value),
-                None => {
-                    self.context
-                        .imply::<A::Error>(size_of::<Value>() + field.name.len())?;
-                    self.of(&field.schema)
-                        .visit_unit()
-                        .map_err(|error| in_field(field, error))
-                }
-            });
+        let values = values.into_iter().zip(fields).map(|(value, field)| match value {
+            Some(value) => Ok(value),
+            None => {
+                self.context.imply::<A::Error>(size_of::<Value>() + field.name.len())?;
+                self.of(&field.schema).visit_unit().map_err(|error| in_field(field, error))
+            }
+        });
         let values = values.collect::<Result<_, _>>()?;
-        Ok(Value::Struct(Struct {
-            schema: Arc::clone(self.schema),
-            values,
-        }))
+        Ok(Value::Struct(Struct { schema: Arc::clone(self.schema), values }))
     }
 }
 
 fn base64<E: Error>(text: &str) -> Result<Vec<u8>, E> {
-    STANDARD
-        .decode(text)
-        .map_err(|_| E::custom("the string is not base64"))
+    STANDARD.decode(text).map_err(|_| E::custom("the string is not base64"))
 }
 
 impl<'de> DeserializeSeed<'de> for Typed<'_> {
@@ -194,9 +169,7 @@ impl<'de> Visitor<'de> for Typed<'_> {
             Some(default) if self.context.replace_null => {
                 let replaced = &self.context.replaced_nulls;
                 replaced.set(replaced.get() + u64::from(self.schema.optional));
-                self.context
-                    .imply(default.size_bytes())
-                    .map(|()| default.clone())
+                self.context.imply(default.size_bytes()).map(|()| default.clone())
             }
             _ if self.schema.optional => Ok(Value::Null),
             _ => Err(self.mismatch("null or no value")),
@@ -212,9 +185,9 @@ impl<'de> Visitor<'de> for Typed<'_> {
     fn visit_i64<E: Error>(self, number: i64) -> Result<Value, E> {
         let value = match (self.schema.logical(), &self.schema.kind) {
             (Some(Logical::Date), _) => number.try_into().ok().map(Value::Date),
-            (Some(Logical::Time), _) => (0..=DAY_MS)
-                .contains(&number)
-                .then_some(Value::Time(number as i32)),
+            (Some(Logical::Time), _) => {
+                (0..=DAY_MS).contains(&number).then_some(Value::Time(number as i32))
+            }
             (Some(Logical::Timestamp), _) => Some(Value::Timestamp(number)),
             (_, Type::Int8) => number.try_into().ok().map(Value::Int8),
             (_, Type::Int16) => number.try_into().ok().map(Value::Int16),
@@ -227,9 +200,7 @@ impl<'de> Visitor<'de> for Typed<'_> {
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<Value, E> {
         self.visit_i64(
-            number
-                .try_into()
-                .map_err(|_| self.mismatch("a number larger than an int64"))?,
+            number.try_into().map_err(|_| self.mismatch("a number larger than an int64"))?,
         )
     }
 
@@ -266,10 +237,7 @@ impl<'de> Visitor<'de> for Typed<'_> {
             Type::Map(keys, values) if keys.kind != Type::String => {
                 let entry = Entry(self.of(keys), self.of(values));
                 let entries = std::iter::from_fn(|| access.next_element_seed(entry).transpose());
-                entries
-                    .collect::<Result<_, _>>()
-                    .map(unique)
-                    .map(Value::Map)
+                entries.collect::<Result<_, _>>().map(unique).map(Value::Map)
             }
             _ => Err(self.mismatch("an array")),
         }
@@ -281,14 +249,11 @@ impl<'de> Visitor<'de> for Typed<'_> {
             Type::Map(keys, values) if keys.kind == Type::String => {
                 let (key, value) = (self.context.strings, self.of(values));
                 let entries = std::iter::from_fn(|| access.next_entry_seed(key, value).transpose());
-                entries
-                    .collect::<Result<_, _>>()
-                    .map(unique)
-                    .map(Value::Map)
+                entries.collect::<Result<_, _>>().map(unique).map(Value::Map)
             }
-            Type::Map(..) => Err(Error::custom(
-                "a map whose keys are not strings must be an array of pairs",
-            )),
+            Type::Map(..) => {
+                Err(Error::custom("a map whose keys are not strings must be an array of pairs"))
+            }
             _ => Err(self.mismatch("an object")),
         }
     }
@@ -353,10 +318,7 @@ impl Visitor<'_> for &mut FieldNames<'_> {
 
     fn visit_str<E>(self, name: &str) -> Result<Self::Value, E> {
         let fields = self.fields;
-        let position = if fields
-            .get(self.expected)
-            .is_some_and(|field| field.name == name)
-        {
+        let position = if fields.get(self.expected).is_some_and(|field| field.name == name) {
             Some(self.expected)
         } else if fields.len() <= 64 {
             fields.iter().position(|field| field.name == name)

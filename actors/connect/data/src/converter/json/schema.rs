@@ -13,14 +13,7 @@ use crate::{DataError, Field, MAX_DEPTH, Schema, Text, Type, Value};
 
 pub(super) fn serialize(schema: &Arc<Schema>, settings: &Settings) -> Result<Vec<u8>, DataError> {
     let mut out = Vec::new();
-    write(
-        &mut Writer {
-            out: &mut out,
-            settings,
-        },
-        schema,
-        None,
-    )?;
+    write(&mut Writer { out: &mut out, settings }, schema, None)?;
     Ok(out)
 }
 
@@ -60,11 +53,8 @@ fn write(
         key(writer, "doc").string(doc);
     }
     if !schema.parameters.is_empty() {
-        let parameters = schema
-            .parameters
-            .iter()
-            .cloned()
-            .map(|(name, value)| (name.into(), value.into()));
+        let parameters =
+            schema.parameters.iter().cloned().map(|(name, value)| (name.into(), value.into()));
         key(writer, "parameters").value(None, &Value::Map(parameters.collect()))?;
     }
     if let Some(default) = &schema.default {
@@ -91,9 +81,7 @@ pub(super) fn parse(json: &str, replace_null: bool) -> Result<Option<Arc<Schema>
         return Ok(None);
     }
     let schema = Members::of(json).and_then(|members| members.schema(replace_null, 0));
-    schema
-        .map(Some)
-        .map_err(|error| DataError::new(format!("invalid schema: {error}")))
+    schema.map(Some).map_err(|error| DataError::new(format!("invalid schema: {error}")))
 }
 
 /// The members of a JSON object, not yet parsed: the type of a default is known only after the others.
@@ -101,12 +89,10 @@ struct Members<'a>(BTreeMap<String, &'a RawValue>);
 
 impl<'a> Members<'a> {
     fn of(json: &'a str) -> Result<Self, DataError> {
-        serde_json::from_str(json)
-            .map(Self)
-            .map_err(|error| match error.is_data() {
-                true => DataError::new("a schema must be a JSON object"),
-                false => DataError::new(error.to_string()),
-            })
+        serde_json::from_str(json).map(Self).map_err(|error| match error.is_data() {
+            true => DataError::new("a schema must be a JSON object"),
+            false => DataError::new(error.to_string()),
+        })
     }
 
     /// Returns a member if it has the expected type. Kafka, too, ignores optional members of another type.
@@ -128,9 +114,7 @@ impl<'a> Members<'a> {
         if let Some(Value::Map(parameters)) = self.get("parameters") {
             for parameter in parameters {
                 let (Value::String(name), Value::String(value)) = parameter else {
-                    return Err(DataError::new(
-                        "the values of \"parameters\" must be strings",
-                    ));
+                    return Err(DataError::new("the values of \"parameters\" must be strings"));
                 };
                 schema.parameters.push((name, value));
             }

@@ -55,9 +55,9 @@ impl Writer<'_> {
             {
                 self.unscaled(schema, decimal)
             }
-            (_, Value::Time(time)) if !(0..=DAY_MS).contains(&i64::from(*time)) => Err(
-                DataError::new("a time must be between 0 and 86400000 milliseconds"),
-            ),
+            (_, Value::Time(time)) if !(0..=DAY_MS).contains(&i64::from(*time)) => {
+                Err(DataError::new("a time must be between 0 and 86400000 milliseconds"))
+            }
             _ => self.schemaless(value),
         }
     }
@@ -99,20 +99,14 @@ impl Writer<'_> {
     ) -> Result<(), DataError> {
         if !as_object {
             return self.sequence(*b"[]", entries, |writer, (key, value)| {
-                writer.sequence(
-                    *b"[]",
-                    [(keys, key), (values, value)],
-                    |writer, (schema, part)| writer.value(schema, part),
-                )
+                writer.sequence(*b"[]", [(keys, key), (values, value)], |writer, (schema, part)| {
+                    writer.value(schema, part)
+                })
             });
         }
         self.sequence(*b"{}", entries, |writer, (key, value)| {
-            let wrong = || {
-                DataError::new(format!(
-                    "a key of the map is {}, not string",
-                    key.type_name()
-                ))
-            };
+            let wrong =
+                || DataError::new(format!("a key of the map is {}, not string", key.type_name()));
             writer.string(key.as_str().ok_or_else(wrong)?);
             writer.out.push(b':');
             writer.value(values, value)
@@ -123,9 +117,7 @@ impl Writer<'_> {
         self.sequence(*b"{}", value.fields(), |writer, (field, value)| {
             writer.string(&field.name);
             writer.out.push(b':');
-            writer
-                .value(Some(&field.schema), value)
-                .map_err(|error| error.in_field(&field.name))
+            writer.value(Some(&field.schema), value).map_err(|error| error.in_field(&field.name))
         })
     }
 
@@ -160,12 +152,7 @@ impl Writer<'_> {
                 decimal.scale()
             ))
         };
-        self.base64(
-            decimal
-                .with_scale(scale)
-                .ok_or_else(inexact)?
-                .unscaled_bytes(),
-        );
+        self.base64(decimal.with_scale(scale).ok_or_else(inexact)?.unscaled_bytes());
         Ok(())
     }
 
@@ -210,15 +197,7 @@ impl Writer<'_> {
 fn plain_length(bytes: &[u8]) -> usize {
     let special = |byte: u8| !(0x20..0xf0).contains(&byte) | (byte == b'"') | (byte == b'\\');
     // Without a branch for each byte, the compiler checks a block with vector instructions.
-    let plain = |block: &&[u8; 16]| {
-        !block
-            .iter()
-            .fold(false, |found, byte| found | special(*byte))
-    };
+    let plain = |block: &&[u8; 16]| !block.iter().fold(false, |found, byte| found | special(*byte));
     let start = bytes.as_chunks().0.iter().take_while(plain).count() * 16;
-    start
-        + bytes[start..]
-            .iter()
-            .take_while(|byte| !special(**byte))
-            .count()
+    start + bytes[start..].iter().take_while(|byte| !special(**byte)).count()
 }

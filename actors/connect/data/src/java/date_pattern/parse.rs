@@ -61,10 +61,7 @@ impl DatePattern {
                 Token::Literal(character) => input.0 = input.0.strip_prefix(character)?,
                 Token::Field(letter, count) => {
                     // Only the width separates adjacent fields, as in yyyyMMdd.
-                    let adjacent = self
-                        .tokens
-                        .get(index + 1)
-                        .is_some_and(|next| is_numeric(*next));
+                    let adjacent = self.tokens.get(index + 1).is_some_and(|next| is_numeric(*next));
                     fields.read(&mut input, letter, count, adjacent)?;
                 }
             }
@@ -94,15 +91,12 @@ impl Fields {
             'G' => self.before_christ = input.name(["BC", "AD"])? == 0,
             'a' => self.afternoon = input.name(["AM", "PM"])? == 1,
             'E' => {
-                _ = input
-                    .name(WEEKDAYS)
-                    .or_else(|| input.name(WEEKDAYS.map(|name| &name[..3])))?
+                _ = input.name(WEEKDAYS).or_else(|| input.name(WEEKDAYS.map(|name| &name[..3])))?
             }
             'M' | 'L' if count >= 3 => {
-                self.month = input
-                    .name(MONTHS)
-                    .or_else(|| input.name(MONTHS.map(|name| &name[..3])))?
-                    as i64;
+                self.month =
+                    input.name(MONTHS).or_else(|| input.name(MONTHS.map(|name| &name[..3])))?
+                        as i64;
             }
             'z' | 'Z' => self.offset_minutes = input.zone()?,
             'X' => self.offset_minutes = input.iso_offset(count)?,
@@ -138,12 +132,10 @@ impl Fields {
             Some(day) => first_of_month(year, 0) + day - 1,
             None => first_of_month(year, self.month) + self.day_of_month.unwrap_or(1) - 1,
         };
-        let hour = self
-            .hour_of_day
-            .unwrap_or(self.hour_of_half_day + 12 * i64::from(self.afternoon));
+        let hour =
+            self.hour_of_day.unwrap_or(self.hour_of_half_day + 12 * i64::from(self.afternoon));
         let seconds = (hour * 60 + self.minute - self.offset_minutes) * 60 + self.second;
-        day.checked_mul(DAY_MS)?
-            .checked_add(seconds * 1000 + self.millisecond)
+        day.checked_mul(DAY_MS)?.checked_add(seconds * 1000 + self.millisecond)
     }
 }
 
@@ -154,9 +146,7 @@ impl Input<'_> {
     /// Reads one of the names in any case, and returns its index.
     fn name<const N: usize>(&mut self, names: [&str; N]) -> Option<usize> {
         let starts = |name: &&str| {
-            self.0
-                .get(..name.len())
-                .is_some_and(|start| start.eq_ignore_ascii_case(name))
+            self.0.get(..name.len()).is_some_and(|start| start.eq_ignore_ascii_case(name))
         };
         let index = names.iter().position(starts)?;
         self.0 = &self.0[names[index].len()..];
@@ -167,28 +157,16 @@ impl Input<'_> {
     fn number(&mut self, width: usize) -> Option<i64> {
         let part =
             |(index, byte): &(usize, u8)| byte.is_ascii_digit() || (*index == 0 && *byte == b'-');
-        let (number, rest) = self.0.split_at(
-            self.0
-                .bytes()
-                .take(width)
-                .enumerate()
-                .take_while(part)
-                .count(),
-        );
+        let (number, rest) =
+            self.0.split_at(self.0.bytes().take(width).enumerate().take_while(part).count());
         self.0 = rest;
         number.parse::<i32>().ok().map(i64::from)
     }
 
     /// Reads `least` to two digits, as a number below `limit`.
     fn digits(&mut self, least: usize, limit: i64) -> Option<i64> {
-        let count = self
-            .0
-            .bytes()
-            .take(2)
-            .take_while(u8::is_ascii_digit)
-            .count();
-        self.number(count)
-            .filter(|number| count >= least && *number < limit)
+        let count = self.0.bytes().take(2).take_while(u8::is_ascii_digit).count();
+        self.number(count).filter(|number| count >= least && *number < limit)
     }
 
     fn sign(&mut self) -> Option<i64> {

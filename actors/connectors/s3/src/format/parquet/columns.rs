@@ -58,10 +58,7 @@ impl Layout {
         let (root, group) = node("schema", schema, false, (&mut 0, 0))?;
         let message =
             ParquetType::group_type_builder("schema").with_fields(group.get_fields().to_vec());
-        Ok(Self {
-            root,
-            message: Arc::new(message.build().map_err(|error| error.to_string())?),
-        })
+        Ok(Self { root, message: Arc::new(message.build().map_err(|error| error.to_string())?) })
     }
 
     pub(super) fn columns(&self) -> usize {
@@ -74,11 +71,7 @@ impl Layout {
 
     /// Appends the entries of a record to its columns.
     pub(super) fn split(&self, value: &Value, columns: &mut [Vec<u8>]) -> Result<(), String> {
-        Splitter {
-            columns,
-            entries: 0,
-        }
-        .value(&self.root, value, Levels::default())
+        Splitter { columns, entries: 0 }.value(&self.root, value, Levels::default())
     }
 }
 
@@ -95,53 +88,35 @@ fn node(
         ));
     }
     let first = *columns;
-    let repetition = if is_optional {
-        Repetition::OPTIONAL
-    } else {
-        Repetition::REQUIRED
-    };
+    let repetition = if is_optional { Repetition::OPTIONAL } else { Repetition::REQUIRED };
     let mut child = |name: &str, schema: &Schema, is_optional| {
         node(name, schema, is_optional, (columns, depth + 1))
     };
     let group = |logical, fields| {
         let builder = ParquetType::group_type_builder(name).with_repetition(repetition);
-        builder
-            .with_logical_type(logical)
-            .with_fields(fields)
-            .build()
+        builder.with_logical_type(logical).with_fields(fields).build()
     };
     let repeated = |logical, name, fields| {
         let builder = ParquetType::group_type_builder(name).with_repetition(Repetition::REPEATED);
-        group(
-            Some(logical),
-            vec![Arc::new(builder.with_fields(fields).build()?)],
-        )
+        group(Some(logical), vec![Arc::new(builder.with_fields(fields).build()?)])
     };
     let (shape, built) = match &schema.kind {
         Type::Struct(fields) if fields.is_empty() => {
-            return Err(format!(
-                "Parquet cannot hold the struct {name:?}, which has no fields"
-            ));
+            return Err(format!("Parquet cannot hold the struct {name:?}, which has no fields"));
         }
         Type::Struct(fields) => {
-            let children = fields
-                .iter()
-                .map(|field| child(&field.name, &field.schema, field.schema.optional));
+            let children =
+                fields.iter().map(|field| child(&field.name, &field.schema, field.schema.optional));
             let (nodes, types) = children.collect::<Result<(Vec<_>, Vec<_>), _>>()?;
             (Shape::Struct(nodes), group(None, types))
         }
         Type::Array(items) => {
             let (element, built) = child("element", items, items.optional)?;
-            (
-                Shape::List(Box::new(element)),
-                repeated(LogicalType::List, "list", vec![built]),
-            )
+            (Shape::List(Box::new(element)), repeated(LogicalType::List, "list", vec![built]))
         }
         Type::Map(keys, values) => {
-            let (key, value) = (
-                child("key", keys, false)?,
-                child("value", values, values.optional)?,
-            );
+            let (key, value) =
+                (child("key", keys, false)?, child("value", values, values.optional)?);
             (
                 Shape::Map(Box::new([key.0, value.0])),
                 repeated(LogicalType::Map, "key_value", vec![key.1, value.1]),
@@ -161,12 +136,7 @@ fn node(
     let built =
         built.map_err(|error| format!("Parquet cannot hold the field {name:?}: {error}"))?;
     Ok((
-        Node {
-            name: name.to_owned(),
-            is_optional,
-            columns: first..*columns,
-            shape,
-        },
+        Node { name: name.to_owned(), is_optional, columns: first..*columns, shape },
         Arc::new(built),
     ))
 }
@@ -175,10 +145,8 @@ fn scalar(schema: &Schema) -> (Shape, Physical, Option<LogicalType>) {
     let (physical, logical) = match (schema.logical(), &schema.kind) {
         (Some(Logical::Decimal), _) => {
             let scale = schema.scale().unwrap_or(0).max(0);
-            let stated = schema
-                .parameters
-                .iter()
-                .find(|(name, _)| name == "connect.decimal.precision");
+            let stated =
+                schema.parameters.iter().find(|(name, _)| name == "connect.decimal.precision");
             let stated = stated.and_then(|(_, digits)| digits.parse().ok());
             // A negative scale is written as 0, which takes more digits than stated.
             let precision = stated
@@ -186,21 +154,15 @@ fn scalar(schema: &Schema) -> (Shape, Physical, Option<LogicalType>) {
                 .unwrap_or(DEFAULT_PRECISION)
                 .max(scale);
             let logical = LogicalType::decimal(scale, precision);
-            return (
-                Shape::Decimal { scale, precision },
-                Physical::BYTE_ARRAY,
-                Some(logical),
-            );
+            return (Shape::Decimal { scale, precision }, Physical::BYTE_ARRAY, Some(logical));
         }
         (Some(Logical::Date), _) => (Physical::INT32, Some(LogicalType::Date)),
-        (Some(Logical::Time), _) => (
-            Physical::INT32,
-            Some(LogicalType::time(true, TimeUnit::MILLIS)),
-        ),
-        (Some(Logical::Timestamp), _) => (
-            Physical::INT64,
-            Some(LogicalType::timestamp(true, TimeUnit::MILLIS)),
-        ),
+        (Some(Logical::Time), _) => {
+            (Physical::INT32, Some(LogicalType::time(true, TimeUnit::MILLIS)))
+        }
+        (Some(Logical::Timestamp), _) => {
+            (Physical::INT64, Some(LogicalType::timestamp(true, TimeUnit::MILLIS)))
+        }
         (_, Type::Boolean) => (Physical::BOOLEAN, None),
         (_, Type::Int8 | Type::Int16 | Type::Int32) => (Physical::INT32, None),
         (_, Type::Int64) => (Physical::INT64, None),
@@ -251,20 +213,12 @@ impl Splitter<'_> {
                 })
             }
             (&Shape::Decimal { scale, precision }, Value::Decimal(decimal)) => {
-                let fitted = decimal
-                    .with_scale(scale)
-                    .filter(|it| has_at_most(it, precision));
+                let fitted = decimal.with_scale(scale).filter(|it| has_at_most(it, precision));
                 let fitted = fitted.ok_or_else(|| {
-                    format!(
-                        "the field {:?} does not fit decimal({precision},{scale})",
-                        node.name
-                    )
+                    format!("the field {:?} does not fit decimal({precision},{scale})", node.name)
                 })?;
                 self.entry(node, levels)?;
-                push_bytes(
-                    &mut self.columns[node.columns.start],
-                    fitted.unscaled_bytes(),
-                );
+                push_bytes(&mut self.columns[node.columns.start], fitted.unscaled_bytes());
                 Ok(())
             }
             (Shape::Scalar(physical), _) => {
@@ -286,11 +240,8 @@ impl Splitter<'_> {
         if items.is_empty() {
             return self.entry(node, outer);
         }
-        let mut levels = Levels {
-            definition: outer.definition + 1,
-            nesting: outer.nesting + 1,
-            ..outer
-        };
+        let mut levels =
+            Levels { definition: outer.definition + 1, nesting: outer.nesting + 1, ..outer };
         for item in items {
             write(self, item, levels)?;
             levels.repetition = levels.nesting;

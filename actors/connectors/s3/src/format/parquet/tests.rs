@@ -43,11 +43,8 @@ fn nested_values_survive_several_row_groups_whose_bytes_are_taken_away() {
 
     let reader = SerializedFileReader::new(Bytes::from(file)).unwrap();
     assert_eq!(reader.num_row_groups(), 4);
-    let read: Vec<_> = reader
-        .get_row_iter(None)
-        .unwrap()
-        .map(|row| row.unwrap().to_string())
-        .collect();
+    let read: Vec<_> =
+        reader.get_row_iter(None).unwrap().map(|row| row.unwrap().to_string()).collect();
     let expected = [
         r#"{lists: [[1, null], [], [2]], map: {"a" -> 1, "b" -> null}}"#,
         "{lists: null, map: {}}",
@@ -65,18 +62,10 @@ fn a_record_that_parquet_cannot_hold_is_rejected() {
         (Data::from("text"), "needs a struct"),
         (row(&empty, Vec::new()), "no fields"),
         (row(&schema, vec![Value::Null]), "\"price\" is null"),
-        (
-            row(&schema, vec![Decimal::new(10_000, 2).into()]),
-            "does not fit decimal(4,2)",
-        ),
-        (
-            row(&schema, vec![Decimal::new(1, 3).into()]),
-            "does not fit decimal(4,2)",
-        ),
+        (row(&schema, vec![Decimal::new(10_000, 2).into()]), "does not fit decimal(4,2)"),
+        (row(&schema, vec![Decimal::new(1, 3).into()]), "does not fit decimal(4,2)"),
     ] {
-        let error = RowEncoder::default()
-            .encode(&data, &mut Vec::new())
-            .unwrap_err();
+        let error = RowEncoder::default().encode(&data, &mut Vec::new()).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
 }

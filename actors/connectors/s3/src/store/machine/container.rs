@@ -73,8 +73,7 @@ impl Container {
             let file = tokio::fs::File::open(path).await?;
             file.take(MAX_TOKEN_BYTES).read_to_string(&mut token).await
         };
-        read.await
-            .map_err(|error| format!("cannot read {TOKEN_FILE} {path}: {error}"))?;
+        read.await.map_err(|error| format!("cannot read {TOKEN_FILE} {path}: {error}"))?;
         Ok(Some(token))
     }
 
@@ -126,9 +125,6 @@ impl CredentialProvider for Container {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         self.current()
             .await
-            .map_err(|source| object_store::Error::Generic {
-                store: "container",
-                source,
-            })
+            .map_err(|source| object_store::Error::Generic { store: "container", source })
     }
 }

@@ -21,11 +21,7 @@ fn is_isolated() -> bool {
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command
     };
-    if !isolated()
-        .arg("true")
-        .output()
-        .is_ok_and(|it| it.status.success())
-    {
+    if !isolated().arg("true").output().is_ok_and(|it| it.status.success()) {
         eprintln!("LEFT OUT, this machine does not allow it: a network namespace");
         return false;
     }
@@ -39,9 +35,7 @@ fn is_isolated() -> bool {
 
 fn variables(pairs: &[(&str, &str)]) -> Variables {
     let pairs = pairs.iter();
-    pairs
-        .map(|(name, value)| ((*name).into(), (*value).into()))
-        .collect()
+    pairs.map(|(name, value)| ((*name).into(), (*value).into())).collect()
 }
 
 /// Every service is at the mock. A source with another address fails the test before it has a client.
@@ -101,14 +95,8 @@ fn the_variables_select_a_source_and_its_address() {
         of(&[(METADATA_DISABLED, "False")]),
         Source::Instance(url("http://169.254.169.254"))
     );
-    assert_eq!(
-        of(&[(METADATA_URLS[1], "http://a")]),
-        Source::Instance(url("http://a"))
-    );
-    assert_eq!(
-        of(&[(ACCESS_KEY, "k"), (SECRET_KEY, "s"), (IDENTITY_FILE, "f")]),
-        Source::Keys
-    );
+    assert_eq!(of(&[(METADATA_URLS[1], "http://a")]), Source::Instance(url("http://a")));
+    assert_eq!(of(&[(ACCESS_KEY, "k"), (SECRET_KEY, "s"), (IDENTITY_FILE, "f")]), Source::Keys);
 }
 
 #[test]
@@ -125,10 +113,7 @@ fn an_incomplete_or_disabled_source_does_not_select_the_instances_role() {
         (METADATA_DISABLED, "1"),
     ] {
         let error = Source::of(&variables(&[(name, value)]), "eu-west-1").unwrap_err();
-        assert!(
-            error.contains(name) && !error.contains("hunter2"),
-            "{error}"
-        );
+        assert!(error.contains(name) && !error.contains("hunter2"), "{error}");
     }
 }
 
@@ -151,9 +136,7 @@ async fn a_full_uri_works_with_a_token_a_token_file_or_neither() {
             assert_eq!(machine.fetch().await.unwrap().key_id, "container");
         }
         let [request] = mock.requests().try_into().unwrap();
-        let header = request
-            .lines()
-            .find_map(|line| line.strip_prefix("authorization: "));
+        let header = request.lines().find_map(|line| line.strip_prefix("authorization: "));
         assert_eq!(header, sent);
         assert!(!format!("{machine:?}").contains("hunter2"));
     }
@@ -163,14 +146,7 @@ async fn a_full_uri_works_with_a_token_a_token_file_or_neither() {
         assert_eq!(mock.requests().len(), 1);
     }
     let unusable = machine(&mock, &[(FULL_URI, &format!("{}/newline", mock.url))]);
-    assert!(
-        unusable
-            .fetch()
-            .await
-            .unwrap_err()
-            .message
-            .contains("printable")
-    );
+    assert!(unusable.fetch().await.unwrap_err().message.contains("printable"));
 }
 
 #[tokio::test]
@@ -183,15 +159,9 @@ async fn the_instances_role_is_used_only_as_the_last_source_and_unless_disabled(
     assert_eq!(disabled.fetch().await.unwrap_err().key, KEY_ID);
     assert!(mock.requests().is_empty());
     let file = token_file();
-    let web = machine(
-        &mock,
-        &[(IDENTITY_FILE, file.path().to_str().unwrap()), (ROLE, "r")],
-    );
+    let web = machine(&mock, &[(IDENTITY_FILE, file.path().to_str().unwrap()), (ROLE, "r")]);
     assert_eq!(web.fetch().await.unwrap().key_id, "web");
-    assert_eq!(
-        machine(&mock, &[]).fetch().await.unwrap().key_id,
-        "instance"
-    );
+    assert_eq!(machine(&mock, &[]).fetch().await.unwrap().key_id, "instance");
 }
 
 #[tokio::test]
@@ -200,27 +170,17 @@ async fn a_failure_names_the_credential_service_and_only_a_rejection_names_a_key
         return;
     }
     let file = token_file();
-    for (status, key) in [
-        ("404 Not Found", KEY_ID),
-        ("403 Forbidden", KEY_ID),
-        ("503 Busy", ""),
-    ] {
+    for (status, key) in [("404 Not Found", KEY_ID), ("403 Forbidden", KEY_ID), ("503 Busy", "")] {
         let mock = Mock::start(move |_| (status, String::new())).await;
         let uri = format!("{}/hunter2", mock.url);
         for (pairs, service) in [
             (&[][..], "instance metadata service"),
             (&[(FULL_URI, &*uri)], "container's credential service"),
-            (
-                &[(IDENTITY_FILE, file.path().to_str().unwrap()), (ROLE, "r")],
-                "STS",
-            ),
+            (&[(IDENTITY_FILE, file.path().to_str().unwrap()), (ROLE, "r")], "STS"),
         ] {
             let error = machine(&mock, pairs).fetch().await.unwrap_err();
             let start = format!("{service} at {} ({})", mock.url, &status[..3]);
-            assert!(
-                error.key == key && error.message.contains(&start),
-                "{error:?}"
-            );
+            assert!(error.key == key && error.message.contains(&start), "{error:?}");
             let asked_instance = mock.requests().iter().any(|head| head.contains("/latest/"));
             assert_eq!(asked_instance, pairs.is_empty());
         }

@@ -10,11 +10,7 @@ use crate::table::Class;
 impl Check<'_> {
     /// The value as a finite number, if it is one.
     fn number(&self) -> Option<Number> {
-        match self
-            .encoder
-            .encode(&Class::Number, self.schema, self.value)
-            .ok()?
-        {
+        match self.encoder.encode(&Class::Number, self.schema, self.value).ok()? {
             Param::Int(number) => Number::parse(&number.to_string()),
             Param::Text(text) => Number::parse(&text),
             _ => None,

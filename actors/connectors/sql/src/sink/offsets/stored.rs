@@ -22,11 +22,8 @@ pub(crate) struct Stored {
 
 impl Stored {
     pub(super) fn parse(next: &str, resume: &str, list: &str) -> Option<Self> {
-        let mut stored = Self {
-            next: next.parse().ok()?,
-            resume: resume.parse().ok()?,
-            ..Self::default()
-        };
+        let mut stored =
+            Self { next: next.parse().ok()?, resume: resume.parse().ok()?, ..Self::default() };
         for item in list.split_terminator(',') {
             match item.split_once('=') {
                 Some(("topic", id)) => stored.topic_id = Some(id.into()),
@@ -50,10 +47,7 @@ impl Stored {
     pub(super) fn list(&self) -> String {
         let mut items: Vec<_> = self.rejected.iter().map(i64::to_string).collect();
         items.extend(self.topic_id.iter().map(|id| format!("topic={id}")));
-        items.extend(
-            self.last
-                .map(|last| format!("last={}:{}", last.offset, last.checksum)),
-        );
+        items.extend(self.last.map(|last| format!("last={}:{}", last.offset, last.checksum)));
         items.extend(self.has_diverged.then(|| "diverged=true".to_owned()));
         items.join(",")
     }
@@ -75,11 +69,7 @@ impl Stored {
             Some(false) => true,
             None => self.has_diverged || has_new_id,
         };
-        Self {
-            has_diverged: has_diverged || self.next > log.offsets.end,
-            topic_id,
-            ..self.clone()
-        }
+        Self { has_diverged: has_diverged || self.next > log.offsets.end, topic_id, ..self.clone() }
     }
 }
 

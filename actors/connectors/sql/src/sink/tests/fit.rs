@@ -13,23 +13,14 @@ use crate::limit::Unit;
 use crate::table::{Column, Table, TableName};
 
 fn config(dialect: Dialect, keys: Json) -> Settings {
-    let scheme = if dialect == Postgres {
-        "postgresql"
-    } else {
-        "mysql"
-    };
+    let scheme = if dialect == Postgres { "postgresql" } else { "mysql" };
     settings::<ConfluentConfig>(scheme, keys).unwrap()
 }
 
 /// What becomes of a record's field `v`: "kept", "rounded", "error", or the column's new type or constraint.
 fn outcome(column: Column, value: Value, settings: &Settings) -> String {
     let dialect = settings.endpoint.dialect;
-    let table = Table::new(
-        dialect,
-        TableName::parse("t", dialect).unwrap(),
-        vec![column],
-    )
-    .into();
+    let table = Table::new(dialect, TableName::parse("t", dialect).unwrap(), vec![column]).into();
     let record = SinkRecord::new(Record::to("t").value(value));
     let row = Row::read(&record, settings).unwrap().unwrap();
     match Change::bind(&row, &table, settings) {
@@ -52,19 +43,11 @@ fn untyped(value: impl Into<Value>) -> Value {
 }
 
 fn typed(schema: Schema, value: impl Into<Value>) -> Value {
-    Struct::new(
-        Schema::structure([("v", schema)]).into(),
-        vec![value.into()],
-    )
-    .unwrap()
-    .into()
+    Struct::new(Schema::structure([("v", schema)]).into(), vec![value.into()]).unwrap().into()
 }
 
 fn debezium(name: &str, count: i64) -> Value {
-    typed(
-        Schema::int64().named(format!("io.debezium.time.{name}")),
-        count,
-    )
+    typed(Schema::int64().named(format!("io.debezium.time.{name}")), count)
 }
 
 fn decimal(text: &str) -> Value {
@@ -76,11 +59,7 @@ fn decimal(text: &str) -> Value {
 fn check(dialect: Dialect, cases: Vec<(&str, &str, Value, &str, &str)>) {
     for (name, sql_type, value, evolved, allowed) in cases {
         let outcome = |keys| {
-            outcome(
-                column(dialect, "v", name, sql_type),
-                value.clone(),
-                &config(dialect, keys),
-            )
+            outcome(column(dialect, "v", name, sql_type), value.clone(), &config(dialect, keys))
         };
         let strict = if evolved == "kept" { "kept" } else { "error" };
         let found = [
@@ -166,11 +145,7 @@ fn only_a_connector_of_an_earlier_release_rounds_by_default() {
     let outcome = |keys| {
         let mut settings = config(Postgres, keys);
         settings.predates_0_1_2 = true;
-        outcome(
-            column(Postgres, "v", "numeric", "numeric(8,2)"),
-            untyped(1.235),
-            &settings,
-        )
+        outcome(column(Postgres, "v", "numeric", "numeric(8,2)"), untyped(1.235), &settings)
     };
     assert_eq!(outcome(json!({"auto.evolve": "true"})), "rounded");
     assert_eq!(outcome(json!({"allow.rounding": "false"})), "error");
@@ -185,14 +160,7 @@ fn only_the_sinks_own_column_follows_its_schema() {
         } else {
             format!("Created by Odeon as {created}")
         };
-        outcome(
-            Column {
-                comment,
-                ..column(Postgres, "v", name, name)
-            },
-            value,
-            &settings,
-        )
+        outcome(Column { comment, ..column(Postgres, "v", name, name) }, value, &settings)
     };
     let string = |text: &str| typed(Schema::string(), text);
     assert_eq!(outcome("int4", "integer", string("007")), "text");
@@ -202,49 +170,23 @@ fn only_the_sinks_own_column_follows_its_schema() {
     assert_eq!(outcome("int4", "", string("007")), "kept");
     assert_eq!(outcome("bytea", "bytea", string("a")), "text");
     assert_eq!(outcome("bytea", "", string("a")), "kept");
-    assert_eq!(
-        outcome("text", "bytea", typed(Schema::bytes(), vec![0xff_u8])),
-        "kept"
-    );
-    assert_eq!(
-        outcome("date", "date", debezium("Timestamp", 0)),
-        "timestamp"
-    );
+    assert_eq!(outcome("text", "bytea", typed(Schema::bytes(), vec![0xff_u8])), "kept");
+    assert_eq!(outcome("date", "date", debezium("Timestamp", 0)), "timestamp");
     assert_eq!(outcome("date", "text", string("2024-01-02")), "kept");
 }
 
 #[test]
 fn only_the_sinks_own_not_null_is_dropped() {
     let outcome = |comment: &str, sql_type, predates_0_1_2| {
-        let mut settings = config(
-            Postgres,
-            json!({"auto.create": "true", "auto.evolve": "true"}),
-        );
+        let mut settings = config(Postgres, json!({"auto.create": "true", "auto.evolve": "true"}));
         settings.predates_0_1_2 = predates_0_1_2;
         let column = column(Postgres, "v", "numeric", sql_type);
-        let column = Column {
-            comment: comment.into(),
-            is_nullable: false,
-            ..column
-        };
-        outcome(
-            column,
-            typed(Schema::int32().optional(), Value::Null),
-            &settings,
-        )
+        let column = Column { comment: comment.into(), is_nullable: false, ..column };
+        outcome(column, typed(Schema::int32().optional(), Value::Null), &settings)
     };
-    assert_eq!(
-        outcome("Created by Odeon as numeric NOT NULL", "numeric", false),
-        "NULL"
-    );
-    assert_eq!(
-        outcome("Created by Odeon as numeric", "numeric", false),
-        "kept"
-    );
-    assert_eq!(
-        outcome("Created by Odeon as numeric", "numeric", true),
-        "kept"
-    );
+    assert_eq!(outcome("Created by Odeon as numeric NOT NULL", "numeric", false), "NULL");
+    assert_eq!(outcome("Created by Odeon as numeric", "numeric", false), "kept");
+    assert_eq!(outcome("Created by Odeon as numeric", "numeric", true), "kept");
     assert_eq!(outcome("", "numeric", false), "kept");
     assert_eq!(outcome("", "numeric", true), "NULL");
     assert_eq!(outcome("", "numeric(8,2)", true), "kept");
@@ -286,27 +228,16 @@ fn only_the_sinks_own_default_is_dropped_with_its_field() {
 #[test]
 fn no_unique_index_is_advised_on_a_column_that_older_rows_may_lack() {
     let error = missing_key(&table(Postgres, &["id", "tenant"]), &["id", "tenant"]);
-    assert!(
-        error.contains("older rows") && !error.contains("ALTER"),
-        "{error}"
-    );
+    assert!(error.contains("older rows") && !error.contains("ALTER"), "{error}");
 }
 
 #[test]
 fn a_column_gets_no_second_unit_even_if_rounding_is_allowed() {
-    let settings = config(
-        MySql,
-        json!({"auto.evolve": "true", "allow.rounding": "true"}),
-    );
+    let settings = config(MySql, json!({"auto.evolve": "true", "allow.rounding": "true"}));
     let (duration, plain) = (debezium("MicroDuration", 1), typed(Schema::int64(), 1i64));
     for (name, created, value, expected) in [
         ("bigint", Some("BIGINT SIGNED"), &duration, "error"),
-        (
-            "bigint",
-            Some("BIGINT /* microseconds */"),
-            &duration,
-            "kept",
-        ),
+        ("bigint", Some("BIGINT /* microseconds */"), &duration, "kept"),
         ("bigint", Some("BIGINT /* microseconds */"), &plain, "error"),
         ("bigint", Some("BIGINT"), &duration, "kept"),
         ("bigint", Some("BIGINT"), &plain, "kept"),
@@ -315,18 +246,10 @@ fn a_column_gets_no_second_unit_even_if_rounding_is_allowed() {
         ("int", None, &duration, "error"),
         ("bigint", None, &duration, "kept"),
     ] {
-        let comment = created
-            .map(|created| format!("Created by Odeon as {created}"))
-            .unwrap_or_default();
-        let column = Column {
-            comment,
-            ..column(MySql, "v", name, name)
-        };
-        assert_eq!(
-            outcome(column, value.clone(), &settings),
-            expected,
-            "{name} {created:?}"
-        );
+        let comment =
+            created.map(|created| format!("Created by Odeon as {created}")).unwrap_or_default();
+        let column = Column { comment, ..column(MySql, "v", name, name) };
+        assert_eq!(outcome(column, value.clone(), &settings), expected, "{name} {created:?}");
     }
 }
 
@@ -348,13 +271,7 @@ fn a_modified_mysql_column_keeps_the_rest_of_its_definition() {
         `b` datetime(3) DEFAULT CURRENT_TIMESTAMP(3)\n) ENGINE=InnoDB";
     let clause = |name, sql_type, wider: &str| {
         let column = column(MySql, name, "", sql_type);
-        mysql_clause(
-            &Modification {
-                column,
-                wider: Some(wider.into()),
-            },
-            create,
-        )
+        mysql_clause(&Modification { column, wider: Some(wider.into()) }, create)
     };
     assert_eq!(
         clause("a", "varchar(9)", "LONGTEXT").unwrap(),

@@ -18,9 +18,7 @@ const RESERVATION_MS: i64 = 3_600_000;
 const CHANGES_PER_TICK: usize = 1_000;
 
 fn set(draft: &mut Draft, list: &str, topic: &str, value: Option<&str>) {
-    let current = draft
-        .image
-        .config_value(&ConfigResource::topic(list), topic);
+    let current = draft.image.config_value(&ConfigResource::topic(list), topic);
     if current.map(|value| &**value) != value {
         draft.push(ConfigRecord {
             resource_type: ConfigResourceType::Topic.code(),
@@ -40,12 +38,7 @@ pub(in crate::controller) fn note_deletion(draft: &mut Draft, topic: &str) {
             set(draft, RESERVED, topic, Some(NEW_RESERVATION));
         }
         Some(false) if !is_planted(Bug::ForgottenPromotion) => {
-            set(
-                draft,
-                DELETED,
-                topic,
-                settings.get(SOURCE).map(String::as_str),
-            );
+            set(draft, DELETED, topic, settings.get(SOURCE).map(String::as_str));
         }
         _ => {}
     }
@@ -58,9 +51,7 @@ pub(in crate::controller) fn claim(
     settings: &ConfigMap,
 ) -> Result<(), Refusal> {
     if MirrorState::of(settings).is_some() {
-        let deleted = draft
-            .image
-            .config_value(&ConfigResource::topic(DELETED), topic);
+        let deleted = draft.image.config_value(&ConfigResource::topic(DELETED), topic);
         if deleted.map(|source| &**source) == settings.get(SOURCE).map(String::as_str) {
             let message = format!(
                 "The topic was promoted from this source, and then deleted. To copy it again, run `odeon topic alter \
@@ -105,12 +96,10 @@ impl Draft {
     /// Gives new reservations their end, and removes those that have reached it.
     pub(in crate::controller) fn expire_reserved_names(&mut self, now_ms: i64) {
         let reserved = self.image.topic_config(RESERVED);
-        let changes = reserved
-            .iter()
-            .filter_map(|(topic, end)| match end.parse::<i64>() {
-                Ok(end_ms) => (end_ms <= now_ms).then_some((topic, None)),
-                Err(_) => Some((topic, Some((now_ms + RESERVATION_MS).to_string()))),
-            });
+        let changes = reserved.iter().filter_map(|(topic, end)| match end.parse::<i64>() {
+            Ok(end_ms) => (end_ms <= now_ms).then_some((topic, None)),
+            Err(_) => Some((topic, Some((now_ms + RESERVATION_MS).to_string()))),
+        });
         for (topic, end) in changes.take(CHANGES_PER_TICK) {
             set(self, RESERVED, topic, end.as_deref());
         }

@@ -15,11 +15,7 @@ pub(super) fn assign(
     for (topic, mut readers) in readers(members) {
         readers.sort_by_key(|place| {
             let member = &members[*place];
-            (
-                member.instance_id.is_none(),
-                &member.instance_id,
-                &member.id,
-            )
+            (member.instance_id.is_none(), &member.instance_id, &member.id)
         });
         let count = partition_count(topic);
         let among = PartitionId::try_from(readers.len()).unwrap_or(PartitionId::MAX);

@@ -21,9 +21,7 @@ fn member(id: &str, topics: &[u8]) -> Claimant {
 
 fn share(topics: &[(u8, &[PartitionId])]) -> Partitions {
     let topics = topics.iter();
-    topics
-        .map(|(number, indexes)| (topic(*number), indexes.iter().copied().collect()))
-        .collect()
+    topics.map(|(number, indexes)| (topic(*number), indexes.iter().copied().collect())).collect()
 }
 
 /// As many partitions as the topic's number.
@@ -39,11 +37,7 @@ fn ranges_are_those_of_kafka() {
     assert_eq!(*a, share(&[(3, &[0, 1]), (2, &[0])]));
     assert_eq!(*b, share(&[(3, &[2]), (2, &[1])]));
     // Members that read different things share each topic on its own.
-    let members = [
-        member("a", &[3, 4]),
-        member("b", &[2]),
-        member("c", &[4, 2]),
-    ];
+    let members = [member("a", &[3, 4]), member("b", &[2]), member("c", &[4, 2])];
     let shares = Assignor::Range.assign(&members, by_number);
     assert_eq!(shares[0], share(&[(3, &[0, 1, 2]), (4, &[0, 1])]));
     assert_eq!(shares[1], share(&[(2, &[0])]));
@@ -84,17 +78,10 @@ fn check_whole(
         assert!(share.values().all(|indexes| !indexes.is_empty()));
         for one in each(share) {
             assert!(member.topics.contains(&one.0));
-            assert_eq!(
-                given.insert(one, &member.id),
-                None,
-                "{one:?} was given twice"
-            );
+            assert_eq!(given.insert(one, &member.id), None, "{one:?} was given twice");
         }
     }
-    let read: BTreeSet<TopicId> = members
-        .iter()
-        .flat_map(|m| m.topics.iter().copied())
-        .collect();
+    let read: BTreeSet<TopicId> = members.iter().flat_map(|m| m.topics.iter().copied()).collect();
     let wanted: PartitionId = read.into_iter().map(count).sum();
     assert_eq!(given.len(), usize::try_from(wanted).unwrap());
 }

@@ -62,26 +62,17 @@ impl Topic {
         let mut taken = BTreeSet::new();
         let readers = readers.iter().map(|place| {
             let had = members[*place].had.get(&id).into_iter().flatten().copied();
-            let kept: BTreeSet<_> = had
-                .filter(|index| *index < count && taken.insert(*index))
-                .collect();
+            let kept: BTreeSet<_> =
+                had.filter(|index| *index < count && taken.insert(*index)).collect();
             loads[*place] += kept.len();
             (*place, kept)
         });
-        Self {
-            id,
-            readers: readers.collect(),
-        }
+        Self { id, readers: readers.collect() }
     }
 
     /// Gives what nobody has to the readers with the least.
     fn give_out(&mut self, count: PartitionId, loads: &mut [usize]) {
-        let taken: BTreeSet<_> = self
-            .readers
-            .iter()
-            .flat_map(|(_, has)| has)
-            .copied()
-            .collect();
+        let taken: BTreeSet<_> = self.readers.iter().flat_map(|(_, has)| has).copied().collect();
         // The readers by what they have in all: the first gets the next partition.
         let mut queue: BTreeSet<(usize, usize)> = (self.readers.iter().enumerate())
             .map(|(reader, (place, _))| (loads[*place], reader))

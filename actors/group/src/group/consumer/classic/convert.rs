@@ -75,35 +75,17 @@ impl ConsumerGroup {
 
     /// Returns the record value of a classic group with the same members. That group rebalances when it is loaded.
     pub(crate) fn downgraded(&self, turn: &Turn<'_>) -> GroupMetadataValue {
-        let classic = || {
-            self.members
-                .values()
-                .filter_map(|m| m.subscription.classic.as_ref())
-        };
+        let classic = || self.members.values().filter_map(|m| m.subscription.classic.as_ref());
         let known = |name: &str| {
             classic().all(|client| client.protocols.iter().any(|(other, _)| other == name))
         };
-        let names = classic()
-            .flat_map(|client| &client.protocols)
-            .map(|(name, _)| name);
-        let protocol = names
-            .into_iter()
-            .find(|name| known(name))
-            .cloned()
-            .unwrap_or_default();
+        let names = classic().flat_map(|client| &client.protocols).map(|(name, _)| name);
+        let protocol = names.into_iter().find(|name| known(name)).cloned().unwrap_or_default();
         let members = self.members.iter().map(|(id, member)| {
-            let Subscription {
-                instance_id,
-                client_id,
-                client_host,
-                classic,
-                ..
-            } = member.subscription.clone();
+            let Subscription { instance_id, client_id, client_host, classic, .. } =
+                member.subscription.clone();
             let client = classic.unwrap_or_default();
-            let metadata = client
-                .protocols
-                .into_iter()
-                .find(|(name, _)| *name == protocol);
+            let metadata = client.protocols.into_iter().find(|(name, _)| *name == protocol);
             MemberMetadata {
                 member_id: id.to_string(),
                 group_instance_id: instance_id,
@@ -162,14 +144,11 @@ fn partitions(image: &MetadataImage, assignment: &Bytes) -> Option<Partitions> {
     if decoded.user_data.is_some_and(|data| !data.is_empty()) {
         return None;
     }
-    let topics = decoded
-        .assigned_partitions
-        .into_iter()
-        .filter_map(|assigned| {
-            let topic = image.topic(&assigned.topic)?;
-            let indexes = assigned.partitions.into_iter().collect();
-            Some((topic.id, indexes))
-        });
+    let topics = decoded.assigned_partitions.into_iter().filter_map(|assigned| {
+        let topic = image.topic(&assigned.topic)?;
+        let indexes = assigned.partitions.into_iter().collect();
+        Some((topic.id, indexes))
+    });
     Some(
         topics
             .filter(|(_, indexes): &(_, std::collections::BTreeSet<i32>)| !indexes.is_empty())
@@ -185,14 +164,9 @@ pub(super) fn assignment(image: &MetadataImage, partitions: &Partitions, member:
             partitions: indexes.iter().copied().collect(),
         })
     });
-    let assignment = ConsumerProtocolAssignment {
-        assigned_partitions: topics.collect(),
-        user_data: None,
-    };
+    let assignment =
+        ConsumerProtocolAssignment { assigned_partitions: topics.collect(), user_data: None };
     let mut metadata = member.protocol().map_or(&[][..], |(_, metadata)| metadata);
-    let version = metadata
-        .try_get_i16()
-        .unwrap_or(0)
-        .clamp(0, NEWEST_PROTOCOL_VERSION);
+    let version = metadata.try_get_i16().unwrap_or(0).clamp(0, NEWEST_PROTOCOL_VERSION);
     versioned(version, &assignment, version).unwrap_or_default()
 }

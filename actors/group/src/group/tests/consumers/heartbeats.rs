@@ -27,23 +27,13 @@ fn a_partition_changes_hands_when_its_holder_has_let_go_and_the_others_never_pau
     bench.pass_ms(2_000);
     new.follow(&mut bench);
     assert_eq!(new.count(), 0);
-    assert!(
-        new.interval_ms < 1_000,
-        "who waits is asked to come back soon"
-    );
+    assert!(new.interval_ms < 1_000, "who waits is asked to come back soon");
     assert_eq!(bench.describe_consumers().state, "Reconciling");
     let before = old.clone();
     old.beat(&mut bench).unwrap();
-    assert_eq!(
-        old.epoch, before.epoch,
-        "it stays in its epoch while it gives up"
-    );
+    assert_eq!(old.epoch, before.epoch, "it stays in its epoch while it gives up");
     new.follow(&mut bench);
-    assert_eq!(
-        new.count(),
-        0,
-        "it was told to give up, and has not done so yet"
-    );
+    assert_eq!(new.count(), 0, "it was told to give up, and has not done so yet");
     old.obey();
     assert_eq!(old.count(), 2);
     old.follow(&mut bench);
@@ -145,10 +135,7 @@ fn members_that_share_nothing_are_given_what_they_read() {
     all[0].said = None;
     bench.settle(&mut all);
     assert_eq!(all[0].count() + all[1].count(), 3);
-    assert!(
-        all.iter()
-            .all(|one| !one.works.contains_key(&topic_id("t")))
-    );
+    assert!(all.iter().all(|one| !one.works.contains_key(&topic_id("t"))));
 }
 
 #[test]
@@ -161,101 +148,36 @@ fn the_assignor_that_most_want_is_taken() {
     };
     bench.consumer_heartbeat(asks("a", "range")).unwrap();
     assert_eq!(bench.describe_consumers().assignor, "range");
-    assert_eq!(
-        bench.consumer_heartbeat(asks("b", "sticky")),
-        Err(ErrorCode::UnsupportedAssignor)
-    );
+    assert_eq!(bench.consumer_heartbeat(asks("b", "sticky")), Err(ErrorCode::UnsupportedAssignor));
 }
 
 #[test]
 fn a_request_that_means_nothing_is_refused() {
     let join = || Consumer::new("a", &["t"]).request();
     let cases: Vec<(&str, ConsumerHeartbeatRequest)> = vec![
-        (
-            "no group",
-            ConsumerHeartbeatRequest {
-                group_id: " ".into(),
-                ..join()
-            },
-        ),
-        (
-            "no id",
-            ConsumerHeartbeatRequest {
-                member_id: String::new(),
-                ..join()
-            },
-        ),
-        (
-            "no time-out",
-            ConsumerHeartbeatRequest {
-                rebalance_timeout_ms: None,
-                ..join()
-            },
-        ),
-        (
-            "no subscription",
-            ConsumerHeartbeatRequest {
-                topics: None,
-                ..join()
-            },
-        ),
-        (
-            "has something",
-            ConsumerHeartbeatRequest {
-                owned: Some(of_t([0])),
-                ..join()
-            },
-        ),
-        (
-            "empty instance",
-            ConsumerHeartbeatRequest {
-                instance_id: Some(String::new()),
-                ..join()
-            },
-        ),
-        (
-            "an epoch that is none",
-            ConsumerHeartbeatRequest {
-                member_epoch: -3,
-                ..join()
-            },
-        ),
-        (
-            "nobody's absence",
-            ConsumerHeartbeatRequest {
-                member_epoch: LEAVING_FOR_NOW,
-                ..join()
-            },
-        ),
+        ("no group", ConsumerHeartbeatRequest { group_id: " ".into(), ..join() }),
+        ("no id", ConsumerHeartbeatRequest { member_id: String::new(), ..join() }),
+        ("no time-out", ConsumerHeartbeatRequest { rebalance_timeout_ms: None, ..join() }),
+        ("no subscription", ConsumerHeartbeatRequest { topics: None, ..join() }),
+        ("has something", ConsumerHeartbeatRequest { owned: Some(of_t([0])), ..join() }),
+        ("empty instance", ConsumerHeartbeatRequest { instance_id: Some(String::new()), ..join() }),
+        ("an epoch that is none", ConsumerHeartbeatRequest { member_epoch: -3, ..join() }),
+        ("nobody's absence", ConsumerHeartbeatRequest { member_epoch: LEAVING_FOR_NOW, ..join() }),
     ];
     let mut bench = Bench::new();
     for (what, request) in cases {
         let refused = bench.consumer_heartbeat(request);
         assert_eq!(refused, Err(ErrorCode::InvalidRequest), "{what}");
     }
-    let old = ConsumerHeartbeatRequest {
-        member_id: String::new(),
-        may_lack_id: true,
-        ..join()
-    };
+    let old = ConsumerHeartbeatRequest { member_id: String::new(), may_lack_id: true, ..join() };
     assert!(!bench.consumer_heartbeat(old).unwrap().member_id.is_empty());
-    let stranger = ConsumerHeartbeatRequest {
-        group_id: "other".into(),
-        member_epoch: 3,
-        ..join()
-    };
-    assert_eq!(
-        bench.consumer_heartbeat(stranger),
-        Err(ErrorCode::GroupIdNotFound)
-    );
+    let stranger = ConsumerHeartbeatRequest { group_id: "other".into(), member_epoch: 3, ..join() };
+    assert_eq!(bench.consumer_heartbeat(stranger), Err(ErrorCode::GroupIdNotFound));
 }
 
 #[test]
 fn a_group_is_as_large_as_it_may_be_and_the_protocol_can_be_switched_off() {
-    let with = |consumer| GroupConfig {
-        consumer,
-        ..GroupConfig::default()
-    };
+    let with = |consumer| GroupConfig { consumer, ..GroupConfig::default() };
     let small = ConsumerGroupConfig {
         max_size: 1,
         assignors: vec![Assignor::Range],
@@ -267,10 +189,7 @@ fn a_group_is_as_large_as_it_may_be_and_the_protocol_can_be_switched_off() {
     let refused = Consumer::new("b", &["t"]).beat(&mut bench);
     assert_eq!(refused, Err(ErrorCode::GroupMaxSizeReached));
     assert_eq!(bench.describe_consumers().assignor, "range");
-    let off = ConsumerGroupConfig {
-        is_offered: false,
-        ..ConsumerGroupConfig::default()
-    };
+    let off = ConsumerGroupConfig { is_offered: false, ..ConsumerGroupConfig::default() };
     let refused = Consumer::new("a", &["t"]).beat(&mut Bench::with(with(off)));
     assert_eq!(refused, Err(ErrorCode::UnsupportedVersion));
 }
@@ -281,20 +200,11 @@ fn a_group_is_listed_with_its_type_and_deleted_when_nobody_is_in_it() {
     bench.grow_topic("t", 1);
     let mut one = Consumer::new("a", &["t"]);
     one.follow(&mut bench);
-    let types = |name: &str| ListFilter {
-        types: vec![name.to_owned()],
-        ..ListFilter::default()
-    };
+    let types = |name: &str| ListFilter { types: vec![name.to_owned()], ..ListFilter::default() };
     assert_eq!(bench.groups.list(&types("classic")), []);
     let listed = bench.groups.list(&types("Consumer"));
-    assert_eq!(
-        (listed[0].state, &*listed[0].protocol_type),
-        ("Stable", "consumer")
-    );
-    assert_eq!(
-        bench.groups.describe(GROUP).error,
-        ErrorCode::GroupIdNotFound
-    );
+    assert_eq!((listed[0].state, &*listed[0].protocol_type), ("Stable", "consumer"));
+    assert_eq!(bench.groups.describe(GROUP).error, ErrorCode::GroupIdNotFound);
     let names = [GROUP.to_owned()];
     let delete = |bench: &mut Bench| bench.act(|groups, now, fx| groups.delete(now, &names, fx));
     assert_eq!(delete(&mut bench)[0].1, ErrorCode::NonEmptyGroup);

@@ -33,10 +33,7 @@ impl Classic {
             ..Default::default()
         };
         let metadata = versioned(VERSION, &subscription, VERSION).unwrap();
-        JoinRequest {
-            protocols: vec![("cooperative-sticky".to_owned(), metadata)],
-            ..rejoin(id)
-        }
+        JoinRequest { protocols: vec![("cooperative-sticky".to_owned(), metadata)], ..rejoin(id) }
     }
 
     /// Joins a group whose coordinator shares, as often as it is told to.
@@ -63,10 +60,7 @@ impl Classic {
 
 fn share(indexes: &[i32]) -> Bytes {
     let assignment = ConsumerProtocolAssignment {
-        assigned_partitions: vec![Assigned {
-            topic: "t".to_owned(),
-            partitions: indexes.to_vec(),
-        }],
+        assigned_partitions: vec![Assigned { topic: "t".to_owned(), partitions: indexes.to_vec() }],
         user_data: None,
     };
     versioned(VERSION, &assignment, VERSION).unwrap()
@@ -77,14 +71,7 @@ fn partitions_of(mut assignment: Bytes) -> Partitions {
     let mut decoder = Decoder::new(assignment);
     let assignment = ConsumerProtocolAssignment::decode(&mut decoder, version).unwrap();
     let topics = assignment.assigned_partitions.into_iter();
-    topics
-        .map(|topic| {
-            (
-                topic_id(&topic.topic),
-                topic.partitions.into_iter().collect(),
-            )
-        })
-        .collect()
+    topics.map(|topic| (topic_id(&topic.topic), topic.partitions.into_iter().collect())).collect()
 }
 
 /// A stable classic group of two that have two partitions each.
@@ -97,10 +84,7 @@ fn classic_pair_with(bench: &mut Bench, second: Vec<i32>) -> [Classic; 2] {
     bench.grow_topic("t", 4);
     let none = Partitions::new();
     let join = |bench: &mut Bench| {
-        let request = JoinRequest {
-            require_known_member_id: false,
-            ..Classic::request("", &none)
-        };
+        let request = JoinRequest { require_known_member_id: false, ..Classic::request("", &none) };
         bench.join(request)
     };
     let tokens = [join(bench), join(bench)];
@@ -109,13 +93,9 @@ fn classic_pair_with(bench: &mut Bench, second: Vec<i32>) -> [Classic; 2] {
     let [one, two] = &replies;
     let shares = [(one, vec![0, 1]), (two, second)];
     let leader = &one.leader;
-    let assignments = shares
-        .iter()
-        .map(|(reply, indexes)| (reply.member_id.clone(), share(indexes)));
-    let request = SyncRequest {
-        assignments: assignments.collect(),
-        ..sync(leader, 1)
-    };
+    let assignments =
+        shares.iter().map(|(reply, indexes)| (reply.member_id.clone(), share(indexes)));
+    let request = SyncRequest { assignments: assignments.collect(), ..sync(leader, 1) };
     assert_eq!(bench.sync_now(request).error, ErrorCode::None);
     shares.map(|(reply, indexes)| Classic {
         id: reply.member_id.clone(),
@@ -128,11 +108,7 @@ fn at_work(classic: &[Classic], consumers: &[Consumer]) -> usize {
     let classic = classic.iter().map(|one| &one.works);
     let all = classic.chain(consumers.iter().map(|one| &one.works));
     let all: Vec<_> = all.flat_map(each).collect();
-    assert_eq!(
-        all.iter().collect::<BTreeSet<_>>().len(),
-        all.len(),
-        "{all:?}"
-    );
+    assert_eq!(all.iter().collect::<BTreeSet<_>>().len(), all.len(), "{all:?}");
     all.len()
 }
 
@@ -164,14 +140,7 @@ fn a_live_classic_group_becomes_a_consumer_group_and_back() {
     assert_eq!(at_work(&classic, &consumers), 4);
     let group = bench.describe_consumers();
     assert_eq!((group.state, group.members.len()), ("Stable", 3));
-    assert_eq!(
-        group
-            .members
-            .iter()
-            .filter(|member| member.is_classic)
-            .count(),
-        2
-    );
+    assert_eq!(group.members.iter().filter(|member| member.is_classic).count(), 2);
     let other = bench.reloaded();
     assert_eq!(other.describe_consumers(), group);
 
@@ -180,16 +149,11 @@ fn a_live_classic_group_becomes_a_consumer_group_and_back() {
     assert_eq!(bench.state(), GroupState::PreparingRebalance);
     for one in &classic {
         let told = bench.heartbeat(&one.id, one.generation);
-        assert_eq!(
-            told,
-            ErrorCode::RebalanceInProgress,
-            "and not that it is out"
-        );
+        assert_eq!(told, ErrorCode::RebalanceInProgress, "and not that it is out");
     }
     assert_eq!(bench.fetch("t"), 5);
-    let rejoined: Vec<_> = (classic.iter())
-        .map(|one| bench.join(Classic::request(&one.id, &one.works)))
-        .collect();
+    let rejoined: Vec<_> =
+        (classic.iter()).map(|one| bench.join(Classic::request(&one.id, &one.works))).collect();
     let generation = bench.joined(rejoined[0]).generation;
     assert!(generation > classic[0].generation);
 }
@@ -218,11 +182,7 @@ fn a_classic_consumer_joins_a_group_of_consumers() {
     let none = Partitions::new();
     let first = bench.join_now(Classic::request("", &none));
     assert_eq!(first.error, ErrorCode::MemberIdRequired);
-    let mut classic = [Classic {
-        id: first.member_id,
-        generation: 0,
-        works: none,
-    }];
+    let mut classic = [Classic { id: first.member_id, generation: 0, works: none }];
     bench.pass_ms(2_000);
     classic[0].rejoin(&mut bench);
     for _ in 0..4 {
@@ -230,14 +190,8 @@ fn a_classic_consumer_joins_a_group_of_consumers() {
         classic[0].follow(&mut bench);
         at_work(&classic, &consumers);
     }
-    assert_eq!(
-        [consumers[0].count(), each(&classic[0].works).count()],
-        [1, 1]
-    );
-    let stranger = JoinRequest {
-        protocol_type: "connect".to_owned(),
-        ..new_style()
-    };
+    assert_eq!([consumers[0].count(), each(&classic[0].works).count()], [1, 1]);
+    let stranger = JoinRequest { protocol_type: "connect".to_owned(), ..new_style() };
     let refused = bench.join_now(stranger).error;
     assert_eq!(refused, ErrorCode::InconsistentGroupProtocol);
 }
@@ -248,10 +202,7 @@ fn a_group_stays_what_it_is_where_that_is_the_policy() {
         migration: MigrationPolicy::named("disabled"),
         ..ConsumerGroupConfig::default()
     };
-    let mut bench = Bench::with(GroupConfig {
-        consumer,
-        ..GroupConfig::default()
-    });
+    let mut bench = Bench::with(GroupConfig { consumer, ..GroupConfig::default() });
     let [one, _] = classic_pair(&mut bench);
     let refused = Consumer::new("c", &["t"]).beat(&mut bench);
     assert_eq!(refused, Err(ErrorCode::GroupIdNotFound));

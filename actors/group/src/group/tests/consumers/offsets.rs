@@ -46,14 +46,9 @@ fn who_lost_a_partition_cannot_commit_for_it_in_its_old_epoch() {
     all[0].follow(&mut bench);
     let first = all[0].epoch;
     bench.settle(&mut all);
-    let holder = all
-        .iter()
-        .position(|one| one.works[&topic_id("t")].contains(&0));
+    let holder = all.iter().position(|one| one.works[&topic_id("t")].contains(&0));
     let lost = if holder == Some(0) { "b" } else { "a" };
-    assert_eq!(
-        commit_as(&mut bench, lost, first),
-        ErrorCode::StaleMemberEpoch
-    );
+    assert_eq!(commit_as(&mut bench, lost, first), ErrorCode::StaleMemberEpoch);
 }
 
 #[test]
@@ -84,14 +79,8 @@ fn a_member_fetches_offsets_in_its_epoch_and_administrators_do_so_always() {
     };
     assert_eq!(fetch(None), Ok(5));
     assert_eq!(fetch(Some(("a", one.epoch))), Ok(5));
-    assert_eq!(
-        fetch(Some(("a", one.epoch + 1))),
-        Err(ErrorCode::StaleMemberEpoch)
-    );
-    assert_eq!(
-        fetch(Some(("b", one.epoch))),
-        Err(ErrorCode::UnknownMemberId)
-    );
+    assert_eq!(fetch(Some(("a", one.epoch + 1))), Err(ErrorCode::StaleMemberEpoch));
+    assert_eq!(fetch(Some(("b", one.epoch))), Err(ErrorCode::UnknownMemberId));
 }
 
 #[test]

@@ -3,11 +3,7 @@
 use super::*;
 
 fn matching(pattern: &str) -> Consumer {
-    Consumer {
-        topics: None,
-        pattern: Some(pattern.to_owned()),
-        ..Consumer::new("a", &[])
-    }
+    Consumer { topics: None, pattern: Some(pattern.to_owned()), ..Consumer::new("a", &[]) }
 }
 
 #[test]

@@ -56,11 +56,7 @@ impl World {
         let static_one = Consumer::static_one("d", "i");
         let others = ["a", "b", "c"].map(|id| Consumer::new(id, &["t", "u"]));
         let consumers = others.into_iter().chain([static_one]).collect();
-        Self {
-            bench,
-            consumers,
-            crashes: 0,
-        }
+        Self { bench, consumers, crashes: 0 }
     }
 
     fn happen(&mut self, step: Step) {
@@ -110,11 +106,7 @@ impl World {
         self.bench.groups.check();
         let group = self.bench.describe_consumers();
         let is_member = |one: &&Consumer| group.members.iter().any(|m| m.member_id == one.id);
-        let at_work = self
-            .consumers
-            .iter()
-            .filter(is_member)
-            .flat_map(|one| each(&one.works));
+        let at_work = self.consumers.iter().filter(is_member).flat_map(|one| each(&one.works));
         let at_work: Vec<_> = at_work.collect();
         let distinct: BTreeSet<_> = at_work.iter().collect();
         assert_eq!(distinct.len(), at_work.len(), "{:?}", self.consumers);
@@ -134,10 +126,8 @@ impl World {
         for topic in ["t", "u"] {
             let reads = |one: &&Consumer| one.topics.as_ref().unwrap().contains(topic);
             let id = topic_id(topic);
-            let shares = self
-                .consumers
-                .iter()
-                .map(|one| one.works.get(&id).map_or(0, BTreeSet::len));
+            let shares =
+                self.consumers.iter().map(|one| one.works.get(&id).map_or(0, BTreeSet::len));
             let wanted = match self.consumers.iter().any(|one| reads(&one)) {
                 true => self.bench.image.topic(topic).unwrap().partition_count(),
                 false => 0,

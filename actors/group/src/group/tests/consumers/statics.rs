@@ -22,10 +22,7 @@ fn who_comes_back_finds_its_partitions_and_nobody_else_notices() {
     back.follow(&mut bench);
     assert_eq!(back.works, one.works);
     let after = bench.describe_consumers();
-    assert_eq!(
-        (after.state, after.group_epoch),
-        ("Stable", before.group_epoch)
-    );
+    assert_eq!((after.state, after.group_epoch), ("Stable", before.group_epoch));
     assert_eq!(one.beat(&mut bench), Err(ErrorCode::FencedInstanceId));
 }
 
@@ -36,10 +33,7 @@ fn a_name_is_free_only_when_its_holder_has_left() {
     let mut one = Consumer::static_one("a", "i");
     one.follow(&mut bench);
     let mut second = Consumer::static_one("b", "i");
-    assert_eq!(
-        second.beat(&mut bench),
-        Err(ErrorCode::UnreleasedInstanceId)
-    );
+    assert_eq!(second.beat(&mut bench), Err(ErrorCode::UnreleasedInstanceId));
     leave_for_now(&mut bench, &mut one);
     second.follow(&mut bench);
     assert_eq!(second.works, of_t([0]));

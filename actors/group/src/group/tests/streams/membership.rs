@@ -8,10 +8,7 @@ use crate::group::consumer::hash::group_hash;
 #[test]
 fn nothing_is_written_before_the_feature_is_enabled() {
     let mut bench = Bench::new();
-    assert_eq!(
-        Thread::new("a", "p").beat(&mut bench),
-        Err(ErrorCode::UnsupportedVersion)
-    );
+    assert_eq!(Thread::new("a", "p").beat(&mut bench), Err(ErrorCode::UnsupportedVersion));
     assert!(bench.log.is_empty() && bench.groups.is_empty());
 }
 
@@ -31,18 +28,11 @@ fn invalid_and_oversized_requests_leave_no_group() {
     for change in changes {
         let mut request = Thread::new("a", "p").join;
         change(&mut request);
-        assert_eq!(
-            send(&mut bench, &request),
-            Err(ErrorCode::InvalidRequest),
-            "{request:?}"
-        );
+        assert_eq!(send(&mut bench, &request), Err(ErrorCode::InvalidRequest), "{request:?}");
     }
     bench.config.max_batch_bytes = 170;
     bench = bench.reloaded();
-    assert_eq!(
-        Thread::new("a", "p").beat(&mut bench),
-        Err(ErrorCode::StreamsInvalidTopology)
-    );
+    assert_eq!(Thread::new("a", "p").beat(&mut bench), Err(ErrorCode::StreamsInvalidTopology));
     assert!(bench.log.is_empty() && bench.groups.is_empty());
 }
 
@@ -52,10 +42,7 @@ fn a_full_group_admits_only_its_own_members() {
     bench.config.streams_max_size = 1;
     bench = bench.reloaded();
     Thread::new("a", "p").beat(&mut bench).unwrap();
-    assert_eq!(
-        Thread::new("b", "p").beat(&mut bench),
-        Err(ErrorCode::GroupMaxSizeReached)
-    );
+    assert_eq!(Thread::new("b", "p").beat(&mut bench), Err(ErrorCode::GroupMaxSizeReached));
     Thread::new("a", "p").beat(&mut bench).unwrap();
 }
 
@@ -65,10 +52,7 @@ fn the_first_assignment_waits_for_the_initial_delay() {
     configure(&mut bench, "streams.initial.rebalance.delay.ms", "3000");
     let mut threads = [Thread::new("a", "p"), Thread::new("b", "q")];
     for thread in &mut threads {
-        assert_eq!(
-            statuses(&thread.beat(&mut bench).unwrap()),
-            [Status::AssignmentDelayed]
-        );
+        assert_eq!(statuses(&thread.beat(&mut bench).unwrap()), [Status::AssignmentDelayed]);
         bench.pass_ms(1_500);
     }
     for thread in &mut threads {
@@ -119,10 +103,8 @@ fn standbys_are_in_another_zone_and_take_over_after_a_failure() {
     });
     settle(&mut bench, &mut threads);
     let task = threads[0].partitions(Role::Active)[0];
-    let standby = threads
-        .iter()
-        .position(|thread| thread.partitions(Role::Standby).contains(&task))
-        .unwrap();
+    let standby =
+        threads.iter().position(|thread| thread.partitions(Role::Standby).contains(&task)).unwrap();
     assert!(standby >= 2, "{threads:?}");
     settle(&mut bench, &mut threads[1..]);
     assert!(threads[standby].partitions(Role::Active).contains(&task));
@@ -138,10 +120,7 @@ fn a_static_member_returns_to_its_tasks_without_a_rebalance() {
     threads[0].leave(&mut bench);
     threads[0].join.member_id = "next".to_owned();
     settle(&mut bench, &mut threads);
-    assert_eq!(
-        (threads[0].epoch, &threads[0].running),
-        (old.epoch, &old.running)
-    );
+    assert_eq!((threads[0].epoch, &threads[0].running), (old.epoch, &old.running));
     assert_eq!(old.beat(&mut bench), Err(ErrorCode::FencedInstanceId));
     assert_eq!(bench.leave("", Some("i")), ErrorCode::None);
     assert_eq!(describe(&bench).members.len(), 1);
@@ -153,32 +132,18 @@ fn endpoints_list_each_partition_of_all_threads_even_during_a_rebalance() {
     bench.grow_topic("small", 1);
     let mut threads = ["a", "b"].map(|id| {
         let mut thread = Thread::with(id, "p", vec![reading("0", &["t", "small"])]);
-        thread.join.endpoint = Some(Endpoint {
-            host: "h".to_owned(),
-            port: 1,
-            ..Default::default()
-        });
+        thread.join.endpoint =
+            Some(Endpoint { host: "h".to_owned(), port: 1, ..Default::default() });
         thread
     });
     settle(&mut bench, &mut threads);
     let endpoints = threads[0].beat(&mut bench).unwrap().endpoints.unwrap();
-    let [active, ..] = by_role(
-        &endpoints.partitions[&("h".to_owned(), 1)],
-        |topic, indexes| (topic, indexes),
-    );
-    assert_eq!(
-        active,
-        [
-            ("small".to_owned(), vec![0]),
-            ("t".to_owned(), vec![0, 1, 2, 3])
-        ]
-    );
+    let [active, ..] =
+        by_role(&endpoints.partitions[&("h".to_owned(), 1)], |topic, indexes| (topic, indexes));
+    assert_eq!(active, [("small".to_owned(), vec![0]), ("t".to_owned(), vec![0, 1, 2, 3])]);
     compact_and_reload(&mut bench);
     assert_eq!(describe(&bench).state, "Stable");
-    assert_eq!(
-        threads[0].beat(&mut bench).unwrap().endpoints.unwrap(),
-        endpoints
-    );
+    assert_eq!(threads[0].beat(&mut bench).unwrap().endpoints.unwrap(), endpoints);
     configure(&mut bench, "streams.assignment.interval.ms", "15000");
     threads[1].leave(&mut bench);
     assert_eq!(threads[0].beat(&mut bench).unwrap().endpoints, None);
@@ -199,10 +164,7 @@ fn a_shutdown_request_reaches_all_members_and_ends_with_the_last() {
     settle(&mut bench, &mut threads);
     threads[0].join.shutdown = true;
     threads[0].leave(&mut bench);
-    assert_eq!(
-        statuses(&threads[1].beat(&mut bench).unwrap()),
-        [Status::ShutdownApplication]
-    );
+    assert_eq!(statuses(&threads[1].beat(&mut bench).unwrap()), [Status::ShutdownApplication]);
     threads[1].leave(&mut bench);
     bench.pass_ms(1_000);
     assert!(threads[1].beat(&mut bench).unwrap().statuses.is_empty());
@@ -218,21 +180,12 @@ fn only_an_empty_group_changes_its_protocol_and_it_keeps_its_offsets() {
     bench.leave(&classic, None);
     thread.beat(&mut bench).unwrap();
     compact_and_reload(&mut bench);
-    assert_eq!(
-        bench.groups.list(&Default::default())[0].group_type,
-        "streams"
-    );
-    assert_eq!(
-        bench.join_now(old_style()).error,
-        ErrorCode::InconsistentGroupProtocol
-    );
+    assert_eq!(bench.groups.list(&Default::default())[0].group_type, "streams");
+    assert_eq!(bench.join_now(old_style()).error, ErrorCode::InconsistentGroupProtocol);
     thread.leave(&mut bench);
     bench.stable_group(1);
     compact_and_reload(&mut bench);
-    assert_eq!(
-        bench.groups.list(&Default::default())[0].group_type,
-        "classic"
-    );
+    assert_eq!(bench.groups.list(&Default::default())[0].group_type, "classic");
     assert_eq!(bench.fetch("t"), 5);
 }
 
@@ -266,18 +219,10 @@ fn offsets_expire_only_after_the_application_stops_and_then_no_record_remains() 
 #[test]
 fn records_have_kafkas_format() {
     let mut bench = bench(1);
-    Thread::with("a", "p", vec![reading("0", &["t"])])
-        .beat(&mut bench)
-        .unwrap();
-    let hex = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
-    };
-    let (hash, setting) = (
-        group_hash(&bench.image, ["t"]),
-        hex(b"num.standby.replicas"),
-    );
+    Thread::with("a", "p", vec![reading("0", &["t"])]).beat(&mut bench).unwrap();
+    let hex =
+        |bytes: &[u8]| bytes.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"));
+    let (hash, setting) = (group_hash(&bench.image, ["t"]), hex(b"num.standby.replicas"));
     let epoch = format!(
         "0011 000167 = 0000 00000002 {hash:016x} 02 0004 00000000 0119 02 15{setting} 0230 00"
     );
@@ -290,8 +235,7 @@ fn records_have_kafkas_format() {
         "0016 000167 000161 = 0000 00000002 00000000 01 02 0230 02 00000000 01 0005 02 00000002 01 01 01 01 01 00",
     ];
     let log = bench.log.iter();
-    let found: Vec<_> = log
-        .map(|one| format!("{}={}", hex(&one.key), hex(one.value.as_ref().unwrap())))
-        .collect();
+    let found: Vec<_> =
+        log.map(|one| format!("{}={}", hex(&one.key), hex(one.value.as_ref().unwrap()))).collect();
     assert_eq!(found, expected.map(|record| record.replace(' ', "")));
 }

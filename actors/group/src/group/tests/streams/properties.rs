@@ -9,25 +9,18 @@ use super::*;
 /// Among the members, no task is active twice, or twice in one process.
 fn check(bench: &Bench, threads: &[Thread]) {
     bench.groups.check();
-    let members = bench
-        .groups
-        .describe_streams(GROUP)
-        .map_or(Vec::new(), |group| group.members);
+    let members = bench.groups.describe_streams(GROUP).map_or(Vec::new(), |group| group.members);
     let (mut active, mut copies) = (BTreeSet::new(), BTreeSet::new());
-    for thread in threads.iter().filter(|one| {
-        members
-            .iter()
-            .any(|member| member.member_id == one.join.member_id)
-    }) {
+    for thread in threads
+        .iter()
+        .filter(|one| members.iter().any(|member| member.member_id == one.join.member_id))
+    {
         for ((role, subtopology), index) in each(&thread.running) {
             assert!(
                 role != Role::Active || active.insert((subtopology.clone(), index)),
                 "{threads:?}"
             );
-            assert!(
-                copies.insert((&thread.join.process_id, subtopology, index)),
-                "{threads:?}"
-            );
+            assert!(copies.insert((&thread.join.process_id, subtopology, index)), "{threads:?}");
         }
     }
 }
@@ -35,11 +28,7 @@ fn check(bench: &Bench, threads: &[Thread]) {
 fn run(processes: &[u8], partitions: i32, standbys: usize, steps: &[(usize, u8)]) {
     let (mut bench, mut stateless) = (bench(partitions), 1);
     bench.grow_topic("u", stateless);
-    configure(
-        &mut bench,
-        "streams.num.standby.replicas",
-        &standbys.to_string(),
-    );
+    configure(&mut bench, "streams.num.standby.replicas", &standbys.to_string());
     let threads = processes.iter().enumerate().map(|(number, process)| {
         Thread::with(
             &number.to_string(),
@@ -75,21 +64,11 @@ fn run(processes: &[u8], partitions: i32, standbys: usize, steps: &[(usize, u8)]
     }
     settle(&mut bench, &mut threads);
     check(&bench, &threads);
-    let counts = |role: Role| {
-        threads
-            .iter()
-            .map(move |thread| thread.partitions(role).len())
-    };
-    assert_eq!(
-        counts(Role::Active).sum::<usize>(),
-        (partitions + stateless) as usize
-    );
+    let counts = |role: Role| threads.iter().map(move |thread| thread.partitions(role).len());
+    assert_eq!(counts(Role::Active).sum::<usize>(), (partitions + stateless) as usize);
     assert!(counts(Role::Active).max().unwrap() - counts(Role::Active).min().unwrap() <= 1);
     let standbys = standbys.min(BTreeSet::from_iter(processes).len() - 1);
-    assert_eq!(
-        counts(Role::Standby).sum::<usize>(),
-        standbys * partitions as usize
-    );
+    assert_eq!(counts(Role::Standby).sum::<usize>(), standbys * partitions as usize);
 
     // A new epoch with the same members moves no active task.
     let before = threads.clone();

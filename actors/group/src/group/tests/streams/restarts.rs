@@ -8,9 +8,7 @@ type Placement = BTreeMap<String, Vec<i32>>;
 fn placement(threads: &[Thread]) -> Placement {
     let mut placement = Placement::new();
     for thread in threads {
-        let tasks = placement
-            .entry(thread.join.process_id.clone().unwrap())
-            .or_default();
+        let tasks = placement.entry(thread.join.process_id.clone().unwrap()).or_default();
         tasks.extend(thread.partitions(Role::Active));
         tasks.sort_unstable();
     }
@@ -20,9 +18,7 @@ fn placement(threads: &[Thread]) -> Placement {
 /// A thread for each letter, which is its process. `run` makes the member ids unique.
 fn threads(run: u32, processes: &str) -> Vec<Thread> {
     let letters = processes.char_indices();
-    letters
-        .map(|(at, process)| Thread::new(&format!("{run}-{at}"), &process.to_string()))
-        .collect()
+    letters.map(|(at, process)| Thread::new(&format!("{run}-{at}"), &process.to_string())).collect()
 }
 
 fn report(thread: &mut Thread, tasks: &[i32], offset: i64) {
@@ -44,9 +40,7 @@ fn tasks_return_to_their_processes_after_all_have_stopped_although_none_reports_
         settle(&mut bench, &mut running);
         let before = placement(&running);
         for (run, order) in (1..).zip(later) {
-            running
-                .iter_mut()
-                .for_each(|thread| thread.leave(&mut bench));
+            running.iter_mut().for_each(|thread| thread.leave(&mut bench));
             running = threads(run, order);
             settle(&mut bench, &mut running);
             assert_eq!(placement(&running), before, "{order}");
@@ -67,9 +61,7 @@ fn tasks_return_although_the_processes_stop_and_start_one_by_one() {
     settle(&mut bench, &mut running);
     assert_eq!(placement(&running), before);
 
-    running
-        .iter_mut()
-        .for_each(|thread| thread.leave(&mut bench));
+    running.iter_mut().for_each(|thread| thread.leave(&mut bench));
     running = threads(2, "DBAC");
     start_one_by_one(&mut bench, &mut running);
     assert_eq!(placement(&running), before);

@@ -6,10 +6,8 @@ use super::*;
 
 /// Repartitions `t`, and joins it with `u`.
 fn joining(repartition_count: i32) -> Vec<Subtopology> {
-    let first = Subtopology {
-        repartition_sink_topics: vec!["keyed".to_owned()],
-        ..reading("0", &["t"])
-    };
+    let first =
+        Subtopology { repartition_sink_topics: vec!["keyed".to_owned()], ..reading("0", &["t"]) };
     let second = Subtopology {
         repartition_source_topics: vec![internal("keyed", repartition_count)],
         state_changelog_topics: vec![internal("store", 0)],
@@ -30,17 +28,11 @@ fn tasks_are_assigned_only_while_all_topics_have_the_right_partition_counts() {
     let reply = threads[0].beat(&mut bench).unwrap();
     assert_eq!(
         reply.statuses,
-        [(
-            Status::MissingSourceTopics,
-            "Source topics u are missing.".to_owned()
-        )]
+        [(Status::MissingSourceTopics, "Source topics u are missing.".to_owned())]
     );
     assert_eq!(reply.heartbeat_interval_ms, 5_000);
     let group = describe(&bench);
-    assert_eq!(
-        (group.state, group.topology.subtopologies().len()),
-        ("NotReady", 2)
-    );
+    assert_eq!((group.state, group.topology.subtopologies().len()), ("NotReady", 2));
 
     bench.grow_topic("u", 3);
     let missing = threads[0].beat(&mut bench).unwrap().missing_topics;
@@ -78,31 +70,15 @@ fn an_invalid_topology_is_rejected_with_its_reason() {
     let cases: [(&str, Change); 11] = [
         ("unique", |all| all[1].subtopology_id = "0".to_owned()),
         ("no source", |all| all[0].source_topics.clear()),
-        ("more than once", |all| {
-            all[1].source_topics.push("t".to_owned())
-        }),
-        ("not valid", |all| {
-            all[0].source_topics.push("a b".to_owned())
-        }),
-        ("internal", |all| {
-            all[0].source_topics.push("__consumer_offsets".to_owned())
-        }),
-        ("patterns", |all| {
-            all[0].source_topic_regex.push(".*".to_owned())
-        }),
+        ("more than once", |all| all[1].source_topics.push("t".to_owned())),
+        ("not valid", |all| all[0].source_topics.push("a b".to_owned())),
+        ("internal", |all| all[0].source_topics.push("__consumer_offsets".to_owned())),
+        ("patterns", |all| all[0].source_topic_regex.push(".*".to_owned())),
         ("leads to", |all| all[0].repartition_sink_topics.clear()),
-        ("changelog", |all| {
-            all[1].state_changelog_topics[0].partitions = 1
-        }),
-        ("negative", |all| {
-            all[1].repartition_source_topics[0].partitions = -1
-        }),
-        ("out of range", |all| {
-            all[1].copartition_groups[0].source_topics.push(-1)
-        }),
-        ("at most 1000", |all| {
-            all.resize(1_001, Subtopology::default())
-        }),
+        ("changelog", |all| all[1].state_changelog_topics[0].partitions = 1),
+        ("negative", |all| all[1].repartition_source_topics[0].partitions = -1),
+        ("out of range", |all| all[1].copartition_groups[0].source_topics.push(-1)),
+        ("at most 1000", |all| all.resize(1_001, Subtopology::default())),
     ];
     for (reason, change) in cases {
         let mut subtopologies = joining(0);

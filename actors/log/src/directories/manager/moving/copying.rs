@@ -85,10 +85,7 @@ pub(super) fn copy(
 /// Discards the staged batches and the unfinished sync of a failed step.
 pub(super) fn begin_anew(writer: &mut LogWriter) {
     let held = writer.lease();
-    let newer = Lease {
-        incarnation: held.incarnation + 1,
-        ..held
-    };
+    let newer = Lease { incarnation: held.incarnation + 1, ..held };
     // If the copy is closed, the next step fails too.
     if let Ok(newer) = writer.log().take_lease(newer) {
         *writer = newer;

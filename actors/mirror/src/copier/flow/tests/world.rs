@@ -52,14 +52,11 @@ impl Log {
 
     pub(super) fn delete_before(&mut self, start: Offset) {
         self.start = self.start.max(start);
-        self.batches
-            .retain(|batch| header(batch).next_offset() > start);
+        self.batches.retain(|batch| header(batch).next_offset() > start);
     }
 
     fn from(&self, offset: Offset) -> impl Iterator<Item = &Bytes> {
-        self.batches
-            .iter()
-            .filter(move |batch| header(batch).next_offset() > offset)
+        self.batches.iter().filter(move |batch| header(batch).next_offset() > offset)
     }
 }
 
@@ -89,11 +86,7 @@ impl World {
     pub(super) fn new(seed: u64, topics: &[&str], adjust: impl Fn(&mut Assignment)) -> Self {
         let mut assignments = Assignments {
             topics: BTreeMap::new(),
-            schemas: if topics.contains(&SCHEMAS) {
-                Schemas::Required
-            } else {
-                Schemas::Absent
-            },
+            schemas: if topics.contains(&SCHEMAS) { Schemas::Required } else { Schemas::Absent },
             max_request_bytes: REQUEST_BYTES,
         };
         let mut logs = BTreeMap::new();
@@ -102,10 +95,7 @@ impl World {
                 partition_count: if *name == SCHEMAS { 1 } else { 2 },
                 copy_id: TopicId::ONE,
                 state: MirrorState::Copying,
-                source: MirrorSource {
-                    cluster_id: "a".to_owned(),
-                    topic_id: TopicId::ONE,
-                },
+                source: MirrorSource { cluster_id: "a".to_owned(), topic_id: TopicId::ONE },
                 is_held: false,
                 is_rewritten: false,
                 keeps_records: false,
@@ -117,14 +107,9 @@ impl World {
                 (0..topic.partition_count)
                     .map(|index| (TopicPartition::new(*name, index), Log::default())),
             );
-            assignments
-                .topics
-                .insert((*name).to_owned(), Arc::new(topic));
+            assignments.topics.insert((*name).to_owned(), Arc::new(topic));
         }
-        let config = MirrorConfig {
-            buffer_bytes: BUFFER_BYTES,
-            ..MirrorConfig::default()
-        };
+        let config = MirrorConfig { buffer_bytes: BUFFER_BYTES, ..MirrorConfig::default() };
         let mut world = Self {
             flow: Flow::new(&config),
             config,
@@ -154,9 +139,7 @@ impl World {
     }
 
     pub(super) fn source(&mut self, topic: &str) -> &mut Log {
-        self.sources
-            .get_mut(&TopicPartition::new(topic, 0))
-            .unwrap()
+        self.sources.get_mut(&TopicPartition::new(topic, 0)).unwrap()
     }
 
     pub(super) fn copy(&self, topic: &str) -> &Log {
@@ -187,11 +170,7 @@ impl World {
 
     /// Loses some responses, after their requests have taken effect.
     fn lossy<T>(&self, result: Result<T, ClientError>) -> Result<T, ClientError> {
-        if self.rng.below(100) < self.failures {
-            Err(ClientError::Closed)
-        } else {
-            result
-        }
+        if self.rng.below(100) < self.failures { Err(ClientError::Closed) } else { result }
     }
 
     fn perform(&mut self, effect: Effect) -> Option<Event> {
@@ -206,10 +185,7 @@ impl World {
                 let (mut partitions, throttle) = (self.fetch(&fetch), self.throttle);
                 partitions.retain(|_, _| throttle.is_zero());
                 self.fetches += 1;
-                let fetched = Fetched {
-                    partitions,
-                    throttle,
-                };
+                let fetched = Fetched { partitions, throttle };
                 return Some(Event::Fetched(broker, self.lossy(Ok(fetched))));
             }
             Effect::Append(broker, appends) => {
@@ -223,9 +199,7 @@ impl World {
             }
             Effect::FindSchemasEnd(_) => {
                 let schemas = self.sources.get(&TopicPartition::new(SCHEMAS, 0));
-                return Some(Event::SchemasEnd(
-                    self.lossy(Ok(schemas.map_or(0, |log| log.end))),
-                ));
+                return Some(Event::SchemasEnd(self.lossy(Ok(schemas.map_or(0, |log| log.end)))));
             }
             Effect::Stop(topic, cause) => drop(self.stopped.insert(topic.to_string(), cause)),
             Effect::Skipped(_, offsets) => self.skipped.push(offsets),
@@ -238,10 +212,7 @@ impl World {
         let (source, copy) = (&self.sources[key], &self.copies[key]);
         let last = copy.from(copy.end - 1).next();
         Location {
-            source: Leader {
-                broker: key.partition,
-                ..Leader::default()
-            },
+            source: Leader { broker: key.partition, ..Leader::default() },
             source_start: source.start,
             source_end: source.end,
             target: key.topic.len() as i32 % 2,
@@ -266,11 +237,7 @@ impl World {
                 );
                 continue;
             }
-            let first = log
-                .from(*offset)
-                .next()
-                .filter(|_| size == 0)
-                .map_or(0, Bytes::len);
+            let first = log.from(*offset).next().filter(|_| size == 0).map_or(0, Bytes::len);
             let room = (fetch.max_bytes as usize).saturating_sub(size).max(first);
             let bytes: Vec<u8> = log.from(*offset).flatten().take(room).copied().collect();
             size += bytes.len();

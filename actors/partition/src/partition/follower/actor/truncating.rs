@@ -19,11 +19,7 @@ use crate::partition::summaries::Event;
 impl Following {
     fn metadata(&self) -> Option<Arc<PartitionImage>> {
         let (topic_id, partition) = self.arguments.key;
-        self.arguments
-            .image
-            .get()
-            .partition_by_id(topic_id, partition)
-            .cloned()
+        self.arguments.image.get().partition_by_id(topic_id, partition).cloned()
     }
 
     fn note_at(&self, message: &'static str, offset: i64) {
@@ -48,9 +44,7 @@ impl Following {
             self.arguments.config.cleanup_policy.compact,
         );
         if !lost.is_empty() && !is_planted(Bug::UncomparedLogs) {
-            let unclean_epoch = self
-                .metadata()
-                .and_then(|partition| partition.unclean_epoch);
+            let unclean_epoch = self.metadata().and_then(|partition| partition.unclean_epoch);
             // The snapshots of older releases lack that epoch, so the topic's setting counts too.
             let is_permitted = unclean_epoch > log.reader().epoch_at(lost.end - 1)
                 || self.arguments.config.unclean_leader_election_enable;
@@ -68,10 +62,7 @@ impl Following {
                 self.retry_later(myself);
                 return Ok(());
             }
-            self.arguments
-                .blocking
-                .run(move || log.record_loss(lost))
-                .await?;
+            self.arguments.blocking.run(move || log.record_loss(lost)).await?;
         }
         pending.set_conflict(None);
         self.save_conflict(None).await?;
@@ -97,15 +88,10 @@ impl Following {
         // A leader's high watermark can be out of date while its ISR is small, so an ELR member cannot rely on it.
         let is_repaired = log.lost_tail()
             && log.view().log_end() >= part.high_watermark
-            && self
-                .metadata()
-                .is_some_and(|partition| !partition.elr.contains(&own));
+            && self.metadata().is_some_and(|partition| !partition.elr.contains(&own));
         if is_repaired {
             let log = log.clone();
-            self.arguments
-                .blocking
-                .run(move || log.mark_repaired())
-                .await?;
+            self.arguments.blocking.run(move || log.mark_repaired()).await?;
         }
         Ok(())
     }
@@ -119,10 +105,7 @@ impl Following {
             high_watermark,
             "follower's log diverges from the leader's; truncating it"
         );
-        self.note_at(
-            "followers are truncating logs that diverge from their leaders'",
-            offset,
-        );
+        self.note_at("followers are truncating logs that diverge from their leaders'", offset);
         let writer = self.writer.clone();
         let cut = move || {
             let mut writer = writer;
@@ -141,20 +124,14 @@ impl Following {
         from: i64,
     ) -> Result<(), LogError> {
         let own = self.arguments.node_id;
-        if self
-            .metadata()
-            .is_none_or(|partition| partition.is_eligible(own))
-        {
+        if self.metadata().is_none_or(|partition| partition.is_eligible(own)) {
             self.retry_later(myself);
             return Ok(());
         }
         let log = &self.arguments.log;
         tracing::warn!(partition = %log.partition(), from, "follower is repairing its corrupt log from the leader");
         let segments = log.reader().segments();
-        let base = segments
-            .iter()
-            .rev()
-            .find(|segment| segment.base_offset <= from);
+        let base = segments.iter().rev().find(|segment| segment.base_offset <= from);
         let base = base.map_or(0, |segment| segment.base_offset);
         let writer = self.writer.clone();
         let cut = move || {
@@ -195,10 +172,7 @@ impl Following {
         let message = "followers are restarting their logs; remote storage has the earlier records";
         self.note_at(message, head.local_start);
         let mut writer = self.writer.clone();
-        self.arguments
-            .blocking
-            .run(move || writer.install_head(&head))
-            .await?;
+        self.arguments.blocking.run(move || writer.install_head(&head)).await?;
         self.truncated();
         self.report_position();
         Ok(())
@@ -210,10 +184,7 @@ impl Following {
             offset,
             "follower is discarding its log and restarting it at the given offset"
         );
-        self.note_at(
-            "followers are discarding their logs and restarting them",
-            offset,
-        );
+        self.note_at("followers are discarding their logs and restarting them", offset);
         let writer = self.writer.clone();
         let begin = move || {
             let mut writer = writer;

@@ -33,9 +33,7 @@ impl Leading {
     /// Returns whether a barrier is waiting for the leader's own disk.
     pub(super) fn barrier_needs_sync(&self) -> bool {
         let synced = || self.arguments.log.view().durable_end();
-        self.barriers
-            .last()
-            .is_some_and(|last| last.target > synced())
+        self.barriers.last().is_some_and(|last| last.target > synced())
     }
 
     /// Replies to the barriers that all in-sync replicas have passed.
@@ -47,9 +45,8 @@ impl Leading {
         let Some(synced) = self.decide.synced_everywhere(own) else {
             return;
         };
-        for Barrier { reply, .. } in self
-            .barriers
-            .extract_if(.., |waiting| waiting.target <= synced)
+        for Barrier { reply, .. } in
+            self.barriers.extract_if(.., |waiting| waiting.target <= synced)
         {
             let _ = reply.send(());
         }

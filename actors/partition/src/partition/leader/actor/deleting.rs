@@ -35,11 +35,7 @@ impl Leading {
             Ok(target) => {
                 self.deletions.retain(|waiting| !waiting.reply.is_closed());
                 if self.deletions.len() < MAX_WAITING {
-                    self.deletions.push(Deletion {
-                        target,
-                        saving: Some(saving),
-                        reply,
-                    });
+                    self.deletions.push(Deletion { target, saving: Some(saving), reply });
                 }
                 self.save_start(myself);
                 self.complete_deletions();

@@ -175,9 +175,7 @@ impl Leading {
     /// Publishes the replicas whose reports the leader accepts. Other nodes get `NotLeader` and retry.
     pub(super) fn publish_replicas(&self) {
         let replicas = self.decide.replicas();
-        self.arguments
-            .view
-            .publish_replicas(replicas.all(), replicas.is_replicated());
+        self.arguments.view.publish_replicas(replicas.all(), replicas.is_replicated());
     }
 
     pub(super) fn altered(

@@ -15,11 +15,8 @@ pub(super) async fn record_election(
     writer: &LogWriter,
 ) -> Result<(), LogError> {
     let (log, mut writer, blocking) = (arguments.log.clone(), writer.clone(), arguments.blocking);
-    let (lost_tail, is_corrupt, end) = (
-        log.lost_tail(),
-        log.damage().is_some(),
-        log.view().log_end(),
-    );
+    let (lost_tail, is_corrupt, end) =
+        (log.lost_tail(), log.damage().is_some(), log.view().log_end());
     if lost_tail && arguments.partition.isr.len() > 1 {
         // It has caught up, or it would not be in an ISR with other replicas.
         return blocking.run(move || log.mark_repaired()).await;
@@ -36,9 +33,7 @@ pub(super) async fn record_election(
             .run(move || log.record_loss(end..end).and_then(|()| log.mark_repaired()))
             .await;
     }
-    let partition = arguments
-        .changer
-        .partition(arguments.view.topic_id, arguments.view.partition);
+    let partition = arguments.changer.partition(arguments.view.topic_id, arguments.view.partition);
     let is_unclean = partition.is_some_and(|one| one.unclean_epoch == Some(arguments.leader_epoch));
     // With `page-cache` durability, the election after every crash is unclean, even if nothing was lost.
     if is_unclean && arguments.config.durability == Durability::Fsync {
@@ -67,10 +62,7 @@ impl Leading {
         {
             self.flush(myself).await?;
             let mut writer = self.writer.clone();
-            self.arguments
-                .blocking
-                .run(move || writer.accept_loss())
-                .await?;
+            self.arguments.blocking.run(move || writer.accept_loss()).await?;
             self.arguments.view.wake_readers();
             self.arguments.view.publish_log_end();
         }

@@ -32,10 +32,7 @@ impl Leading {
         }
         let start = self.writer.staged_end();
         let is_misplaced = write.append.expected_end.is_some_and(|end| end != start);
-        let counts = write
-            .batches
-            .iter()
-            .map(|batch| batch.header().record_count.unsigned_abs());
+        let counts = write.batches.iter().map(|batch| batch.header().record_count.unsigned_abs());
         let traffic = (write.size_bytes() as u64, counts.map(u64::from).sum());
         if !is_misplaced && let Err(error) = self.stage_mirrored(write) {
             // The batches before the failure are written, without an acknowledgement.

@@ -26,10 +26,7 @@ pub(super) async fn recover(
     writer: &LogWriter,
 ) -> Result<(), LogError> {
     let owner = arguments.config.tiering.map(|tiering| tiering.owner);
-    let Some(archived) = arguments
-        .archived
-        .clone()
-        .filter(|one| Some(one.head.owner) == owner)
+    let Some(archived) = arguments.archived.clone().filter(|one| Some(one.head.owner) == owner)
     else {
         return Ok(());
     };
@@ -56,10 +53,8 @@ fn continue_manifest(writer: &mut LogWriter, archived: &Archived) -> Result<(), 
         );
         if log_end == 0 {
             // The topic may be restored, with the producer ids of another cluster.
-            writer.continue_from(Provenance {
-                imported_to: tiered_end,
-                ..Provenance::default()
-            })?;
+            writer
+                .continue_from(Provenance { imported_to: tiered_end, ..Provenance::default() })?;
         }
         writer.install_head(&LogHead {
             log_start: head.log_start.max(log.view().log_start()),
@@ -88,9 +83,7 @@ pub(super) fn end_transactions(
         .ok_or("the producer snapshot in remote storage is corrupt")?;
     let current = writer.producers()?;
     let spans = |(id, entry): &(i64, &odeon_log::ProducerEntry)| {
-        let first = tiered
-            .get(*id)
-            .and_then(|then| then.current_txn_first_offset);
+        let first = tiered.get(*id).and_then(|then| then.current_txn_first_offset);
         first.is_some() && first == entry.current_txn_first_offset
     };
     let mut open: Vec<_> = current.iter().filter(spans).collect();

@@ -16,9 +16,11 @@ impl From<Origin> for odeon_log::Origin {
         match origin {
             Origin::Client => Self::Client,
             Origin::Verified(_) => Self::Verified,
-            Origin::Marker {
-                transaction_version,
-            } if transaction_version >= EPOCH_A_TRANSACTION => Self::BumpedMarker,
+            Origin::Marker { transaction_version }
+                if transaction_version >= EPOCH_A_TRANSACTION =>
+            {
+                Self::BumpedMarker
+            }
             Origin::Coordinator | Origin::AtOffset(_) | Origin::Marker { .. } => Self::Coordinator,
         }
     }
@@ -72,9 +74,7 @@ impl Leading {
         let staged = self.stage_as(batch, log_origin)?;
         if !staged.duplicate {
             let version = match origin {
-                Origin::Marker {
-                    transaction_version,
-                } => transaction_version,
+                Origin::Marker { transaction_version } => transaction_version,
                 _ => 0,
             };
             let mut guards = self.arguments.view.guards();

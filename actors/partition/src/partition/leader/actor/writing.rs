@@ -103,11 +103,7 @@ impl Leading {
             batch,
             is_doubtful: now < self.doubtful_until || self.writer.staged_end() == 0,
             expiration: Duration::from_millis(
-                arguments
-                    .log
-                    .config()
-                    .producer_id_expiration_ms
-                    .unsigned_abs(),
+                arguments.log.config().producer_id_expiration_ms.unsigned_abs(),
             ),
         };
         arguments.rejected.admits(first, now)
@@ -121,9 +117,7 @@ impl Leading {
 
     fn note_rejected(&self, batch: BatchId) {
         let (view, now) = (&self.arguments.view, self.arguments.clock.monotonic());
-        self.arguments
-            .rejected
-            .note(&view.topic, view.partition, batch, now);
+        self.arguments.rejected.note(&view.topic, view.partition, batch, now);
     }
 
     /// Writes the first staged batch, which came from the append with this number. If more appends are queued,
@@ -189,10 +183,7 @@ impl Leading {
         let now = self.arguments.clock.monotonic();
         self.decide.written(log_end, now);
         self.arguments.view.publish_log_end();
-        for Unwritten {
-            acks, ack, traffic, ..
-        } in batches
-        {
+        for Unwritten { acks, ack, traffic, .. } in batches {
             if let Some((bytes, records)) = traffic {
                 self.arguments.view.traffic.written(bytes, records);
             }
@@ -256,8 +247,5 @@ impl Leading {
 }
 
 pub(super) fn refusal(error: &LogError) -> AppendError {
-    AppendError {
-        code: log_error_code(error),
-        message: Some(error.to_string()),
-    }
+    AppendError { code: log_error_code(error), message: Some(error.to_string()) }
 }

@@ -70,9 +70,7 @@ impl Replicas {
 
     /// Whether the backoff allows a request for the completion. If so, the backoff starts again.
     pub(super) fn try_completion(&mut self, now: Duration) -> bool {
-        let is_due = self
-            .completion_at
-            .is_none_or(|last| now >= last + COMPLETION_BACKOFF);
+        let is_due = self.completion_at.is_none_or(|last| now >= last + COMPLETION_BACKOFF);
         if is_due {
             self.completion_at = Some(now);
         }
@@ -127,18 +125,12 @@ impl Replicas {
             });
             return can_complete && !removing.is_empty();
         }
-        let Handoff { offset, .. } = *self.handoff.get_or_insert(Handoff {
-            offset: check.log_end,
-            since: check.now,
-        });
-        let has_synced = |id: &NodeId| {
-            self.followers
-                .get(id)
-                .is_some_and(|one| one.report.flushed >= offset)
-        };
-        let is_ready = wanted
-            .iter()
-            .all(|id| *id == self.own || removing.contains(id) || has_synced(id));
+        let Handoff { offset, .. } =
+            *self.handoff.get_or_insert(Handoff { offset: check.log_end, since: check.now });
+        let has_synced =
+            |id: &NodeId| self.followers.get(id).is_some_and(|one| one.report.flushed >= offset);
+        let is_ready =
+            wanted.iter().all(|id| *id == self.own || removing.contains(id) || has_synced(id));
         if !is_ready {
             wanted.retain(|id| self.isr.contains(id));
         }

@@ -8,11 +8,7 @@ fn moving(durability: Durability) -> LeaderState<i64> {
         removing_replicas: vec![1],
         ..partition(&[2, 1], &[1], 0)
     };
-    LeaderState::new(
-        Replicas::new(1, &moving, 0, NOW),
-        rules(2, durability),
-        begins(10, 10, 10),
-    )
+    LeaderState::new(Replicas::new(1, &moving, 0, NOW), rules(2, durability), begins(10, 10, 10))
 }
 
 fn requests_change(state: &mut LeaderState<i64>, report: Report) -> bool {
@@ -64,10 +60,8 @@ fn a_handoff_to_a_copy_that_falls_silent_ends() {
 
 /// The leader, with two records that node 2 lacks, while it and node 3 are being removed.
 fn shrinking(now: Duration) -> LeaderState<i64> {
-    let shrinking = PartitionImage {
-        removing_replicas: vec![1, 3],
-        ..partition(&[2, 1, 3], &[1, 2, 3], 0)
-    };
+    let shrinking =
+        PartitionImage { removing_replicas: vec![1, 3], ..partition(&[2, 1, 3], &[1, 2, 3], 0) };
     let mut state = LeaderState::new(
         Replicas::new(1, &shrinking, 0, NOW),
         rules(1, Durability::Fsync),
@@ -140,10 +134,6 @@ fn an_announced_election_holds_acknowledgements_for_a_limited_time() {
     assert_eq!(state.acknowledge(0, 0), None);
     assert_eq!(answered(&mut state), [0; 0]);
     let later = NOW + crate::partition::leader::replicas::TRANSFER_TIME;
-    assert!(
-        state
-            .check_isr(LAG, later, LogHealth::Healthy, |_, _| true)
-            .ends_wait
-    );
+    assert!(state.check_isr(LAG, later, LogHealth::Healthy, |_, _| true).ends_wait);
     assert_eq!(answered(&mut state), [0]);
 }

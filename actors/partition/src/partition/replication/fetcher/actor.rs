@@ -71,10 +71,7 @@ pub(super) enum FetcherMsg {
     /// The inbox has updates from followers.
     Updated,
     /// A fetch ended.
-    Fetched {
-        session: u64,
-        response: Result<FetchResponse, String>,
-    },
+    Fetched { session: u64, response: Result<FetchResponse, String> },
     /// A progress report ended; `taken` is false if it failed.
     Reported { session: u64, taken: bool },
     /// The followers have not all reported in time.
@@ -155,10 +152,9 @@ impl Actor for ReplicaFetcher {
                     fetching.fail(&myself);
                 }
             }
-            FetcherMsg::Overdue => state.overdue(
-                fetching.arguments.clock.monotonic(),
-                FollowerHandle::report_deferred,
-            ),
+            FetcherMsg::Overdue => {
+                state.overdue(fetching.arguments.clock.monotonic(), FollowerHandle::report_deferred)
+            }
             FetcherMsg::Again(keys) => {
                 for key in keys {
                     fetching.state.again(key);
@@ -192,8 +188,7 @@ impl Fetching {
                         self.state.moved(key, at);
                         if durability == Durability::PageCache {
                             let now = self.arguments.clock.monotonic();
-                            self.state
-                                .saw_page_cache(now, FollowerHandle::report_deferred);
+                            self.state.saw_page_cache(now, FollowerHandle::report_deferred);
                         }
                         self.throttle(myself, key);
                     }

@@ -27,10 +27,7 @@ pub(super) struct Inbox<H> {
 
 impl<H> Inbox<H> {
     pub(super) fn new() -> Self {
-        Self {
-            updates: Vec::new(),
-            wake_at: Some(1),
-        }
+        Self { updates: Vec::new(), wake_at: Some(1) }
     }
 
     /// Adds an update, and returns whether to wake the fetcher. Only the positions of `fsync` topics wait for others.

@@ -298,11 +298,7 @@ impl<H> FetcherState<H> {
             self.changed.remove(&key);
             if let Some((_, at)) = self.followed.get(&key) {
                 let (topic_id, partition) = key;
-                changes.push(Change {
-                    topic_id,
-                    partition,
-                    at: *at,
-                });
+                changes.push(Change { topic_id, partition, at: *at });
             }
         }
         let few: Vec<Key> = self.forgotten.iter().copied().take(MAX_CHANGES).collect();

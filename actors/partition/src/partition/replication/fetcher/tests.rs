@@ -119,14 +119,7 @@ fn a_partition_that_is_followed_again_is_not_forgotten_afterwards() {
 #[test]
 fn positions_of_an_older_epoch_change_nothing() {
     let mut state = FetcherState::new(1);
-    state.follow(
-        ONE,
-        (),
-        Position {
-            leader_epoch: 6,
-            ..at(0, -1)
-        },
-    );
+    state.follow(ONE, (), Position { leader_epoch: 6, ..at(0, -1) });
     first_fetch(&mut state);
     state.moved(ONE, at(8, 5));
     state.follow(ONE, (), at(8, 5));
@@ -160,10 +153,7 @@ fn a_throttled_followers_position_is_sent_after_its_delay() {
 fn fetches_are_pipelined_only_for_a_while_after_a_large_response() {
     let mut state = FetcherState::<()>::new(1);
     assert_eq!(state.reporting(1, Duration::ZERO), Reporting::AfterSync);
-    assert_eq!(
-        state.reporting(MIN_REPLY_BYTES, Duration::ZERO),
-        Reporting::Pipelined
-    );
+    assert_eq!(state.reporting(MIN_REPLY_BYTES, Duration::ZERO), Reporting::Pipelined);
     assert_eq!(state.reporting(1, PIPELINED_FOR / 2), Reporting::Pipelined);
     assert_eq!(state.reporting(1, PIPELINED_FOR), Reporting::AfterSync);
 }
@@ -216,11 +206,9 @@ fn the_inbox_wakes_the_fetcher_once_for_the_awaited_positions_and_immediately_fo
     let wakes = [(); 4].map(|()| inbox.push(moved(Fsync)));
     assert_eq!(wakes, [false, false, true, false]);
     assert_eq!(inbox.take(3).len(), 4);
-    for (awaited, update) in [
-        (0, moved(Fsync)),
-        (3, moved(PageCache)),
-        (3, Update::Unfollow((Uuid::ONE, 0), 5)),
-    ] {
+    for (awaited, update) in
+        [(0, moved(Fsync)), (3, moved(PageCache)), (3, Update::Unfollow((Uuid::ONE, 0), 5))]
+    {
         assert!(inbox.take(awaited).is_empty());
         assert!(inbox.push(update));
         assert_eq!(inbox.take(awaited).len(), 1);

@@ -62,9 +62,7 @@ pub(super) async fn read(
     let reader = reader.clone();
     let piece =
         blocking.run(move || reader.read_piece(from, at.has_bytes as usize, space.bytes, bound));
-    Ok(piece
-        .await?
-        .map(|piece| (Chunk::Memory(piece.bytes), piece.has_more)))
+    Ok(piece.await?.map(|piece| (Chunk::Memory(piece.bytes), piece.has_more)))
 }
 
 /// Puts up to `max_bytes` of a head into a part, after the bytes that the follower has. If the head changes between

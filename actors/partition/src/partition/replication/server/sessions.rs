@@ -132,10 +132,7 @@ impl Session {
     pub(super) fn watermark_part(&self, key: Key) -> Option<Part<Chunk>> {
         let (_, follower, next, leader) = self.plan(key)?;
         // Retention may have moved the log start meanwhile, which does not wake the session.
-        if !matches!(
-            next,
-            Next::SendWatermark | Next::SendOutcome(Outcome::Records)
-        ) {
+        if !matches!(next, Next::SendWatermark | Next::SendOutcome(Outcome::Records)) {
             return None;
         }
         let part = follower.part(key, &leader);

@@ -19,14 +19,8 @@ fn a_response_from_an_older_epoch_does_not_change_the_followers_entry() {
     };
     let key = (Uuid::ONE, 0);
     let record_position = |leader_epoch| {
-        let change = Change {
-            topic_id: key.0,
-            partition: key.1,
-            at: Position {
-                leader_epoch,
-                ..at(3, 1)
-            },
-        };
+        let change =
+            Change { topic_id: key.0, partition: key.1, at: Position { leader_epoch, ..at(3, 1) } };
         session.record_position(&mut session.entries(), change, None, 1);
     };
     let part = |leader_epoch, outcome| Part {
@@ -53,8 +47,5 @@ fn a_response_from_an_older_epoch_does_not_change_the_followers_entry() {
         assert_eq!(next, Next::SendOutcome(Outcome::NotLeader));
     }
     session.told(&part(5, Outcome::NotLeader));
-    assert!(
-        session.plan(key).is_none(),
-        "the follower must register again"
-    );
+    assert!(session.plan(key).is_none(), "the follower must register again");
 }

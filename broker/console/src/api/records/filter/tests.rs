@@ -17,11 +17,8 @@ const AVRO: &str = r#"{"type": "record", "name": "Order", "fields": [{"name": "i
 const PROTOBUF: &str = r#"syntax = "proto3"; message Order { int32 id = 1; Status status = 2; }
     enum Status { NEW = 0; PAID = 1; }"#;
 /// The schemas with the ids 0, 1 and 2.
-const SCHEMAS: [(Format, &str); 3] = [
-    (Format::Avro, AVRO),
-    (Format::Protobuf, PROTOBUF),
-    (Format::Json, "{}"),
-];
+const SCHEMAS: [(Format, &str); 3] =
+    [(Format::Avro, AVRO), (Format::Protobuf, PROTOBUF), (Format::Json, "{}")];
 const UNKNOWN_ID: i32 = 3;
 const UNAVAILABLE_ID: i32 = 4;
 
@@ -65,10 +62,7 @@ impl Clock for SteppingClock {
 }
 
 fn decoding(text: &str, step: Duration) -> Filter {
-    let clock = SteppingClock {
-        step,
-        ..SteppingClock::default()
-    };
+    let clock = SteppingClock { step, ..SteppingClock::default() };
     let decoder = Decoder::new(Arc::new(Registry), "orders");
     Filter::new(text, Some((decoder, Arc::new(clock))))
 }

@@ -36,9 +36,7 @@ fn logs(rng: &Rng, value_bytes: usize) -> (Vec<Log>, Vec<Written>) {
 fn page(logs: &[Log], cursor: &Cursor, limit: usize, filter: &str) -> Scan {
     let end = |log: &Log| log.last().map_or(0, |(next, _)| *next);
     let stable = |log: &Log| log.get(log.len() / 2).map_or(0, |(next, _)| *next);
-    let bounds = (0..)
-        .zip(logs)
-        .map(|(index, log)| (index, [0, stable(log), end(log)]));
+    let bounds = (0..).zip(logs).map(|(index, log)| (index, [0, stable(log), end(log)]));
     let filter = (!filter.is_empty()).then(|| Filter::new(filter, None));
     let mut scan = Scan::new(cursor, &bounds.collect(), limit, filter);
     for _round in 0..1_000 {
@@ -50,9 +48,7 @@ fn page(logs: &[Log], cursor: &Cursor, limit: usize, filter: &str) -> Scan {
         for (index, need) in needs.into_iter().enumerate() {
             let log = &logs[need.partition as usize];
             assert_eq!(need.is_stable, need.offset < stable(log));
-            let log = log
-                .iter()
-                .filter(|(next, _)| !need.is_stable || *next <= stable(log));
+            let log = log.iter().filter(|(next, _)| !need.is_stable || *next <= stable(log));
             let mut bytes = Vec::new();
             for (_, batch) in log.filter(|(next, _)| *next > need.offset) {
                 let room = match bytes.len() + index {
@@ -82,24 +78,14 @@ fn paging_returns_every_matching_record_once_and_in_order_of_time() {
             is_backward,
             offsets: (0..logs.len() as i32).map(|one| (one, first)).collect(),
         };
-        let (limit, mut read) = (
-            if seed < 4 {
-                15
-            } else {
-                1 + rng.below(20) as usize
-            },
-            Vec::new(),
-        );
+        let (limit, mut read) =
+            (if seed < 4 { 15 } else { 1 + rng.below(20) as usize }, Vec::new());
         let mut was_cut_short = false;
         loop {
             let scan = page(&logs, &cursor, limit, filter);
             was_cut_short |= scan.is_spent();
             assert!(scan.taken.len() <= limit, "seed {seed}");
-            read.extend(
-                scan.taken
-                    .iter()
-                    .map(|(index, one)| (*index, one.record.offset)),
-            );
+            read.extend(scan.taken.iter().map(|(index, one)| (*index, one.record.offset)));
             if !scan.has_more() {
                 break;
             }
