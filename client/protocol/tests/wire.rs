@@ -1,12 +1,12 @@
 //! Every request and response: bytes made from the schemas read and write back.
 #![allow(missing_docs, unreachable_pub, missing_debug_implementations)]
 
-#[path = "../../schema/tests/wire/checks.rs"]
+#[path = "../../codec/tests/wire/checks.rs"]
 mod checks;
 #[cfg(feature = "kafka-protocol")]
 #[path = "wire/other_implementation.rs"]
 mod other_implementation;
-#[path = "../../schema/tests/wire/sampler.rs"]
+#[path = "../../codec/tests/wire/sampler.rs"]
 mod sampler;
 
 use checks::codec;
