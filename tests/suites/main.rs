@@ -10,6 +10,7 @@ mod cli_input;
 mod client;
 // The `simulated` suite uses the rest of it.
 #[allow(dead_code)]
+#[path = "../simulated/client_machine.rs"]
 mod client_machine;
 mod cluster;
 mod connect;

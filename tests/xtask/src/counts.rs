@@ -23,7 +23,7 @@ const TEST: &str = "counted::a_path_is_walked_as_often_as_it_is_told";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {
-    /// Store the new counts in tests/suites/counted.txt
+    /// Store the new counts in tests/simulated/counted.txt
     #[arg(long)]
     update: bool,
     /// Instead, count the messages, wake-ups, system calls and flushes of a produce on three nodes. Needs perf and root
@@ -78,7 +78,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
 
 /// A path and its count on each line.
 fn file() -> PathBuf {
-    sh::root().join("tests/suites/counted.txt")
+    sh::root().join("tests/simulated/counted.txt")
 }
 
 fn read(file: &Path) -> Result<BTreeMap<String, u64>> {
