@@ -25,3 +25,11 @@ pub async fn poll<T, E: Debug>(
     let result = tokio::time::timeout(limit, polling).await;
     result.unwrap_or_else(|_| panic!("timed out waiting for {what:?}; last state: {last:?}"))
 }
+
+/// Calls `condition` until it is true.
+///
+/// # Panics
+/// As [`poll`].
+pub async fn poll_until(what: &str, limit: Duration, mut condition: impl AsyncFnMut() -> bool) {
+    poll(what, limit, async || condition().await.then_some(()).ok_or(false)).await;
+}

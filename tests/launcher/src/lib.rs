@@ -28,3 +28,13 @@ pub fn poll<T, E>(timeout: Duration, mut check: impl FnMut() -> Result<T, E>) ->
         );
     }
 }
+
+/// Calls `condition` until it is true.
+///
+/// # Panics
+/// After `timeout`, with `what` in the message.
+#[track_caller]
+pub fn poll_until(what: &str, timeout: Duration, mut condition: impl FnMut() -> bool) {
+    let result = poll(timeout, || condition().then_some(()).ok_or(()));
+    assert!(result.is_ok(), "timed out after {timeout:?} waiting for {what:?}");
+}
