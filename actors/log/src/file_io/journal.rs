@@ -16,7 +16,7 @@
 //! Locks are taken in the order `retiring`, a log's `core`, `files`, `fences`, `queue`. Only `queue` is taken on
 //! async threads, and no I/O is done under it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -103,6 +103,14 @@ struct Queue {
     last_syncer: Option<(u64, u32)>,
 }
 
+impl Queue {
+    /// Forgets the other logs. They also leave `early_syncs`, or their next entries would add them a second time.
+    fn retain_logs(&mut self, keep: impl FnMut(&TopicPartition, &mut LastEntry) -> bool) {
+        self.logs.retain(keep);
+        self.early_syncs.retain(|partition| self.logs.contains_key(partition));
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Journal {
     disk: SharedDisk,
@@ -183,13 +191,10 @@ impl Journal {
     /// Takes the log that has waited longest for an early sync, with the end offset of its last entry.
     pub(crate) fn next_early_sync(&self) -> Option<(TopicPartition, Offset)> {
         let mut queue = lock(&self.queue);
-        loop {
-            let partition = queue.early_syncs.pop_front()?;
-            if let Some(last) = queue.logs.get_mut(&partition) {
-                last.unsynced_bytes = 0;
-                return Some((partition, last.end_offset));
-            }
-        }
+        let partition = queue.early_syncs.pop_front()?;
+        let last = queue.logs.get_mut(&partition)?;
+        last.unsynced_bytes = 0;
+        Some((partition, last.end_offset))
     }
 
     /// Returns whether a replay could find entries of this partition.
@@ -223,8 +228,8 @@ impl Journal {
         }
         let mut fences = lock(&self.fences);
         let others = self.logs().into_iter().map(|(other, _)| other);
-        let mut fenced: Vec<_> = others.filter(is_gone).collect();
-        fenced.push(partition.clone());
+        let mut fenced: BTreeSet<_> = others.filter(is_gone).collect();
+        fenced.insert(partition.clone());
         let (last, retired) = {
             let queue = lock(&self.queue);
             (queue.last_sequence, queue.retired_through)
@@ -235,10 +240,7 @@ impl Journal {
         let write = || checkpoint::write_offsets(&self.disk, &self.dir.join(FENCES), &table);
         self.reserve.retry(LogError::is_out_of_room, write)?;
         *fences = table;
-        let mut queue = lock(&self.queue);
-        for partition in &fenced {
-            queue.logs.remove(partition);
-        }
+        lock(&self.queue).retain_logs(|partition, _| !fenced.contains(partition));
         Ok(())
     }
 }

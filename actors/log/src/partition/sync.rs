@@ -88,11 +88,7 @@ impl SyncJob {
             ticket: self.ticket,
             target: self.target,
             result: match result {
-                Err(error)
-                    if error.is_out_of_room()
-                        && !error.is_out_of_descriptors()
-                        && !self.dir.is_offline() =>
-                {
+                Err(error) if error.is_out_of_room() && !self.dir.is_offline() => {
                     Ok(Medium::Nowhere)
                 }
                 result => result.map(|()| Medium::Segments),

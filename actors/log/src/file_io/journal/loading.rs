@@ -195,7 +195,7 @@ impl Journal {
         fences.clear();
         let mut queue = lock(&self.queue);
         queue.phase = Phase::Open;
-        queue.logs.clear();
+        queue.retain_logs(|_, _| false);
         drop(queue);
         let update = || MetaProperties::update_version(&self.disk, &self.dir);
         let updated = self.reserve.retry(LogError::is_out_of_room, update);

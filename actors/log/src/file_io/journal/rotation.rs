@@ -205,8 +205,7 @@ impl Journal {
         if let Some(retired) = files.closed.pop_front() {
             let mut queue = lock(&self.queue);
             queue.retired_through = retired.last_sequence;
-            let is_live = |sequence| sequence > retired.last_sequence;
-            queue.logs.retain(|_, last| is_live(last.sequence));
+            queue.retain_logs(|_, last| last.sequence > retired.last_sequence);
             files.free.push(retired.slot);
         }
         Ok(())

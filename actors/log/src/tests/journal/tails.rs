@@ -123,3 +123,13 @@ fn a_round_syncs_one_log_unless_the_journal_fills_up() {
     (0..2).for_each(|_| node.deferred_round(100_000));
     assert_eq!(round(&node), (true, vec![3, 5, 5, 3]));
 }
+
+#[test]
+fn a_log_waits_for_one_early_sync_however_often_its_entries_were_retired() {
+    let mut node = Node::new(4, 4 << 20);
+    for _ in 0..3 {
+        node.retire();
+        (0..2).for_each(|_| node.deferred_round(100_000));
+    }
+    assert_eq!(std::iter::from_fn(|| node.dir().journal.next_early_sync()).count(), 4);
+}
