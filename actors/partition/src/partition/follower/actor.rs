@@ -1,6 +1,9 @@
 //! The PartitionFollower's shell: it appends the leader's batches and reports its position.
 //!
 //! A reported position never includes corrupt records, and the high watermark is taken only from a matching log.
+//!
+//! Syncs, saves of the log start offset and log maintenance run in the background, at most one job of each kind at a
+//! time. The follower reports its position after each sync and save.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -8,7 +11,9 @@ use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Stall, StallKind, Stalls, Watch, spawn};
-use odeon_log::{Deferral, Lease, Log, LogError, LogManager, LogWriter, Origin};
+use odeon_log::{
+    Deferral, Lane, Lease, Log, LogError, LogManager, LogWriter, Origin, SyncDone, later_if_full,
+};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::{Durability, TopicConfig};
 use odeon_model::{LeaderEpoch, NodeId, Offset};
@@ -25,15 +30,12 @@ use crate::partition::replication::Key;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::{Outcome, Part, Position, TieredEnd};
 use crate::partition::summaries::Summaries;
-use crate::partition::syncing::IoEvent;
+use crate::partition::syncing::{self, IoEvent, Turn};
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
 use crate::partition::writing::{prepare_durability, write};
 use crate::settings::log_config;
 
-mod provenance;
-mod space;
-mod syncing;
 mod truncating;
 
 /// The backoff after a failed write or a response that cannot be applied.
@@ -97,6 +99,26 @@ impl FollowerArguments {
         let mut ids = batches.iter().map(|batch| batch.header().producer_id);
         image.is_mirror_copy(&self.view.topic)
             && ids.any(|id| id >= 0 && !is_local_producer(&image, id))
+    }
+
+    /// Pauses the copy of a reassignment before it takes the disk space that the node's other replicas need.
+    /// Fails if the replica is an unfinished copy, and `bytes` more would leave too little space.
+    async fn check_space(&self, bytes: u64) -> Result<(), String> {
+        let image = self.image.get();
+        let partition = image.partition_by_id(self.key.0, self.key.1);
+        if !partition.is_some_and(|one| one.is_unfinished_copy(self.node_id)) {
+            return Ok(());
+        }
+        let (logs, dir) = (self.logs.clone(), self.log.directory());
+        let measure = move || logs.upgrade()?.space_bytes(&dir);
+        match self.blocking.run(measure).await {
+            Some((free, total)) if free < reserved_bytes(total) + bytes => Err(format!(
+                "its reassignment has paused, to leave the last {} MiB of the disk to other partitions; \
+                 `odeon partition cancel` removes the copy",
+                free >> 20
+            )),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -426,4 +448,110 @@ impl Following {
             _ => Ok(()),
         }
     }
+
+    /// Starts saving the log start offset if it is not durable. DeleteRecords waits for the report that follows.
+    fn save_start(&mut self, myself: &ActorRef<FollowerMsg>) {
+        if !self.is_saving_start {
+            self.is_saving_start =
+                syncing::save_start(&self.writer, self.arguments.blocking, myself);
+        }
+    }
+
+    fn start_saved(
+        &mut self,
+        myself: &ActorRef<FollowerMsg>,
+        saved: Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        self.is_saving_start = false;
+        if later_if_full(saved.map(|()| true))? {
+            self.report_position();
+            self.save_start(myself);
+        } else {
+            self.retry_later(myself);
+        }
+        Ok(())
+    }
+
+    /// Starts a sync if the topic's durability or the leader requires one, or enough unsynced data has accumulated.
+    fn sync(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
+        let view = self.arguments.log.view();
+        if (view.durable_end() + 1..=view.log_end()).contains(&self.sync_to) {
+            return self.start_sync(myself, Lane::Prompt);
+        }
+        let is_durable = self.arguments.config.durability == Durability::Fsync;
+        let now = self.arguments.clock.monotonic();
+        match is_durable || self.write_behind.is_due(self.writer.backlog()?, now) {
+            true => self.start_sync(myself, syncing::lane(&self.arguments.config)),
+            false => Ok(()),
+        }
+    }
+
+    /// Starts a sync, unless one is in flight or there is nothing to sync.
+    fn start_sync(&mut self, myself: &ActorRef<FollowerMsg>, lane: Lane) -> Result<(), LogError> {
+        if self.is_syncing || !self.writer.needs_sync()? {
+            return Ok(());
+        }
+        let arguments = &self.arguments;
+        self.write_behind.sync_begins(arguments.clock.monotonic());
+        self.is_syncing = syncing::begin(
+            &mut self.writer,
+            lane,
+            arguments.blocking,
+            &arguments.batcher,
+            &arguments.clock,
+            myself,
+        )?;
+        Ok(())
+    }
+
+    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, turn: Turn) -> Result<(), LogError> {
+        self.is_syncing = syncing::run(
+            &mut self.writer,
+            turn,
+            self.arguments.blocking,
+            &self.arguments.clock,
+            myself,
+        )?;
+        if !self.is_syncing {
+            // The report of an append may have waited for this sync.
+            self.report_position();
+        }
+        Ok(())
+    }
+
+    fn synced(&mut self, myself: &ActorRef<FollowerMsg>, done: SyncDone) -> Result<(), LogError> {
+        self.is_syncing = false;
+        self.is_report_deferred = false;
+        self.writer.complete_sync(done)?;
+        self.report_position();
+        self.sync(myself)
+    }
+
+    fn maintain(&mut self, myself: &ActorRef<FollowerMsg>) -> Result<(), LogError> {
+        let clock = self.arguments.clock.clone();
+        let (now_ms, now) = (clock.now_ms(), clock.monotonic());
+        let high_watermark = self.arguments.log.view().high_watermark();
+        self.writer.expire_producers(now_ms)?;
+        if !self.maintenance_running {
+            let blocking = self.arguments.blocking;
+            self.maintenance_running = syncing::start_maintenance(
+                &mut self.writer,
+                &clock,
+                high_watermark,
+                blocking,
+                myself,
+            )?;
+        }
+        let is_page_cache = self.arguments.config.durability == Durability::PageCache;
+        if is_page_cache && self.write_behind.is_overdue(now) {
+            self.start_sync(myself, Lane::Prompt)?;
+        }
+        self.sync(myself)
+    }
+}
+
+/// The bytes of a disk that a copy leaves free: 2.5 % up to 1 GiB, which no plan of the Balancer uses, and at least
+/// twice what the log keeps from producers.
+fn reserved_bytes(total: u64) -> u64 {
+    (total / 40).clamp((total / 10).min(128 << 20), 1 << 30)
 }

@@ -113,11 +113,11 @@ pub(super) struct Leading {
     /// Whether the `flush.ms` timer is running.
     flush_scheduled: bool,
     /// Deletions that wait for the replicas.
-    deletions: Vec<deleting::Deletion>,
+    deletions: Vec<syncing::Deletion>,
     /// Whether the log start offset is being saved.
     is_saving_start: bool,
     /// Administrative changes that wait for the replicas' disks, in offset order.
-    barriers: Vec<barriers::Barrier>,
+    barriers: Vec<syncing::Barrier>,
     isr_check_scheduled: bool,
     /// Whether the last write failed for lack of disk space.
     is_full: bool,
@@ -131,19 +131,13 @@ pub(super) struct Leading {
     held_until: Duration,
 }
 
-mod barriers;
-mod deleting;
 mod insync;
-mod losses;
-mod mirroring;
+mod recovery;
 mod syncing;
-mod tiering;
-mod transactions;
-mod upkeep;
 mod writing;
 
 use insync::{IfAlone, resign};
-pub use tiering::Archived;
+pub use recovery::Archived;
 use writing::refusal;
 
 #[ractor::async_trait]
@@ -182,13 +176,13 @@ impl Actor for PartitionLeader {
         // The view is new if the replicas' supervisor has restarted, so the log is checked too.
         let has_led = writer.latest_epoch() == Some(arguments.leader_epoch);
         if !has_led {
-            tiering::recover(&arguments, &writer).await?;
-            losses::record_election(&arguments, &writer).await?;
+            recovery::recover(&arguments, &writer).await?;
+            recovery::record_election(&arguments, &writer).await?;
         }
         writer.begin_epoch()?;
         log.set_conflict(None)?;
         writer.continue_from(odeon_log::Provenance::default())?;
-        tiering::end_transactions(&arguments, &mut writer)?;
+        recovery::end_transactions(&arguments, &mut writer)?;
         let offsets = log.view();
         let is_restart = arguments.view.record_leader_start(offsets.log_end()) > 0 || has_led;
         if offsets.log_end() < arguments.view.high_watermark() {

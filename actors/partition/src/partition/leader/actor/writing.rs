@@ -1,19 +1,29 @@
 //! The leader's append path: batches are staged as they arrive, and written together.
 //!
-//! Offsets follow the order of arrival. No batch is acknowledged before it is written.
+//! - Offsets follow the order of arrival. No batch is acknowledged before it is written.
+//! - A client's batch can open a transaction in this partition only with a valid verification guard (KIP-890).
+//! - The leader of a mirror's copy appends the mirror's batches, and holds back every other writer. The topic's state
+//!   is read from the node's metadata for each write. So once a write has seen a state, no later one sees an earlier
+//!   state, also after a restart of the actor.
 
 use std::time::Duration;
 
 use odeon_kernel::StallKind;
-use odeon_log::{Deferral, LogError};
+use odeon_kernel::sim::{Bug, is_planted};
+use odeon_log::{Deferral, LogError, Staged};
+use odeon_metadata::ConfigResource;
 use odeon_model::{ErrorCode, Offset};
 use odeon_records::{PreparedBatch, TimestampType};
 use ractor::ActorRef;
+use tokio::sync::oneshot;
 
-use super::{Leading, PendingAck, Unwritten};
+use super::{LeaderArguments, Leading, PendingAck, Unwritten};
+use crate::partition::guards::{EPOCH_A_TRANSACTION, Worth};
+use crate::partition::leader::lost::PIPELINED;
 use crate::partition::leader::message::{
     Acks, AppendError, AppendReply, Appended, LeaderMsg, Origin,
 };
+use crate::partition::leader::mirror::{MirrorWrite, is_local_producer};
 use crate::partition::log_error_code;
 use crate::partition::rejected::{BatchId, FirstBatch};
 use crate::partition::summaries::Event;
@@ -26,6 +36,28 @@ pub(super) static WRITING: StallKind = StallKind {
 };
 /// The stall ends if no producer has tried for this long.
 const STALL_LAPSE: Duration = Duration::from_secs(60);
+
+impl From<Origin> for odeon_log::Origin {
+    fn from(origin: Origin) -> Self {
+        match origin {
+            Origin::Client => Self::Client,
+            Origin::Verified(_) => Self::Verified,
+            Origin::Marker { transaction_version }
+                if transaction_version >= EPOCH_A_TRANSACTION =>
+            {
+                Self::BumpedMarker
+            }
+            Origin::Coordinator | Origin::AtOffset(_) | Origin::Marker { .. } => Self::Coordinator,
+        }
+    }
+}
+
+impl LeaderArguments {
+    /// Whether only a mirror may move the log's end.
+    pub(super) fn is_copy(&self) -> bool {
+        self.changer.image().is_mirror_copy(&self.view.topic)
+    }
+}
 
 impl Leading {
     pub(super) fn append(
@@ -110,7 +142,7 @@ impl Leading {
     }
 
     /// Records that a batch was dropped, and that its producer will retry it.
-    pub(super) fn lose(&mut self, batch: BatchId) {
+    fn lose(&mut self, batch: BatchId) {
         self.lost.lose(batch.producer_id, batch.sequence);
         self.note_rejected(batch);
     }
@@ -243,6 +275,159 @@ impl Leading {
         for ack in self.decide.abandon() {
             let _ = ack.reply.send(Err(refusal.clone()));
         }
+    }
+
+    fn stage(&mut self, batch: PreparedBatch, origin: Origin) -> Result<Staged, AppendError> {
+        if matches!(origin, Origin::AtOffset(offset) if offset != self.writer.staged_end())
+            && !is_planted(Bug::UnconditionalAppend)
+        {
+            return Err(ErrorCode::OffsetOutOfRange.into());
+        }
+        match batch.header().is_transactional() {
+            true => self.stage_transactional(batch, origin),
+            false => self.stage_as(batch, origin.into()),
+        }
+    }
+
+    fn stage_as(
+        &mut self,
+        batch: PreparedBatch,
+        origin: odeon_log::Origin,
+    ) -> Result<Staged, AppendError> {
+        self.writer.stage(batch, origin).map_err(|error| {
+            let now = self.arguments.clock.monotonic();
+            match self.lost.explains(&error, now) {
+                true => ErrorCode::NotLeaderOrFollower.into(),
+                false => refusal(&error),
+            }
+        })
+    }
+
+    fn stage_transactional(
+        &mut self,
+        batch: PreparedBatch,
+        origin: Origin,
+    ) -> Result<Staged, AppendError> {
+        let header = *batch.header();
+        let log_origin = match origin {
+            Origin::Verified(guard) => match self.arguments.view.guards().judge(guard, &header) {
+                Worth::Valid => odeon_log::Origin::Verified,
+                Worth::Void => odeon_log::Origin::Client,
+                Worth::Unknown => return Err(ErrorCode::NotLeaderOrFollower.into()),
+            },
+            origin => origin.into(),
+        };
+        let staged = self.stage_as(batch, log_origin)?;
+        if !staged.duplicate {
+            let version = match origin {
+                Origin::Marker { transaction_version } => transaction_version,
+                _ => 0,
+            };
+            let mut guards = self.arguments.view.guards();
+            match header.is_control() {
+                true => guards.ended(&header, version),
+                false => guards.staged(&header),
+            }
+        }
+        Ok(staged)
+    }
+
+    /// Initializes the verification guards from the log's producer state.
+    pub(super) fn begin_guards(&self) -> Result<(), LogError> {
+        let known = self.writer.producers()?;
+        self.arguments.view.guards().begin(&known);
+        Ok(())
+    }
+
+    /// Updates the guards after the log has expired a producer or discarded a staged batch.
+    pub(super) fn correct_guards(&self) {
+        let has_producers = !self.arguments.view.guards().is_empty();
+        if has_producers && let Ok(known) = self.writer.producers() {
+            self.arguments.view.guards().correct(&known);
+        }
+    }
+
+    /// Stages a mirror's write. The reply waits until the whole log is committed, also if nothing was staged.
+    pub(super) fn append_mirrored(&mut self, write: MirrorWrite, mut reply: AppendReply) {
+        if let Err(error) = self.admit_mirrored(&write) {
+            let _ = reply.send(Err(error));
+            return;
+        }
+        let start = self.writer.staged_end();
+        let is_misplaced = write.append.expected_end.is_some_and(|end| end != start);
+        let counts = write.batches.iter().map(|batch| batch.header().record_count.unsigned_abs());
+        let traffic = (write.size_bytes() as u64, counts.map(u64::from).sum());
+        if !is_misplaced && let Err(error) = self.stage_mirrored(write) {
+            // The batches before the failure are written, without an acknowledgement.
+            let _ = std::mem::replace(&mut reply, oneshot::channel().0).send(Err(refusal(&error)));
+        }
+        let end = self.writer.staged_end();
+        let appended = Appended {
+            base_offset: end,
+            last_offset: end - 1,
+            log_append_time_ms: -1,
+            log_start_offset: self.arguments.log.view().log_start(),
+            duplicate: is_misplaced,
+        };
+        self.unwritten.push(Unwritten {
+            id: BatchId::NONE,
+            acks: Acks::All,
+            ack: PendingAck { appended, reply },
+            traffic: (end > start).then_some(traffic),
+        });
+    }
+
+    fn admit_mirrored(&self, write: &MirrorWrite) -> Result<(), AppendError> {
+        let (image, view) = (self.arguments.changer.image(), &self.arguments.view);
+        // A replaced leader must not confirm a state that its successor may not know yet.
+        let partition = image.partition_by_id(view.topic_id, view.partition);
+        if partition.is_none_or(|partition| partition.leader_epoch != view.leader_epoch) {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
+        write.check_topic(&image, &ConfigResource::topic(view.topic.clone()))?;
+        Ok(self.decide.admit(Acks::All)?)
+    }
+
+    fn stage_mirrored(&mut self, write: MirrorWrite) -> Result<(), LogError> {
+        self.writer.shed_producers(|| true)?;
+        for batch in write.batches {
+            self.writer.stage_mirrored(batch)?;
+        }
+        self.writer.advance_to(write.append.advance_to)
+    }
+
+    /// Returns the reply to a batch that must not be written because the topic is a copy, or `None` to write it.
+    fn hold_back(
+        &mut self,
+        batch: &PreparedBatch,
+        origin: Origin,
+    ) -> Option<Result<Appended, AppendError>> {
+        if !self.arguments.is_copy() || is_planted(Bug::UnfencedCopy) {
+            return None;
+        }
+        let header = batch.header();
+        if !matches!(origin, Origin::Marker { .. }) {
+            self.lose(header.into());
+            self.held_until = self.arguments.clock.monotonic() + PIPELINED;
+        } else if !self.writer.is_in_transaction(header.producer_id) {
+            // The transaction has no records here. The log will not fence its late batches, so their guards must.
+            let skipped = self.begin_guards().map(|()| Appended {
+                base_offset: -1,
+                last_offset: -1,
+                log_append_time_ms: -1,
+                log_start_offset: self.arguments.log.view().log_start(),
+                duplicate: true,
+            });
+            return Some(skipped.map_err(|error| refusal(&error)));
+        } else if is_local_producer(&self.arguments.changer.image(), header.producer_id) {
+            // The transaction began just before a take-over. The log has diverged already, and the commit must hold.
+            return None;
+        }
+        let message = "The topic is a mirror's copy. It accepts writes after `odeon mirror promote` or `failover`.";
+        Some(Err(AppendError {
+            code: ErrorCode::NotEnoughReplicas,
+            message: Some(message.to_owned()),
+        }))
     }
 }
 
