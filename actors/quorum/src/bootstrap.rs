@@ -17,7 +17,8 @@
 //! none of the others has an entry, so nothing was ever committed with them.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,20 +27,20 @@ use odeon_kernel::clock::SharedClock;
 use odeon_kernel::disk::SharedDisk;
 use odeon_kernel::{Blocking, Rng, watch};
 use odeon_model::Uuid;
+use serde::{Deserialize, Serialize};
 
 use crate::config::{StartError, Voter};
-use crate::network::{Peers, Standing, answer_with, ask};
+use crate::network::{Peers, Standing, answer_as_seeker, answer_with, ask, ask_presence};
 use crate::store;
+use crate::types::ReplicaId;
 
 mod decision;
-mod presence;
 #[cfg(test)]
 mod tests;
 
 pub use crate::network::announce_loading;
 pub use crate::store::verify;
 use decision::{Verdict, decide};
-pub use presence::{Presence, owner};
 
 /// How long a voter may take to answer.
 const ANSWER: Duration = Duration::from_millis(500);
@@ -169,4 +170,46 @@ impl Applicant {
         tracing::info!(cluster_id, ?voters, "bootstrapping a new cluster");
         Founding { cluster_id, voters }
     }
+}
+
+/// How a node relates to a cluster.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Presence {
+    /// A controller without data, which can take part in bootstrapping a cluster.
+    NewController {
+        /// The voters with which it would bootstrap, in ascending order. Empty until it knows them.
+        voters: Vec<i32>,
+    },
+    /// A broker without data.
+    NewBroker,
+    /// A node that has data of a cluster but no metadata log. It never bootstraps a cluster.
+    LostMetadata,
+    /// A node whose metadata log has entries.
+    Member {
+        /// The id of its cluster.
+        cluster_id: String,
+        /// The voters and their addresses according to its log. Release 0.1.0-alpha reports none.
+        voters: Vec<(i32, String)>,
+    },
+}
+
+impl Presence {
+    /// Reports this presence to other nodes until [`agree`] or a quorum takes over. A node that only
+    /// announces itself does not count as a voter that has responded, so no cluster is bootstrapped with it.
+    pub fn announce(self, peers: &dyn Peers) {
+        peers.serve(answer_as_seeker(self));
+    }
+
+    /// Requests the presence of `node`. Returns `None` if there is no response within `deadline`.
+    pub async fn of(peers: &dyn Peers, node: i32, deadline: Duration) -> Option<Self> {
+        ask_presence(peers, node, deadline).await
+    }
+}
+
+/// Returns the cluster id and the replica that the Raft state in `dir` belongs to, if there is any. Blocks.
+///
+/// # Errors
+/// The state cannot be read or is corrupt.
+pub fn owner(disk: &SharedDisk, dir: &Path) -> io::Result<Option<(String, ReplicaId)>> {
+    store::owner(disk, dir)
 }

@@ -24,7 +24,6 @@
 
 pub mod bootstrap;
 mod config;
-mod heard;
 mod machine;
 mod members;
 mod network;

@@ -2,36 +2,34 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use odeon_kernel::clock::SharedClock;
-use odeon_kernel::locks;
-use odeon_kernel::{Blocking, spawn, watch};
+use odeon_kernel::clock::{SharedClock, timeout};
+use odeon_kernel::{Blocking, locks, spawn, watch};
+use openraft::errors::RaftError;
+use openraft::{Config, SnapshotPolicy};
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::Raft;
-use crate::config::{Limits, QuorumConfig, StartError, Timers, check};
-use crate::heard::Heard;
+use crate::config::{Limits, QuorumConfig, StartError, Timers, Voter, check};
 use crate::machine::Machine;
-use crate::members::{Attendant, Members};
-use crate::network::{Network, Peers, Server};
+use crate::members::{Attendant, MemberError, Members};
+use crate::network::{Answer, Network, Peers, Question, Server};
 use crate::propose::{self, Inbox, ProposeError, Proposed, Proposer};
-use crate::role::{CaughtUp, Observer, QuorumRole, QuorumStatus};
+use crate::role::{CaughtUp, Heard, Observer, QuorumRole, QuorumStatus};
 use crate::rollback::{RollbackGuard, Surveyor};
-use crate::snapshot::SnapshotStore;
-use crate::store::LogStore;
-use crate::types::ReplicaId;
+use crate::snapshot::{SnapshotStore, check_covers};
+use crate::store::{LogStore, OpenError, StoreOptions};
+use crate::types::{Endpoint, ReplicaId};
 
-mod boot;
 mod deprecated;
-mod members;
 mod succession;
 
-use boot::{engine_config, open};
 pub use deprecated::ReadError;
 
 /// The error of a request to a replica that has stopped.
@@ -82,6 +80,9 @@ impl fmt::Debug for Quorum {
             .finish_non_exhaustive()
     }
 }
+
+/// How long a leader that stops waits for another to take over.
+const HAND_OVER: Duration = Duration::from_secs(1);
 
 impl Quorum {
     /// Opens the log and starts the replica. The first start bootstraps the cluster with the configured voters; after
@@ -306,6 +307,114 @@ impl Quorum {
         let snapshots = shared.parts.snapshots.clone();
         shared.parts.blocking.run(move || snapshots.close()).await;
     }
+
+    /// Bootstraps the cluster on the first start, and starts the election of a sole voter.
+    async fn bootstrap(&self, voters: &[Voter]) -> Result<(), StartError> {
+        let engine = |error: &dyn fmt::Display| StartError::Engine(error.to_string());
+        let raft = &self.shared.parts.raft;
+        let own = self.shared.parts.own;
+        if !raft.is_initialized().await.map_err(|fatal| engine(&fatal))? {
+            let members: BTreeMap<ReplicaId, Endpoint> = voters
+                .iter()
+                .map(|voter| (voter.replica(), Endpoint(voter.endpoint.clone())))
+                .collect();
+            if !members.contains_key(&own) {
+                // The replica follows as soon as a leader adds it.
+                return Ok(());
+            }
+            match raft.initialize(members).await {
+                // An API error means that another voter has bootstrapped the cluster and contacted this one.
+                Ok(()) | Err(RaftError::APIError(_)) => {}
+                Err(RaftError::Fatal(fatal)) => return Err(engine(&fatal)),
+            }
+        }
+        let alone = {
+            let state = raft.with_raft_state(move |state| {
+                state.membership_state.effective().voter_ids().eq([own])
+            });
+            state.await.map_err(|fatal| engine(&fatal))?
+        };
+        if alone {
+            raft.trigger().elect(false).await.map_err(|fatal| engine(&fatal))?;
+        }
+        Ok(())
+    }
+
+    /// How far every replica is, as the leader knows it.
+    ///
+    /// # Errors
+    /// [`MemberError::NoLeader`].
+    pub async fn describe(&self) -> Result<QuorumStatus, MemberError> {
+        match self.shared.members.ask(Question::Describe).await {
+            Answer::Status(status) => Ok(status),
+            Answer::No(error) => Err(error),
+            Answer::Done => Err(MemberError::NoLeader { leader: None }),
+        }
+    }
+
+    /// Reports that `node` was found at `address`, which then takes precedence over the address in the log.
+    pub fn add_contact(&self, node: i32, address: &str) {
+        self.shared.members.add_contact(node, address);
+    }
+
+    /// Gives a vote to a replica that follows and has caught up. Any node may ask for it.
+    ///
+    /// # Errors
+    /// See [`MemberError`].
+    pub async fn add_voter(&self, replica: ReplicaId) -> Result<(), MemberError> {
+        self.change(Question::AddVoter { replica }).await
+    }
+
+    /// Takes a replica's vote; it goes on as an observer. Any node may ask for it.
+    ///
+    /// # Errors
+    /// See [`MemberError`]. The last voter stays.
+    pub async fn remove_voter(&self, replica: ReplicaId) -> Result<(), MemberError> {
+        self.change(Question::RemoveVoter { replica }).await
+    }
+
+    async fn change(&self, question: Question) -> Result<(), MemberError> {
+        match self.shared.members.ask(question).await {
+            Answer::No(error) => Err(error),
+            Answer::Done | Answer::Status(_) => Ok(()),
+        }
+    }
+
+    /// Offers the lead to another voter, so that a planned stop costs no election time-out.
+    /// Returns at once; watch [`Quorum::role`].
+    ///
+    /// # Errors
+    /// When the replica has ended.
+    pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), Stopped> {
+        self.shared.parts.raft.trigger().transfer_leader(to).await.map_err(|_| Stopped)
+    }
+
+    /// Offers the lead, if this node has it, to the voter that is furthest, and waits a little for it
+    /// to be taken. Cancel safe.
+    pub async fn resign(&self) {
+        let own = self.shared.parts.own;
+        if !self.shared.role.borrow().ready {
+            return;
+        }
+        let status = self.status();
+        let others = status
+            .voters
+            .iter()
+            .filter(|voter| (voter.node_id, voter.directory_id) != (own.node_id, own.directory_id));
+        let Some(heir) = others.max_by_key(|voter| voter.log_end_offset) else {
+            return;
+        };
+        let heir = ReplicaId { node_id: heir.node_id, directory_id: heir.directory_id };
+        if self.transfer_leader(heir).await.is_err() {
+            return;
+        }
+        let mut role = self.role();
+        let taken = role.wait_for(|role| !role.ready && role.leader.is_some());
+        let clock = &self.shared.parts.clock;
+        if timeout(&**clock, HAND_OVER, taken).await.is_err() {
+            tracing::warn!(%heir, "failed to hand over leadership of the metadata quorum");
+        }
+    }
 }
 
 async fn take_snapshots(raft: Raft, wanted: Arc<Notify>, mut stopping: watch::Receiver<bool>) {
@@ -319,4 +428,62 @@ async fn take_snapshots(raft: Raft, wanted: Arc<Notify>, mut stopping: watch::Re
             return;
         }
     }
+}
+
+/// Opens log and snapshots, and checks that they fit together. The future holds nothing of
+/// `config`, so that it may move between threads.
+fn open(
+    config: &QuorumConfig,
+) -> impl Future<Output = Result<(LogStore, SnapshotStore), StartError>> + Send + use<> {
+    let blocking = config.blocking;
+    let (disk, dir) = (Arc::clone(&config.disk), config.dir.clone());
+    let (cluster_id, own) = (config.cluster_id.clone(), config.replica());
+    let options = StoreOptions {
+        segment_bytes: config.limits.segment_bytes,
+        cache_bytes: config.limits.cache_bytes,
+        blocking: config.blocking,
+        ..StoreOptions::default()
+    };
+    let work = move || {
+        let mut store = LogStore::open(Arc::clone(&disk), &dir, &cluster_id, own, options)?;
+        let snapshots = SnapshotStore::open(disk, &dir)?;
+        check_covers(&dir, snapshots.last_log_id(), store.purged())?;
+        store.snapshots = Some(snapshots.clone());
+        store.space().reserve.fill();
+        Ok((store, snapshots))
+    };
+    async move {
+        blocking.run(work).await.map_err(|error| match error {
+            OpenError::Io(error) => StartError::Log(error),
+            foreign @ OpenError::Foreign { .. } => StartError::Foreign(foreign.to_string()),
+        })
+    }
+}
+
+/// Returns the engine's configuration.
+fn engine_config(cluster_id: &str, timers: &Timers, limits: &Limits) -> Result<Config, StartError> {
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let election_max = millis(timers.election_max);
+    let config = Config {
+        cluster_name: cluster_id.to_owned(),
+        heartbeat_interval: millis(timers.heartbeat),
+        election_timeout_min: millis(timers.election_min),
+        election_timeout_max: election_max,
+        enable_pre_vote: Some(true),
+        // Off by default in the library: without it a majority that is cut off from part of the
+        // voters may never find a leader.
+        quorum_loss_probe_interval: Some(election_max.saturating_mul(2)),
+        // A restarted leader must win a new term, which fences its previous incarnation.
+        enable_leader_restore: Some(false),
+        // The leader resends entries that a follower has lost. `RollbackGuard` makes that safe.
+        allow_log_reversion: Some(true),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(limits.snapshot_entries.max(1)),
+        max_in_snapshot_log_to_keep: limits.kept_entries,
+        replication_lag_threshold: limits.snapshot_entries.max(limits.kept_entries).max(1),
+        // Per chunk, and for the receiver to install the whole with its last one.
+        install_snapshot_timeout: 10_000,
+        max_payload_entries: 1_024,
+        ..Config::default()
+    };
+    config.validate().map_err(|error| StartError::Config(error.to_string()))
 }

@@ -1,11 +1,12 @@
 //! Who leads, and how far everybody is.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::watch;
+use odeon_kernel::{locks, watch};
 use odeon_model::Uuid;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant, ServerState};
@@ -221,5 +222,19 @@ pub(crate) fn status(
         observers: membership.learner_ids().map(progress).collect(),
         snapshot_index: metrics.snapshot.map(|id| id.index),
         join_failures: BTreeMap::new(),
+    }
+}
+
+/// The leader that spoke last, and when.
+#[derive(Debug, Default)]
+pub(crate) struct Heard(Mutex<Option<(i32, Duration)>>);
+
+impl Heard {
+    pub(crate) fn note(&self, leader: i32, now: Duration) {
+        *locks::lock(&self.0) = Some((leader, now));
+    }
+
+    pub(crate) fn last(&self) -> Option<(i32, Duration)> {
+        *locks::lock(&self.0)
     }
 }

@@ -21,8 +21,8 @@ use openraft::raft::VoteRequest;
 
 use crate::Raft;
 use crate::config::Timers;
-use crate::heard::Heard;
 use crate::network::{Network, is_loading};
+use crate::role::Heard;
 use crate::store::LogStore;
 use crate::types::{LogId, ReplicaId, Types, Vote, log_id};
 

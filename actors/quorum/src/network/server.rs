@@ -14,9 +14,9 @@ use super::wire::{
 };
 use super::{CallFuture, Handler};
 use crate::Raft;
-use crate::heard::Heard;
 use crate::members::Members;
 use crate::quorum::Parts;
+use crate::role::Heard;
 use crate::rollback::{RollbackGuard, enter_term};
 use crate::types::{ReplicaId, SnapshotMeta, StoredSnapshotMeta, StoredVote, Types};
 
