@@ -1,4 +1,4 @@
-//! Directories that another process wrote are taken over, and strays are kept.
+//! Adopting log directories that another process wrote, and keeping stray partition directories.
 
 // Processes are real, and so are their files.
 #![allow(clippy::disallowed_methods)]
@@ -10,7 +10,7 @@ use odeon_tests::process::NodeProcess;
 
 use crate::cli::odeon;
 
-/// Runs a command that must succeed; its output.
+/// Runs a command that must succeed, and returns its standard output.
 fn ok(line: &str, more: &[&str], input: &str) -> String {
     let arguments: Vec<_> = line.split_whitespace().chain(more.iter().copied()).collect();
     let output = odeon(&arguments, input);
@@ -19,7 +19,7 @@ fn ok(line: &str, more: &[&str], input: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Runs a command that must fail; what it says.
+/// Runs a command that must fail, and returns its standard error.
 fn fails(line: &str, more: &[&str]) -> String {
     let arguments: Vec<_> = line.split_whitespace().chain(more.iter().copied()).collect();
     let output = odeon(&arguments, "");
@@ -93,7 +93,7 @@ fn a_topic_of_another_log_directory_is_served_with_its_records_and_its_groups() 
     assert_eq!(rest.lines().count(), after.len() - 4_000);
 }
 
-/// The folders in a log directory whose names end so.
+/// The entries of a log directory whose names end with `end`.
 fn folders(data: &Path, end: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(data).unwrap();
     entries
@@ -108,19 +108,19 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn logs_that_no_topic_claims_are_set_aside_and_kept_until_they_are_taken_back() {
+fn stray_logs_are_renamed_and_kept_until_they_are_adopted() {
     let mut node = NodeProcess::start(&[]);
     let at = node.address().to_string();
     ok("topic create orders --partitions 1", &["-b", &at], "");
     ok("produce orders -K :", &["-b", &at], &lines(0, 500));
     let before = records(&node, "orders");
     node.stop("TERM");
-    // One that the cluster never knew, and one of an older topic of a name that is used again.
+    // One stray is of a topic that the cluster never had, the other of an earlier topic with a reused name.
     let data = node.data();
     copy(&data.join("orders-0"), &data.join("ghost-0"));
     copy(&data.join("orders-0"), &node.home().join("kept"));
     node.start_again();
-    // What is served is led, and strays go before anything is led.
+    // Strays are renamed before any partition has a leader, so a successful read means that this has happened.
     assert_eq!(records(&node, "orders"), before);
     let ghosts = folders(&data, "-stray");
     assert_eq!(ghosts.len(), 1, "{ghosts:?}");
@@ -145,7 +145,7 @@ fn logs_that_no_topic_claims_are_set_aside_and_kept_until_they_are_taken_back() 
 }
 
 #[test]
-fn files_are_shown_as_they_are_and_damage_ends_with_an_error() {
+fn dump_log_prints_files_and_fails_on_corruption() {
     let mut node = NodeProcess::start(&[]);
     let at = node.address().to_string();
     ok("topic create orders --partitions 1", &["-b", &at], "");

@@ -73,7 +73,7 @@ impl Shell {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// What a command that must fail says.
+    /// Runs a command that must fail with this exit code, and returns its standard error.
     fn fails(&self, line: &str, code: i32) -> String {
         let output = self.run(line, "");
         let errors = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -147,7 +147,7 @@ fn topics_records_and_groups_from_the_command_line() {
 }
 
 #[test]
-fn keys_headers_and_formats_come_back() {
+fn keys_headers_and_formats_round_trip() {
     let shell = Shell::new();
     shell.ok("topic create t --partitions 1", "");
     shell.ok("produce t -K : --header h=1 --null-value -", "k:v\nno key\nk:-\n");
@@ -189,7 +189,7 @@ fn errors_are_clear_and_have_their_exit_codes() {
     }
 }
 
-/// A bare node in a directory of its own, and what it said when it was ready.
+/// Starts a node without a configuration file in `directory`. Returns it with its start-up output.
 fn bare_node(directory: &Path, arguments: &[&str]) -> (Child, String) {
     let mut child = Command::new(binary())
         .args(["--listen", "127.0.0.1:0"])
@@ -217,7 +217,7 @@ fn signal(child: &Child, name: &str) {
 }
 
 #[test]
-fn a_bare_node_sets_itself_up_says_where_it_is_and_stops_when_told() {
+fn an_unconfigured_node_prints_its_addresses_and_stops_on_a_signal() {
     let home = tempfile::tempdir().unwrap();
     let (mut child, text) = bare_node(home.path(), &[]);
     for part in ["listening", "(PLAINTEXT)", "console", "odeon-data", "fsync", "Try:"] {
@@ -326,7 +326,7 @@ fn a_consumer_stops_at_ctrl_c_with_all_it_read_committed() {
 }
 
 #[test]
-fn what_produce_has_read_is_written_once_and_in_order_though_the_node_dies() {
+fn produce_writes_its_input_once_and_in_order_across_node_kills() {
     let mut shell = Shell::new();
     shell.ok("topic create t --partitions 3", "");
     let mut producer = Command::new(binary())

@@ -1,4 +1,4 @@
-//! What the binary reads besides its arguments, and what it prints of other people's text.
+//! The binary's input other than arguments, and how it prints untrusted text.
 
 // Clocks and files of a test are real.
 #![allow(clippy::disallowed_methods)]
@@ -122,7 +122,7 @@ fn a_consumer_with_an_end_fails_when_its_broker_is_gone() {
 }
 
 #[test]
-fn only_an_unoptimized_build_says_so_and_only_on_standard_error() {
+fn only_an_unoptimized_build_warns_and_only_on_standard_error() {
     let is_debug = stdout(&["--version"], b"").contains("debug build");
     let notes = |text: &str| text.matches("`cargo run --release`").count();
     // The node's first line of output has parsed as JSON.

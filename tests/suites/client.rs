@@ -1,8 +1,8 @@
-//! Our client, against a broker of the test's own, or against any Kafka that `ODEON_BOOTSTRAP` names:
-//! there topics and groups get names that nobody uses.
+//! Odeon's client against the test's own broker, or against any Kafka that `ODEON_BOOTSTRAP` names. Topics and groups
+//! get unique names, so that a cluster can be shared.
 //!
-//! The same holds without a socket (`ODEON_LOCAL`), and by a way that cuts connections at moments which the
-//! number in `ODEON_CUTS` chooses.
+//! The same tests run without a socket (`ODEON_LOCAL`), and through a proxy that drops connections at random moments,
+//! with `ODEON_CUTS` as its seed.
 
 use std::process::Command;
 use std::time::Duration;
@@ -23,7 +23,7 @@ mod producers;
 mod steering;
 mod transactions;
 
-/// How long anything may take.
+/// The limit for any single wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PROTOCOLS: [GroupProtocol; 3] =
     [GroupProtocol::Classic, GroupProtocol::Cooperative, GroupProtocol::Consumer];
@@ -32,7 +32,7 @@ const PROTOCOLS: [GroupProtocol; 3] =
 struct Cluster {
     bootstrap: String,
     own: Option<Node>,
-    /// The way of clients to it.
+    /// The proxy through which clients connect.
     proxy: Option<Proxy>,
 }
 
@@ -53,7 +53,7 @@ impl Cluster {
         Self { bootstrap: proxy.address().to_string(), own: Some(node), proxy: Some(proxy) }
     }
 
-    /// Whether the test may change what is not its own.
+    /// Whether the test started the cluster, and so may change cluster-wide state.
     fn is_ours(&self) -> bool {
         self.own.is_some()
     }
@@ -66,7 +66,7 @@ impl Cluster {
         client.unwrap()
     }
 
-    /// A connection that nothing cuts, to the test's own node.
+    /// Connects to the test's own node without the proxy.
     async fn connection(&self) -> RawConnection {
         let node = self.own.as_ref().unwrap();
         RawConnection::open(node.bootstrap().parse().unwrap()).await
@@ -81,7 +81,7 @@ impl Drop for Cluster {
     }
 }
 
-/// What stands before the number of connections that were cut.
+/// The prefix of the output line with the number of dropped connections.
 const CUTS: &str = "cuts: ";
 
 /// Whether the clients of this process reach its brokers without sockets.
@@ -89,7 +89,7 @@ fn is_local() -> bool {
     std::env::var_os("ODEON_LOCAL").is_some()
 }
 
-/// Runs everything below this module once more, in a process of its own; what that said.
+/// Runs all of this module's tests in a child process with the variable set, and returns the output.
 fn once_more(variable: &str, value: &str) -> String {
     let others = ["ODEON_BOOTSTRAP", "ODEON_LOCAL", "ODEON_CUTS"];
     if others.iter().any(|other| std::env::var_os(other).is_some()) {
@@ -108,19 +108,19 @@ fn once_more(variable: &str, value: &str) -> String {
 }
 
 #[test]
-fn all_of_it_holds_without_a_socket_as_well() {
+fn all_client_tests_pass_without_a_socket() {
     once_more("ODEON_LOCAL", "1");
 }
 
 #[test]
-fn all_of_it_holds_over_connections_that_are_cut_and_held_up() {
+fn all_client_tests_pass_over_connections_that_drop_and_stall() {
     let text = once_more("ODEON_CUTS", "1");
     let cuts = text.split(CUTS).skip(1);
     let cuts = cuts.filter_map(|after| after.lines().next()?.parse::<usize>().ok());
     assert!(text.is_empty() || cuts.sum::<usize>() > 20, "{text}");
 }
 
-/// A name that nobody uses.
+/// A unique name.
 fn fresh(what: &str) -> String {
     format!("{what}-{:x}", Rng::from_entropy().next_u64())
 }
@@ -146,12 +146,12 @@ async fn create(client: &Client, name: &str, partitions: i32, configs: &[(&str, 
     let admin = client.admin();
     for (_, created) in admin.create_topics(&[topic], false).await.unwrap() {
         match created {
-            // A first attempt was not heard to have succeeded.
+            // The client retried because the first response was lost.
             Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
             created => drop(created.unwrap()),
         }
     }
-    // Kafka says so before its brokers know.
+    // Kafka acknowledges the creation before its brokers know the topic.
     let all = (0..partitions).map(|index| (TopicPartition::new(name, index), OffsetSpec::Latest));
     let isolation = Isolation::default();
     admin.list_offsets(&all.collect(), isolation).await.unwrap();
@@ -174,7 +174,7 @@ fn reader(client: &Client, topic: &str, partitions: i32) -> Consumer {
     consumer
 }
 
-/// The next records. A poll may come back without any when the group changes.
+/// The next records. A poll may return none during a rebalance.
 async fn next(consumer: &mut Consumer) -> Vec<ConsumedRecord> {
     let some = async {
         loop {
@@ -194,7 +194,7 @@ fn text(record: &ConsumedRecord) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_users_partitioner_is_asked_for_records_that_name_no_partition() {
+async fn a_custom_partitioner_is_used_for_records_without_a_partition() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let topic = topic(&client, 5).await;

@@ -23,10 +23,10 @@ mod metrics;
 mod moves;
 mod streams_groups;
 
-/// Runs a test on several threads, as nodes have them. With `RUST_LOG` set, what these say is printed.
+/// Runs a test on a multi-threaded runtime, as in production. With `RUST_LOG` set, the nodes' logs are printed.
 pub(crate) fn threads(test: impl Future<Output = ()> + Send + 'static) {
     if std::env::var_os("RUST_LOG").is_some() {
-        // The first test of a process does it for all.
+        // The subscriber is global, so only the first test of a process installs it.
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).try_init();
     }
@@ -55,7 +55,7 @@ fn three_nodes_become_one_cluster_and_spread_a_topic() {
 }
 
 #[test]
-fn a_follower_sends_who_asks_for_what_it_lacks_to_the_leader() {
+fn a_follower_redirects_a_fetch_beyond_its_log_to_the_leader() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let orders = cluster.create_topic("orders", 1, 3).await;
@@ -63,7 +63,7 @@ fn a_follower_sends_who_asks_for_what_it_lacks_to_the_leader() {
         let leader = orders.leader(0).await;
         let mut client = cluster.client("reader");
         for id in cluster.ids() {
-            // A follower hears with the next answer what consumers may see.
+            // A follower learns the high watermark from its next fetch response.
             let found = loop {
                 match client.fetch(id, "orders", 0, offset, 100).await {
                     Ok((records, _)) if !records.is_empty() => break records,
@@ -127,14 +127,14 @@ fn a_killed_controller_is_replaced_and_its_partitions_too() {
 }
 
 #[test]
-fn a_node_that_is_stopped_hands_over_what_it_leads() {
+fn a_stopping_node_hands_over_its_leaderships() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let orders = cluster.create_topic("orders", 3, 3).await;
         orders.produce(0, "a").await;
         let leader = orders.leader(0).await;
         assert_eq!(cluster.stop(leader).await, 1);
-        // Nobody waits for a session: others lead before it is gone.
+        // Leadership moves before the node exits, without waiting for a session timeout.
         for partition in 0..3 {
             let (now, _) = cluster.leader_of("orders", partition).unwrap();
             assert_ne!(now, leader, "partition {partition}");
@@ -147,7 +147,7 @@ fn a_node_that_is_stopped_hands_over_what_it_leads() {
 }
 
 #[test]
-fn a_cut_off_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
+fn an_isolated_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
     crate::durability::simulate(ClusterBuilder::new(3), |cluster| async move {
         let orders = cluster.create_topic("orders", 1, 3).await;
         let first = orders.produce(0, "a").await;
@@ -166,7 +166,7 @@ fn a_cut_off_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
         let took = clock.monotonic() - since;
         assert!(took < Duration::from_secs(4), "{took:?}");
         let end = loop {
-            // The one that is cut off still believes that it leads.
+            // The isolated node still considers itself the leader.
             let mut client = cluster.client("writer").answers_within(Duration::from_secs(1));
             let (now, _) = cluster.leader_of("orders", 0).unwrap();
             let batch = odeon_tests::records::batch(1_000, &["b"]);
@@ -178,7 +178,7 @@ fn a_cut_off_leader_is_replaced_within_seconds_and_acknowledges_nothing_more() {
         assert!(end > first);
         assert!(lost.await.unwrap().is_err());
         cluster.heal();
-        // As in Kafka, a leader that has not heard of its successor answers readers with what it has.
+        // As in Kafka, a leader that does not know of its successor still serves fetches from its own log.
         let knows = || {
             let image = cluster.image(leader);
             let found = image.and_then(|image| image.partition("orders", 0).cloned());
@@ -219,7 +219,7 @@ fn committed_offsets_survive_their_coordinator() {
     });
 }
 
-/// Commits an offset of the group `readers`; which node took it.
+/// Commits an offset of the group `readers`, and returns the coordinator that accepted it.
 async fn commit(client: &mut ClusterClient, offset: i64) -> i32 {
     loop {
         for via in client.cluster().running() {

@@ -1,22 +1,22 @@
-//! Crash proofs: what was acknowledged outlives the process, and the machine's power.
+//! Crash tests: acknowledged data survives killed processes and power loss.
 //!
-//! | module | what dies | who judges |
+//! | Module | Faults | Checked by |
 //! |---|---|---|
-//! | `kills` | the process, by SIGKILL, under load | librdkafka (`crash/load.py`) |
-//! | `chaos` | the processes of a cluster, one or all, or they stand still, hear nothing, have no room | the same, and groups |
-//! | `balancer` | one node of five, with its disk; then one joins and a disk fills | librdkafka (`crash/load.py`) |
-//! | `copy` | the same, or they stand still or lose their leaders | what our client copies in transactions |
-//! | `cut` | the only replica with some records | our consumer, which read them |
-//! | `damage` | one node's files | kcat, and a comparison of the replicas |
-//! | `restore` | nodes with tiered storage and MinIO, and then all disks | librdkafka (`crash/restore.py`) |
-//! | `queue` | nodes, and the workers of a share group | the workers' logs and the dead letters |
-//! | `rolling` | the processes of a cluster in turn, in order | the same |
-//! | `upgrade` | the same, from the released binary to this build | the same |
-//! | `steady` | nobody, under full load and with disks that block | the cluster's own metadata and logs |
-//! | `restart` | the process, right after an acknowledgement, or in order | one connection |
-//! | `power` | the machine: unsynced sectors, lengths, names | a model of what was promised |
+//! | `kills` | SIGKILL under load | librdkafka (`crash/load.py`) |
+//! | `chaos` | One or all nodes are killed, paused or isolated, or their disks fill | librdkafka, with groups |
+//! | `balancer` | One node of five is lost with its disk; then one joins and a disk fills | librdkafka |
+//! | `copy` | Nodes are killed or paused, or lose leadership | A transactional copy with Odeon's client |
+//! | `cut` | The only replica with some records is lost | Odeon's consumer, which has read them |
+//! | `damage` | One node's files are corrupted | kcat, and a comparison of the replicas |
+//! | `restore` | Tiered nodes and MinIO are killed; then all disks are lost | librdkafka (`crash/restore.py`) |
+//! | `queue` | Nodes and a share group's workers are killed | The workers' logs and the dead letters |
+//! | `rolling` | A rolling restart | librdkafka |
+//! | `upgrade` | A rolling upgrade from a released binary to this build | librdkafka |
+//! | `steady` | Full load and blocking disks | The cluster's metadata and logs |
+//! | `restart` | SIGKILL right after an acknowledgement, or a clean stop | One connection |
+//! | `power` | Power loss drops unsynced sectors, file lengths and names | A model of the guarantees |
 //!
-//! `cargo xtask crash`, `chaos`, `copy` and `powercut` run the same with larger numbers.
+//! `cargo xtask crash`, `chaos`, `copy` and `powercut` run these tests with more rounds.
 
 // Clocks and files of other processes are real.
 #![allow(clippy::disallowed_methods)]

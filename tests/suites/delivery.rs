@@ -91,7 +91,7 @@ async fn committed(client: &Client, group: &str) -> i64 {
     offsets.next().map_or(-1, |committed| committed.offset)
 }
 
-/// Tells what it gets, and dies of one number.
+/// Reports each offset, and fails at the offset `poison`.
 struct Counter {
     seen: mpsc::UnboundedSender<i64>,
     poison: i64,
@@ -144,7 +144,7 @@ async fn next<T>(seen: &mut mpsc::UnboundedReceiver<T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_actors_next_life_begins_where_the_last_one_stopped_answering() {
+async fn a_restarted_actor_resumes_after_the_last_acknowledged_batch() {
     let (_node, client) = start().await;
     write(&client, 0..20).await;
     let (told, mut seen) = mpsc::unbounded_channel();
@@ -199,7 +199,7 @@ fn an_actix_actor_commits_by_returning() {
     });
 }
 
-/// Keeps what it gets without an answer, until it is let go on.
+/// Acknowledges a batch only when it is notified.
 struct Slow {
     seen: mpsc::UnboundedSender<i64>,
     may_go_on: Arc<tokio::sync::Notify>,
@@ -217,7 +217,7 @@ impl odeon_client::Recipient for Slow {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_actor_that_does_not_answer_is_given_no_more_than_it_may_have() {
+async fn unacknowledged_batches_of_an_actor_are_limited() {
     let (_node, client) = start().await;
     write(&client, 0..20).await;
     let (told, mut seen) = mpsc::unbounded_channel();
@@ -229,14 +229,14 @@ async fn an_actor_that_does_not_answer_is_given_no_more_than_it_may_have() {
     }
     assert_eq!(committed(&client, "slow").await, 0, "where it begins");
     assert!(seen.try_recv().is_err());
-    // One answer makes room for one batch.
+    // Each acknowledgement allows one more batch.
     may_go_on.notify_one();
     assert_eq!(next(&mut seen).await, 4);
     assert!(seen.try_recv().is_err());
     drop(delivery);
 }
 
-/// Tells what it gets, and refuses it.
+/// Reports each batch's first offset, and rejects the batch.
 struct Refusing(mpsc::UnboundedSender<i64>);
 
 impl odeon_client::Recipient for Refusing {
@@ -247,14 +247,14 @@ impl odeon_client::Recipient for Refusing {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_not_answered_comes_again_also_in_a_group_that_began_at_the_end() {
+async fn an_unacknowledged_batch_is_redelivered_in_a_group_that_started_at_the_end() {
     let (_node, client) = start().await;
     write(&client, 0..3).await;
     let mut config = config("latest");
     config.consumer.reset = OffsetReset::Latest;
     let (told, mut seen) = mpsc::unbounded_channel();
     let refusing = client.deliver(config.clone(), Refusing(told));
-    // It has a place in the log some time.
+    // Only records written after the group has found the log's end are delivered.
     let refused = async {
         loop {
             write(&client, 0..1).await;
@@ -271,7 +271,7 @@ async fn what_was_not_answered_comes_again_also_in_a_group_that_began_at_the_end
     quick.stop().await;
 }
 
-/// Answers at once, and tells how many records it gets.
+/// Reports each batch's size, and acknowledges it immediately.
 struct Measuring(mpsc::UnboundedSender<usize>);
 
 impl odeon_client::Recipient for Measuring {
@@ -282,7 +282,7 @@ impl odeon_client::Recipient for Measuring {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_batch_has_more_records_than_the_actor_wants() {
+async fn no_batch_exceeds_max_records() {
     let (_node, client) = start().await;
     let producer =
         client.producer(ProducerConfig { linger: Duration::from_secs(60), ..Default::default() });
@@ -300,7 +300,7 @@ async fn no_batch_has_more_records_than_the_actor_wants() {
     assert_eq!(committed(&client, "few").await, 10);
 }
 
-/// Answers at once, and tells who has got what.
+/// Reports each record with its own name, and acknowledges it immediately.
 struct Quick {
     name: usize,
     seen: mpsc::UnboundedSender<(usize, TopicPartition, i64)>,
@@ -317,7 +317,7 @@ impl odeon_client::Recipient for Quick {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_delivered_twice_when_another_takes_its_share() {
+async fn a_rebalance_delivers_no_record_twice() {
     for protocol in [GroupProtocol::Classic, GroupProtocol::Cooperative, GroupProtocol::Consumer] {
         let (_node, client) = start().await;
         let topic = NewTopic { partitions: Some(2), ..NewTopic::named(TOPIC) };

@@ -35,7 +35,7 @@ async fn write(client: &Client, topic: &str) {
     producer.close().await;
 }
 
-/// What members have read, and who, and how many partitions each has.
+/// Which member read each record, and how many partitions each member has.
 #[derive(Debug, Default)]
 struct Seen {
     records: BTreeMap<(TopicPartition, Offset), usize>,
@@ -43,7 +43,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Polls the members in turn until all is as wanted. No record may come twice.
+    /// Polls the members in turn until the condition holds. Panics if a record is delivered twice.
     async fn until(&mut self, members: &mut [Consumer], wanted: impl Fn(&Self) -> bool) {
         self.shares = shares(members);
         let all = async {
@@ -82,7 +82,7 @@ async fn members_share_their_topics_and_read_nothing_twice() {
         seen.until(&mut members, |seen| seen.shares == [2, 2]).await;
         write(&client, &topic).await;
         seen.until(&mut members, |seen| seen.records.len() == 8).await;
-        // Who leaves has committed, and the other one goes on there.
+        // A member commits before it leaves, and the other one resumes at those offsets.
         members.remove(0).close().await.unwrap();
         write(&client, &topic).await;
         seen.until(&mut members, |seen| seen.records.len() == 12).await;
@@ -94,7 +94,7 @@ async fn members_share_their_topics_and_read_nothing_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_reads_topics_and_partitions_that_come_later() {
+async fn a_group_reads_topics_and_partitions_that_are_created_later() {
     let cluster = Cluster::start().await;
     let patient = cluster.client().await;
     let client = Client::with_config(ClientConfig {
@@ -112,7 +112,7 @@ async fn a_group_reads_topics_and_partitions_that_come_later() {
         let mut seen = Seen::default();
         seen.until(&mut members, |seen| seen.shares == [1]).await;
         match client.admin().create_partitions(&topic, PARTITIONS).await {
-            // A first attempt was not heard to have succeeded.
+            // The client retried because the first response was lost.
             Err(error) if error.code() == Some(ErrorCode::InvalidPartitions) => {}
             grown => grown.unwrap(),
         }
@@ -124,7 +124,7 @@ async fn a_group_reads_topics_and_partitions_that_come_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_nobody_polls_gives_its_partitions_away() {
+async fn a_member_that_stops_polling_loses_its_partitions() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     for protocol in PROTOCOLS {
@@ -140,25 +140,25 @@ async fn a_member_that_nobody_polls_gives_its_partitions_away() {
         let mut members = vec![member(&client, config)];
         let mut seen = Seen::default();
         seen.until(&mut members, |seen| seen.shares == [4]).await;
-        // It comes back as if it were new.
+        // It rejoins as a new member.
         members.push(stuck);
         seen.until(&mut members, |seen| seen.shares == [2, 2]).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_stays_with_its_member_goes_on_where_it_is() {
+async fn a_partition_that_is_not_revoked_keeps_its_position() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     for protocol in [GroupProtocol::Cooperative, GroupProtocol::Consumer] {
         let (topic, group) = (topic(&client, PARTITIONS).await, fresh("group"));
-        // Nothing is committed: whoever began anew would read everything again.
+        // Nothing is committed, so a member that lost its position would read everything again.
         let config = GroupConfig { auto_commit_interval: None, ..config(&group, &topic, protocol) };
         let mut members = vec![member(&client, config.clone())];
         write(&client, &topic).await;
         Seen::default().until(&mut members, |seen| seen.records.len() == 4).await;
         members.push(member(&client, config));
-        // The second one reads again what nobody has committed, the first one does not.
+        // Only the second member rereads the uncommitted records.
         let mut seen = Seen::default();
         seen.until(&mut members, |seen| seen.records.len() == 2).await;
         assert!(seen.records.values().all(|index| *index == 1), "{seen:?}");
@@ -169,7 +169,7 @@ async fn what_stays_with_its_member_goes_on_where_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_in_the_background_is_done_when_its_consumer_is_closed() {
+async fn closing_a_consumer_completes_its_asynchronous_commit() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     for protocol in PROTOCOLS {
@@ -188,7 +188,7 @@ async fn a_commit_in_the_background_is_done_when_its_consumer_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pattern_reads_topics_that_come_later() {
+async fn a_pattern_matches_topics_that_are_created_later() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let first = topic(&client, PARTITIONS).await;
@@ -208,7 +208,7 @@ async fn a_pattern_reads_topics_that_come_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_static_member_finds_its_partitions_again() {
+async fn a_static_member_keeps_its_partitions_across_a_restart() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let (topic, group) = (topic(&client, PARTITIONS).await, fresh("group"));
@@ -224,7 +224,7 @@ async fn a_static_member_finds_its_partitions_again() {
     let before = [members[0].assignment(), members[1].assignment()];
     members.remove(0).close().await.unwrap();
     write(&client, &topic).await;
-    // The other one reads its own; nobody takes over what the first one will be back for.
+    // The other member reads only its own partitions, because the absent member's are not reassigned.
     seen.until(&mut members, |seen| seen.records.len() == 2).await;
     members.insert(0, new("a"));
     seen.until(&mut members, |seen| seen.records.len() == 4).await;
@@ -232,7 +232,7 @@ async fn a_static_member_finds_its_partitions_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_was_removed_is_back_at_its_next_poll() {
+async fn a_removed_member_rejoins_at_its_next_poll() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let (topic, group) = (topic(&client, PARTITIONS).await, fresh("group"));
@@ -259,7 +259,7 @@ async fn a_member_that_was_removed_is_back_at_its_next_poll() {
     let back = async {
         loop {
             members[0].poll(MOMENT).await.unwrap();
-            // Refused as long as the member does not know of its end.
+            // The commit is rejected until the member learns that it was removed.
             let _ = members[0].commit().await;
             let offsets = client.admin().group_offsets(&group).await.unwrap();
             if offsets.values().all(|one| one.offset == 2) {
@@ -272,7 +272,7 @@ async fn a_member_that_was_removed_is_back_at_its_next_poll() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_coordinator_refuses_comes_back_from_the_poll() {
+async fn poll_returns_the_error_for_an_unsupported_assignor() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let topic = topic(&client, PARTITIONS).await;

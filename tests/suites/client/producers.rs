@@ -1,4 +1,4 @@
-//! Producers whose batches are larger than a topic takes.
+//! Producers whose batches exceed a topic's `max.message.bytes`.
 
 use odeon_client::{Acks, Compression, Delivery, Producer};
 
@@ -6,12 +6,12 @@ use super::*;
 
 const RECORDS: i64 = 60;
 
-/// A topic whose batches have some ten of these tests' records at most.
+/// Creates a topic whose batches can hold about ten of these tests' records.
 async fn narrow_topic(client: &Client) -> String {
     topic_with(client, 1, &[("max.message.bytes", "500")]).await
 }
 
-/// Sends nothing before it is told to: what is taken in until then is one batch.
+/// A producer that sends nothing until it is flushed, so that all queued records form one batch.
 fn patient(client: &Client, compression: Compression) -> Producer {
     let config =
         ProducerConfig { compression: compression.into(), linger: PATIENCE, ..Default::default() };
@@ -39,7 +39,7 @@ async fn read(client: &Client, topic: &str, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_that_is_too_large_for_its_topic_is_written_in_smaller_ones() {
+async fn a_batch_that_is_too_large_for_its_topic_is_split() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     for compression in [Compression::None, Compression::Lz4] {
@@ -64,7 +64,7 @@ async fn a_batch_that_is_too_large_for_its_topic_is_written_in_smaller_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_a_batch_only_the_record_is_refused_that_is_too_large_by_itself() {
+async fn only_the_oversized_record_of_a_batch_is_rejected() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let topic = narrow_topic(&client).await;
@@ -82,12 +82,12 @@ async fn of_a_batch_only_the_record_is_refused_that_is_too_large_by_itself() {
     assert_eq!(read(&client, &topic, 2).await, ["before", "behind"]);
 }
 
-/// On one thread nothing runs beside the producer's end.
+/// The runtime has one thread, so nothing is sent concurrently with the producer's shutdown.
 #[tokio::test]
-async fn what_nobody_answers_for_has_arrived_when_the_producer_is_closed() {
+async fn closing_a_producer_sends_its_records_with_acks_0() {
     let cluster = Cluster::start().await;
     if cluster.proxy.is_some() {
-        // What a cut takes away is lost: that is what acks none means.
+        // With `acks=0`, a dropped connection may lose records.
         return;
     }
     let client = cluster.client().await;

@@ -1,10 +1,10 @@
-//! Seeking, pausing, and what clients count.
+//! Seeking, pausing, and client metrics.
 
 use odeon_client::GroupConfig;
 
 use super::*;
 
-/// Writes so many records to each partition.
+/// Writes `count` records to each partition.
 async fn write(client: &Client, topic: &str, partitions: i32, count: usize) {
     let producer = client.producer(Default::default()).unwrap();
     for number in 0..count {
@@ -22,14 +22,14 @@ async fn write(client: &Client, topic: &str, partitions: i32, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_partition_goes_on_after_a_seek_to_where_it_is() {
+async fn fetching_continues_after_a_seek_to_the_current_position() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let topic = topic(&client, 2).await;
     write(&client, &topic, 2, 3).await;
     let mut consumer = reader(&client, &topic, 2);
     let first = next(&mut consumer).await[0].partition.partition;
-    // By now it is fetched as well.
+    // The other partition has been fetched by now too.
     let other = TopicPartition::new(topic.as_str(), 1 - first);
     consumer.seek(&other, Start::At(0));
     let mut offset = 0;
@@ -47,7 +47,7 @@ async fn a_partition_goes_on_after_a_seek_to_where_it_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_comes_of_a_paused_partition_until_it_is_resumed() {
+async fn a_paused_partition_returns_no_records_until_it_is_resumed() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let topic = topic(&client, 2).await;
@@ -79,7 +79,7 @@ async fn nothing_comes_of_a_paused_partition_until_it_is_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_subscribes_anew_has_committed_and_left_before() {
+async fn subscribing_again_first_commits_and_leaves_the_group() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let [one, other] = [topic(&client, 1).await, topic(&client, 1).await];
@@ -103,7 +103,7 @@ async fn whoever_subscribes_anew_has_committed_and_left_before() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_chooses_partitions_has_left_the_group() {
+async fn assigning_partitions_commits_and_leaves_the_group() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let [one, other] = [topic(&client, 1).await, topic(&client, 1).await];

@@ -1,4 +1,4 @@
-//! Producers of transactions.
+//! Transactional producers.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::*;
 const PARTITIONS: i32 = 3;
 const MOMENT: Duration = Duration::from_millis(100);
 
-/// Runs a test with each version of transactions; on somebody else's cluster, with the one it has.
+/// Runs a test with each `transaction.version`. On an external cluster, it uses only that cluster's version.
 async fn with_each_version(test: impl AsyncFn(&Client)) {
     let cluster = Cluster::start().await;
     test(&cluster.client().await).await;
@@ -32,7 +32,7 @@ async fn with_each_version(test: impl AsyncFn(&Client)) {
         };
         let answer = connection.call(1, &request).await;
         assert_eq!(answer.error_code, 0, "{answer:?}");
-        // A new client: its connections know the version of now.
+        // A new client, because only new connections see the changed version.
         test(&cluster.client().await).await;
     }
 }
@@ -46,7 +46,7 @@ fn record(topic: &str, partition: i32, value: impl Into<String>) -> Record {
     Record::to(topic).partition(partition).value(value.into())
 }
 
-/// What consumers of committed records see, up to one more transaction that ends each partition.
+/// The values that a `read_committed` consumer sees. One more transaction marks the end of each partition.
 async fn committed(
     client: &Client,
     topic: &str,
@@ -73,7 +73,7 @@ async fn committed(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_what_is_committed_is_seen() {
+async fn only_committed_records_are_visible() {
     with_each_version(async |client: &Client| {
         let topic = topic(client, PARTITIONS).await;
         let mut producer = take_over(client, &fresh("id")).await;
@@ -114,7 +114,7 @@ fn is_fenced<T>(result: Result<T, ClientError>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_takes_an_id_over_shuts_its_last_producer_out() {
+async fn a_new_producer_fences_the_previous_one_with_its_transactional_id() {
     with_each_version(async |client: &Client| {
         let topic = topic(client, PARTITIONS).await;
         let id = fresh("id");
@@ -134,14 +134,14 @@ async fn who_takes_an_id_over_shuts_its_last_producer_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_record_costs_its_transaction_and_no_other() {
+async fn a_rejected_record_aborts_only_its_own_transaction() {
     with_each_version(async |client: &Client| {
         let topic = topic_with(client, PARTITIONS, &[("max.message.bytes", "1000")]).await;
         let mut producer = take_over(client, &fresh("id")).await;
         let transaction = producer.begin().await.unwrap();
         let small = record(&topic, 0, "small");
         transaction.enqueue(small.clone()).await.unwrap();
-        // Nobody looks at what becomes of it.
+        // The commit must fail although the record's result is never checked.
         let large = record(&topic, 1, "x".repeat(2_000));
         transaction.enqueue(large.clone()).await.unwrap();
         let error = transaction.commit().await.unwrap_err();
@@ -164,7 +164,7 @@ async fn a_refused_record_costs_its_transaction_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_batch_that_is_too_large_is_written_in_smaller_ones_and_costs_no_transaction() {
+async fn an_oversized_batch_is_split_without_aborting_its_transaction() {
     with_each_version(async |client: &Client| {
         let topic = topic_with(client, PARTITIONS, &[("max.message.bytes", "500")]).await;
         let mut producer = take_over(client, &fresh("id")).await;
@@ -181,7 +181,7 @@ async fn a_batch_that_is_too_large_is_written_in_smaller_ones_and_costs_no_trans
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_without_records_ends_at_once_and_is_nobodys_business() {
+async fn an_empty_transaction_does_not_affect_the_previous_one() {
     with_each_version(async |client: &Client| {
         let topic = topic(client, PARTITIONS).await;
         let mut producer = take_over(client, &fresh("id")).await;
@@ -191,7 +191,7 @@ async fn a_transaction_without_records_ends_at_once_and_is_nobodys_business() {
             let record = record(&topic, 0, value.as_str());
             transaction.enqueue(record).await.unwrap();
             transaction.commit().await.unwrap();
-            // The coordinator may still be at its markers.
+            // The coordinator may still be writing the markers.
             producer.begin().await.unwrap().abort().await.unwrap();
             producer.begin().await.unwrap().commit().await.unwrap();
         }
@@ -201,7 +201,7 @@ async fn a_transaction_without_records_ends_at_once_and_is_nobodys_business() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_abort_right_behind_a_commit_shuts_its_producer_not_out() {
+async fn an_abort_right_after_a_commit_does_not_fence_the_producer() {
     with_each_version(async |client: &Client| {
         let topic = topic(client, PARTITIONS).await;
         let mut producer = take_over(client, &fresh("id")).await;
@@ -212,7 +212,7 @@ async fn an_abort_right_behind_a_commit_shuts_its_producer_not_out() {
                 transaction.enqueue(record).await.unwrap();
             }
             transaction.commit().await.unwrap();
-            // The coordinator may still be at its markers.
+            // The coordinator may still be writing the markers.
             let transaction = producer.begin().await.unwrap();
             transaction.enqueue(record(&topic, 0, "lost")).await.unwrap();
             transaction.abort().await.unwrap();
@@ -225,7 +225,7 @@ async fn an_abort_right_behind_a_commit_shuts_its_producer_not_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_commit_that_is_cut_off_anywhere_is_whole_or_nothing() {
+async fn a_commit_that_is_cancelled_at_any_point_is_atomic() {
     with_each_version(async |client: &Client| {
         let topic = topic(client, PARTITIONS).await;
         let mut producer = take_over(client, &fresh("id")).await;
@@ -260,7 +260,7 @@ fn copier(client: &Client, group: &str, topic: &str, protocol: GroupProtocol) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_fails_now_and_then_has_each_record_once() {
+async fn a_copy_with_periodic_failures_has_each_record_once() {
     with_each_version(async |client: &Client| {
         for protocol in PROTOCOLS {
             copy(client, protocol).await;
@@ -304,7 +304,7 @@ async fn copy(client: &Client, protocol: GroupProtocol) {
                 transaction.abort().await.unwrap();
                 consumer.seek_to_committed().await.unwrap();
             }
-            // As after a crash: the next member waits until it is known what counts.
+            // As after a crash, the next member waits until the open transaction has ended.
             _ => {
                 drop(transaction);
                 consumer.close().await.unwrap();
@@ -323,7 +323,7 @@ async fn copy(client: &Client, protocol: GroupProtocol) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_left_the_group_commits_no_offsets_any_more() {
+async fn a_member_that_has_left_its_group_cannot_commit_offsets() {
     with_each_version(async |client: &Client| {
         for protocol in PROTOCOLS {
             let topic = topic(client, PARTITIONS).await;
@@ -350,7 +350,7 @@ async fn who_has_left_the_group_commits_no_offsets_any_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_committed_behind_a_transactions_offset_counts() {
+async fn a_later_plain_commit_overrides_a_transactions_offset() {
     with_each_version(async |client: &Client| {
         let topic = topic(client, PARTITIONS).await;
         let source = client.producer(Default::default()).unwrap();
@@ -368,14 +368,14 @@ async fn what_is_committed_behind_a_transactions_offset_counts() {
         sent.await.unwrap();
         consumer.commit_at([(partition.clone(), 2)]).await.unwrap();
         transaction.commit().await.unwrap();
-        // Its marker may still be on its way; whoever waits for it sees the same.
+        // The marker may still be in flight. The consumer then waits for it, and gets the same offset.
         consumer.seek_to_committed().await.unwrap();
         assert_eq!(consumer.position(&partition), Some(2));
     })
     .await;
 }
 
-/// Polls until the group has settled with so many partitions for a consumer.
+/// Polls until the rebalance has ended and the consumer has `count` partitions.
 async fn assigned(consumer: &mut Consumer, count: usize) -> Vec<TopicPartition> {
     let shared = async {
         while !consumer.is_assigned() || consumer.assignment().len() != count {
@@ -398,7 +398,7 @@ async fn next_of(consumer: &mut Consumer, partition: &TopicPartition) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_transaction_holds_up_no_partition_but_those_of_its_offsets() {
+async fn an_open_transaction_blocks_only_the_partitions_of_its_offsets() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     for protocol in PROTOCOLS {
@@ -420,7 +420,7 @@ async fn an_open_transaction_holds_up_no_partition_but_those_of_its_offsets() {
             let transaction = producer.begin().await.unwrap();
             let member = leaves.group_metadata().unwrap();
             let sent = transaction.send_offsets(&member, [(gone.clone(), 1)]);
-            // The member may not have heard yet that the group has moved on.
+            // The commit fails while the member still has an older generation.
             if sent.await.is_ok() {
                 break transaction;
             }

@@ -1,4 +1,4 @@
-//! What each replica of a partition tells readers of committed records.
+//! The transaction state that each replica reports to `read_committed` consumers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ async fn append(route: &Route, batch: PreparedBatch) -> i64 {
     appended.expect("it is taken").base_offset
 }
 
-/// The leader of the only partition, when it serves.
+/// Waits until the only partition's leader serves requests, and returns it.
 async fn led(cluster: &TestCluster, orders: &TestTopic) -> (NodeId, Route) {
     loop {
         let leader = orders.leader(0).await;
@@ -31,7 +31,7 @@ async fn led(cluster: &TestCluster, orders: &TestTopic) -> (NodeId, Route) {
     }
 }
 
-/// A follower's view, when its readers may see everything before `end`.
+/// Waits until a follower's high watermark reaches `end`, and returns its view.
 async fn followed(cluster: &TestCluster, node: NodeId, end: i64) -> Arc<PartitionView> {
     loop {
         let followed = cluster.with_node(node, |node| node.handle().routing.followers());
@@ -44,7 +44,7 @@ async fn followed(cluster: &TestCluster, node: NodeId, end: i64) -> Arc<Partitio
     }
 }
 
-/// The last stable offset, and whose transactions before it were aborted where.
+/// The last stable offset, and the producer id, first offset and last offset of each aborted transaction before it.
 fn committed(view: &PartitionView) -> (i64, Vec<(i64, i64, i64)>) {
     let end = view.last_stable_offset();
     let aborted = view.reader.aborted(0..end).unwrap();

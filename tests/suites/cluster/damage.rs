@@ -1,4 +1,4 @@
-//! Bits that rot on one disk: the replica is repaired from the others, never leads, never deletes.
+//! Bit rot on one disk. The corrupt replica is repaired from the others, does not lead, and deletes no records.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,7 +37,7 @@ fn epoch(image: &MetadataImage) -> i32 {
     partition.map_or(-1, |partition| partition.partition_epoch)
 }
 
-/// Waits until all disks hold the same.
+/// Waits until the segment is identical on all disks.
 async fn equal(cluster: &TestCluster) {
     let read = |id| cluster.disk(id).read(Path::new(FILE)).unwrap();
     for _ in 0..10_000 {
@@ -66,7 +66,7 @@ async fn whole(cluster: &TestCluster, orders: &TestTopic) {
 }
 
 #[test]
-fn a_damaged_follower_leaves_the_isr_and_comes_back_with_its_leaders_bytes() {
+fn a_corrupt_follower_leaves_the_isr_and_rejoins_with_its_leaders_bytes() {
     threads(async {
         let (cluster, orders) = filled().await;
         equal(&cluster).await;
@@ -75,7 +75,7 @@ fn a_damaged_follower_leaves_the_isr_and_comes_back_with_its_leaders_bytes() {
             let victim = cluster.ids().find(|id| *id != leader).unwrap();
             let before = epoch(&cluster.image(leader).expect("the leader runs"));
             rot(&cluster, victim, at);
-            // It may be back before anybody looks.
+            // The follower may rejoin before the test sees the smaller ISR, so the test checks the epoch.
             cluster.until(place, |image| epoch(image) > before).await;
             whole(&cluster, &orders).await;
             assert_eq!(orders.leader(0).await, leader, "{place}");
@@ -85,7 +85,7 @@ fn a_damaged_follower_leaves_the_isr_and_comes_back_with_its_leaders_bytes() {
 }
 
 #[test]
-fn a_damaged_leader_gives_way_and_is_repaired_by_its_successor() {
+fn a_corrupt_leader_resigns_and_is_repaired_by_its_successor() {
     threads(async {
         let (cluster, orders) = filled().await;
         equal(&cluster).await;
@@ -98,7 +98,7 @@ fn a_damaged_leader_gives_way_and_is_repaired_by_its_successor() {
 }
 
 #[test]
-fn what_a_follower_cannot_take_makes_the_leader_look_at_its_own_log() {
+fn a_batch_that_a_follower_rejects_makes_the_leader_check_its_log() {
     threads(async {
         let cluster = ClusterBuilder::new(3).set("odeon.log.scrub.bytes.per.second", "0");
         let cluster = cluster.set("replica.lag.time.max.ms", "600").start().await;

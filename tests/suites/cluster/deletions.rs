@@ -10,7 +10,7 @@ use odeon_tests::{ClusterClient, TestCluster};
 
 use super::threads;
 
-/// Deletes what is before `offset` in the only partition of `orders`; where all its replicas begin then.
+/// Deletes the records of `orders-0` before `offset`, and returns the low watermark.
 pub(super) async fn delete_before(client: &mut ClusterClient, leader: NodeId, offset: i64) -> i64 {
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
@@ -26,7 +26,7 @@ pub(super) async fn delete_before(client: &mut ClusterClient, leader: NodeId, of
 }
 
 #[test]
-fn replicas_of_a_quiet_partition_say_that_they_have_deleted_records() {
+fn followers_of_an_idle_partition_report_their_new_log_start() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let mut client = cluster.client("admin");
@@ -34,7 +34,7 @@ fn replicas_of_a_quiet_partition_say_that_they_have_deleted_records() {
         let leader = orders.leader(0).await;
         let records = batch(cluster.clock().now_ms(), &["a", "b", "c", "d"]);
         client.produce(leader, "orders", 0, records).await.unwrap();
-        // Behind the first answer nobody has anything else to say.
+        // After the first deletion, the log start is the only change that followers have to report.
         for offset in 1..=4 {
             assert_eq!(delete_before(&mut client, leader, offset).await, offset);
         }

@@ -1,4 +1,4 @@
-//! What the disks of a cluster do to it: slow syncs, lost writes, no room.
+//! Disk faults in a cluster: slow fsyncs, lost writes and full disks.
 
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
@@ -15,7 +15,7 @@ use odeon_tests::{ClusterBuilder, TestCluster};
 
 use super::threads;
 
-/// A gate that is open or shut, and whoever finds it shut waits.
+/// Blocks the threads that pass it while it is shut.
 #[derive(Default)]
 struct Gate {
     is_shut: Mutex<bool>,
@@ -30,7 +30,7 @@ impl Gate {
         }
     }
 
-    /// Like `pass`, but whoever waited for so long goes through.
+    /// Like `pass`, but blocks for at most `limit`.
     fn pass_within(&self, limit: Duration) {
         let is_shut = self.is_shut.lock().unwrap();
         let waited = self.opened.wait_timeout_while(is_shut, limit, |shut| *shut);
@@ -43,7 +43,7 @@ impl Gate {
     }
 }
 
-/// A replica's log end, and what of it is on its disk; nothing before the node has begun to follow.
+/// A replica's log end offset and flushed offset. Both are 0 until the node has the log.
 fn ends(cluster: &TestCluster, id: i32, topic: &str) -> (i64, i64) {
     let name = TopicPartition::new(topic, 0);
     let log = cluster.with_node(id, |node| node.handle().logs.get(&name));
@@ -60,7 +60,7 @@ async fn follower(cluster: &TestCluster, topic: &TestTopic) -> (i32, i32) {
 }
 
 #[test]
-fn no_acknowledgement_precedes_a_followers_sync_and_its_pull_does_not_wait_for_it() {
+fn a_followers_fsync_delays_acknowledgements_but_not_its_fetches() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let orders = cluster.create_topic("orders", 1, 3).await;
@@ -81,7 +81,7 @@ fn no_acknowledgement_precedes_a_followers_sync_and_its_pull_does_not_wait_for_i
             let record = batch(cluster.clock().now_ms(), &["acknowledged by all"]);
             TaskGuard::spawn(async move { client.produce(leader, "orders", 0, record).await })
         };
-        // Everything is pulled while the sync stands.
+        // The follower fetches everything while its fsync is blocked.
         let clock = cluster.clock();
         let target = before.0 + 1;
         while ends(&cluster, slow, "orders").0 < target {
@@ -118,7 +118,7 @@ fn a_follower_with_a_slow_disk_catches_up_and_acknowledgements_wait_for_its_sync
         let (leader, slow) = follower(&cluster, &bulk).await;
         cluster.kill(slow);
         let clock = cluster.clock();
-        // With its header a batch of a MB, and less than what brokers take by default.
+        // This makes a batch of 1 MB, which is just below the default `message.max.bytes`.
         let value = "x".repeat(1_000_000);
         let mut client = cluster.client("leader's word");
         for _ in 0..20 {
@@ -154,11 +154,11 @@ fn a_follower_with_a_slow_disk_catches_up_and_acknowledgements_wait_for_its_sync
 }
 
 #[test]
-fn a_cluster_whose_power_goes_as_a_whole_keeps_what_it_acknowledged() {
+fn power_loss_on_all_nodes_loses_no_acknowledged_record() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         for round in 0..3 {
-            // With a producer of its own: one that is cut off does not know what became of its last.
+            // Each round has a new producer, because the outcome of an interrupted one's last batch is unknown.
             let orders = Arc::new(cluster.create_topic("orders", 3, 3).await);
             let acknowledged = Arc::new(Mutex::new(vec![Vec::new(); 3]));
             let producers: Vec<_> = (0..3)
@@ -199,7 +199,7 @@ fn a_cluster_whose_power_goes_as_a_whole_keeps_what_it_acknowledged() {
 }
 
 #[test]
-fn a_node_whose_disk_lost_synced_records_leaves_the_lead_to_one_that_has_them() {
+fn a_node_that_lost_synced_records_leaves_leadership_to_a_complete_replica() {
     const FILE: &str = "/data/orders-0/00000000000000000000.log";
     threads(async {
         let cluster = TestCluster::start(3).await;
@@ -215,7 +215,7 @@ fn a_node_whose_disk_lost_synced_records_leaves_the_lead_to_one_that_has_them() 
         let replicas = &image.partition("orders", 0).expect("it is there").replicas;
         let mut others = replicas.iter().copied().filter(|id| *id != short);
         let whole = others.next().expect("there are two");
-        // Recovery relies on all of it from now on.
+        // After the checkpoint, recovery expects all of these records.
         cluster.with_node(short, |node| node.handle().logs.checkpoint());
         cluster.kill(whole);
         cluster
@@ -239,7 +239,7 @@ fn a_node_whose_disk_lost_synced_records_leaves_the_lead_to_one_that_has_them() 
         assert_eq!(leader, NO_LEADER, "it came back first");
         cluster.restart(whole).await;
         assert_eq!(orders.leader(0).await, whole);
-        // By both: the other one is filled.
+        // Both replicas must acknowledge this, so the shorter one has caught up.
         orders.produce(0, "after").await;
         values.push("after".to_owned());
         assert_eq!(orders.fetch(0, 0).await, values);
@@ -247,8 +247,8 @@ fn a_node_whose_disk_lost_synced_records_leaves_the_lead_to_one_that_has_them() 
     });
 }
 
-/// While it is shut, a node's disk has no room for records of `orders`.
-fn no_room_for_orders(cluster: &TestCluster, node: i32) -> Arc<Gate> {
+/// While the returned gate is shut, the node's writes to `orders-0` fail because the disk is full.
+fn fill_disk_for_orders(cluster: &TestCluster, node: i32) -> Arc<Gate> {
     let no_room = Arc::new(Gate::default());
     no_room.shut(true);
     let guard = no_room.clone();
@@ -263,16 +263,16 @@ fn no_room_for_orders(cluster: &TestCluster, node: i32) -> Arc<Gate> {
 }
 
 #[test]
-fn a_log_whose_directory_fails_while_it_is_loaded_is_waited_for_and_not_begun_anew() {
+fn a_log_whose_directory_fails_during_loading_is_not_recreated() {
     waits_for_its_directory(false);
 }
 
 #[test]
-fn a_log_whose_directory_cannot_even_be_opened_is_waited_for_and_not_begun_anew() {
+fn a_log_whose_directory_cannot_be_opened_is_not_recreated() {
     waits_for_its_directory(true);
 }
 
-/// A node starts twice: one of its directories fails at first, from the start or once its id is known.
+/// Restarts a node twice. The first time, one of its directories fails, either immediately or after its id was read.
 fn waits_for_its_directory(fails_at_once: bool) {
     threads(async move {
         let cluster = ClusterBuilder::new(1).set("log.dirs", "/one,/two");
@@ -320,14 +320,14 @@ fn waits_for_its_directory(fails_at_once: bool) {
 }
 
 #[test]
-fn a_follower_without_room_holds_up_nobody_for_long_and_comes_back() {
+fn a_follower_with_a_full_disk_leaves_the_isr_and_rejoins() {
     threads(async {
         let cluster = ClusterBuilder::new(3).set("replica.lag.time.max.ms", "600");
         let cluster = cluster.start().await;
         let orders = cluster.create_topic("orders", 1, 3).await;
         let (_, full) = follower(&cluster, &orders).await;
         orders.produce(0, "before").await;
-        let no_room = no_room_for_orders(&cluster, full);
+        let no_room = fill_disk_for_orders(&cluster, full);
         for n in 0..10 {
             orders.produce(0, &format!("without {n}")).await;
         }
@@ -343,7 +343,7 @@ fn a_follower_without_room_holds_up_nobody_for_long_and_comes_back() {
 }
 
 #[test]
-fn a_leader_without_room_tells_a_producer_nothing_that_makes_it_start_over() {
+fn a_leader_with_a_full_disk_returns_no_error_that_resets_a_producer() {
     threads(async {
         let cluster = ClusterBuilder::new(1).start().await;
         let orders = cluster.create_topic("orders", 1, 1).await;
@@ -353,8 +353,8 @@ fn a_leader_without_room_tells_a_producer_nothing_that_makes_it_start_over() {
         let batch = |sequence| batch_of((id, epoch, sequence), &["a"]);
         let first = client.produce(leader, "orders", 0, batch(0)).await;
         assert_eq!(first.unwrap(), 0);
-        let no_room = no_room_for_orders(&cluster, leader);
-        // The second is out of sequence by the leader's fault.
+        let no_room = fill_disk_for_orders(&cluster, leader);
+        // The second batch is out of sequence only because the leader failed to write the first.
         for (sequence, code) in
             [(1, ErrorCode::KafkaStorageError), (2, ErrorCode::NotLeaderOrFollower)]
         {
@@ -377,7 +377,7 @@ fn a_leader_without_room_tells_a_producer_nothing_that_makes_it_start_over() {
 }
 
 #[test]
-fn a_flow_to_the_page_cache_reaches_each_replicas_disk_long_before_its_segment_closes() {
+fn page_cache_writes_are_synced_on_each_replica_long_before_the_segment_closes() {
     threads(async {
         let cluster = ClusterBuilder::new(3).set("odeon.log.acks.durability", "page-cache");
         let cluster = cluster.start().await;

@@ -1,4 +1,4 @@
-//! Leaders that fail again and again, and nodes that cannot go on.
+//! Leaders that fail repeatedly, and nodes that cannot continue.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ async fn all_in_sync(cluster: &TestCluster, count: usize) {
 }
 
 #[test]
-fn a_leader_that_keeps_failing_gives_way_to_another_replica() {
+fn a_leader_that_keeps_failing_resigns() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let orders = cluster.create_topic("orders", 1, 3).await;
@@ -48,7 +48,7 @@ fn a_leader_that_keeps_failing_gives_way_to_another_replica() {
 }
 
 #[test]
-fn a_leader_without_others_is_started_again_for_as_long_as_it_takes() {
+fn a_failing_leader_without_followers_is_restarted_indefinitely() {
     threads(async {
         let cluster = TestCluster::start(1).await;
         let orders = cluster.create_topic("orders", 1, 1).await;
@@ -65,7 +65,7 @@ fn a_leader_without_others_is_started_again_for_as_long_as_it_takes() {
 }
 
 #[test]
-fn a_leader_that_was_restarted_counts_the_isr_as_it_is() {
+fn a_restarted_leader_uses_the_current_isr() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let orders = cluster.create_topic("orders", 1, 3).await;
@@ -76,7 +76,7 @@ fn a_leader_that_was_restarted_counts_the_isr_as_it_is() {
         all_in_sync(&cluster, 2).await;
         let before = partition(&cluster, leader).leader_epoch;
         assert!(kill(&cluster, leader, LEADER).await);
-        // It would wait for the dead one if it went on with the ISR that its epoch began with.
+        // With the ISR from the start of its epoch, the leader would wait for the killed follower.
         orders.produce(0, "between").await;
         let topic = cluster.image(leader).expect("it runs");
         let topic = topic.topic("orders").expect("it is known").id;
@@ -94,7 +94,7 @@ fn a_leader_that_was_restarted_counts_the_isr_as_it_is() {
 }
 
 #[test]
-fn a_node_none_of_whose_log_directories_works_ends() {
+fn a_node_stops_when_all_its_log_directories_fail() {
     threads(async {
         let mut node = TestNode::start().await;
         let logs = node.node.handle().logs.clone();

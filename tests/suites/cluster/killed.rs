@@ -1,5 +1,4 @@
-//! Every actor of every node is killed in turn while records are produced: nothing is lost, and soon all
-//! is as before.
+//! Kills every actor of every node in turn while records are produced. No record is lost, and the cluster recovers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,11 +23,11 @@ fn paths(node: &SupervisionNode, prefix: &str, found: &mut Vec<String>) {
     }
 }
 
-/// Kills the actor at a path; whether there was one.
+/// Kills the actor at a path. Returns whether there was one.
 pub async fn kill(cluster: &TestCluster, id: i32, path: &str) -> bool {
     let supervisor = cluster.with_node(id, |node| node.supervisor().clone());
     let supervisor = supervisor.expect("the node runs");
-    // A supervisor that is being restarted itself does not answer.
+    // A supervisor that is itself restarting does not reply.
     supervisor.kill(path, DEADLINE).await.unwrap_or(false)
 }
 
@@ -72,7 +71,7 @@ fn any_actor_may_be_killed_at_any_moment() {
             let tree = supervisor.expect("it runs").tree(1_000, DEADLINE).await;
             let mut all = Vec::new();
             paths(&tree.expect("a tree"), "", &mut all);
-            // A node survives three deaths of its highest actors in a minute, which here are one of each.
+            // A node survives three failures of its top-level supervisors in a minute, which here is one of each.
             let high = ["Ground", "Roles", "Edge"];
             let spared: Vec<_> = high.iter().filter(|_| id > 1).collect();
             all.retain(|path| !spared.contains(&&path.as_str()));

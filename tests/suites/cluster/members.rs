@@ -1,4 +1,4 @@
-//! Who votes, who only follows, and where replicas are.
+//! Voters, observers and partition reassignments.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,7 @@ use odeon_tests::{ClusterClient, TestCluster};
 
 use super::threads;
 
-/// What a node says of the quorum, once it is as wanted.
+/// Polls a node with DescribeQuorum until the response meets the condition.
 async fn quorum(
     client: &mut ClusterClient,
     via: NodeId,
@@ -49,7 +49,7 @@ fn ids(replicas: &[m::describe_quorum_response::ReplicaState]) -> Vec<NodeId> {
     replicas.iter().map(|replica| replica.replica_id).collect()
 }
 
-/// Moves the first partition of a topic, or takes the move back.
+/// Reassigns a topic's first partition, or cancels the reassignment if `replicas` is `None`.
 pub async fn reassign(
     client: &mut ClusterClient,
     via: NodeId,
@@ -112,10 +112,10 @@ fn a_node_that_is_only_a_broker_follows_the_quorum_and_takes_replicas() {
     });
 }
 
-/// Nothing is ever appended, so the new replica has only one thing to say, and says it to a leader that
-/// does not know of it.
+/// Nothing is appended, so the new replica's position never changes, and its first report reaches a leader that does
+/// not know the replica yet.
 #[test]
-fn a_replica_that_speaks_before_its_leader_knows_of_it_is_heard_later() {
+fn a_replica_that_fetches_before_its_leader_knows_it_joins_the_isr() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let quiet = cluster.create_topic("quiet", 1, 1).await;
@@ -147,7 +147,7 @@ async fn has_log(client: &mut ClusterClient, node: NodeId, topic: &str) -> bool 
 }
 
 #[test]
-fn a_metadata_log_that_lies_apart_has_a_directory_id_of_its_own() {
+fn a_separate_metadata_directory_has_its_own_id() {
     threads(async {
         let builder = ClusterBuilder::new(3).set("metadata.log.dir", "/metadata");
         let cluster = builder.start().await;
@@ -168,7 +168,7 @@ fn a_metadata_log_that_lies_apart_has_a_directory_id_of_its_own() {
 }
 
 #[test]
-fn a_move_that_cannot_end_is_listed_and_taken_back() {
+fn a_stuck_reassignment_is_listed_and_can_be_cancelled() {
     threads(async {
         let cluster = ClusterBuilder::new(4).voters(3).start().await;
         let topic = cluster.create_topic("orders", 1, 1).await;
@@ -178,7 +178,7 @@ fn a_move_that_cannot_end_is_listed_and_taken_back() {
         let mut client = cluster.client("admin");
         let code = reassign(&mut client, 1, "orders", Some(&[4])).await;
         let code = match (leader, code) {
-            // It was there already, and is gone.
+            // The only replica was on the killed node, so there is nothing to move.
             (4, _) => return cluster.shutdown().await,
             (_, code) => code,
         };
@@ -233,7 +233,7 @@ fn a_preferred_leader_is_elected_on_request() {
 }
 
 #[test]
-fn a_node_that_lost_its_disk_comes_back_as_another_voter_and_gets_its_replicas() {
+fn a_node_that_lost_its_disk_rejoins_as_a_new_voter_and_gets_its_replicas() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let topic = cluster.create_topic("orders", 1, 3).await;
@@ -253,7 +253,7 @@ fn a_node_that_lost_its_disk_comes_back_as_another_voter_and_gets_its_replicas()
             of.next().map(|voter| voter.replica_directory_id)
         };
         let old = directory(&before, lost);
-        // The others know it too: until then, the old self would be missed in an election.
+        // All voters must have the change. Until then, an election would wait for the replaced voter.
         let is_known = |told: &PartitionData| {
             let ends = told.current_voters.iter().map(|one| one.log_end_offset);
             ends.collect::<BTreeSet<_>>().len() == 1
@@ -269,7 +269,7 @@ fn a_node_that_lost_its_disk_comes_back_as_another_voter_and_gets_its_replicas()
                 image.partition("orders", 0).is_some_and(|p| p.isr.len() == 3)
             })
             .await;
-        // Its vote and its copies are as good as any.
+        // The cluster now depends on the node's vote and replicas.
         cluster.kill(others[0]);
         topic.produce(0, "c").await;
         assert_eq!(topic.fetch(0, first).await, ["a", "b", "c"]);

@@ -91,7 +91,7 @@ async fn set(client: &mut ClusterClient, resource: (i8, &str), key: &str, value:
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
 }
 
-/// Waits until all nodes act on what was changed up to now.
+/// Waits until all nodes have applied the metadata changes so far.
 async fn all_have_heard(cluster: &TestCluster, name: &str) {
     // Every node has a replica of a topic that was made later.
     cluster.create_topic(name, 1, 3).await.produce(0, "a").await;
@@ -112,7 +112,7 @@ async fn produce(topic: Arc<TestTopic>, stop: Arc<AtomicBool>) -> Vec<String> {
 }
 
 #[test]
-fn replicas_move_between_directories_while_they_are_written_and_nodes_know_where() {
+fn replicas_move_between_directories_under_load_and_the_metadata_follows() {
     threads(async {
         let (cluster, orders, mut client) = two_directories().await;
         let stop = Arc::new(AtomicBool::new(false));
@@ -163,7 +163,7 @@ fn a_replica_is_listed_once_while_its_move_completes() {
 }
 
 #[test]
-fn a_move_that_a_kill_interrupts_goes_on_after_the_restart() {
+fn a_move_that_a_kill_interrupts_resumes_after_the_restart() {
     threads(async {
         let (cluster, orders, mut client) = two_directories().await;
         for n in 0..100 {
@@ -172,7 +172,7 @@ fn a_move_that_a_kill_interrupts_goes_on_after_the_restart() {
         let node = orders.leader(0).await;
         let (from, _) = places(&mut client, node).await;
         let to = other(&from);
-        // A second's worth may go at once.
+        // The throttle allows a burst of one second's bytes.
         set(&mut client, (BROKER, &node.to_string()), RATE, "100000").await;
         cluster
             .until("the node knows its rate", |image| {
@@ -219,14 +219,14 @@ fn only_replicas_that_are_not_in_sync_are_throttled() {
         let begun = cluster.clock().monotonic();
         let code = reassign(&mut client, 1, "orders", Some(&to)).await;
         assert_eq!(code, ErrorCode::None);
-        // Those in sync go on although the quota is used up.
+        // In-sync replicas keep fetching although the quota is used up.
         for n in 0..20 {
             synced.produce(0, &format!("{n}")).await;
         }
         let between = cluster.clock().monotonic() - begun;
         until_on(&cluster, "orders", &to).await;
         let took = cluster.clock().monotonic() - begun;
-        // 600 kB: a second's worth at once, a reply more than allowed, then 200 kB a second.
+        // Of the 600 kB, one second's quota and one more response pass immediately, and the rest at 200 kB/s.
         assert!(took > Duration::from_millis(700), "{took:?}");
         assert!(between < took, "{between:?} {took:?}");
 
@@ -248,7 +248,7 @@ fn only_replicas_that_are_not_in_sync_are_throttled() {
 }
 
 #[test]
-fn a_replica_that_begins_in_the_middle_of_a_batch_comes_to_be_in_sync() {
+fn a_replica_that_starts_in_the_middle_of_a_batch_joins_the_isr() {
     threads(async {
         let cluster = TestCluster::start(3).await;
         let mut client = cluster.client("admin");

@@ -1,9 +1,9 @@
-//! Three nodes that are killed, stopped still, ended in order, cut off and left without room, one or
-//! all of them, under the same load and the same judge as a single node, and groups beside them.
+//! Kills, pauses, stops and isolates one or all of three nodes, and fills their disks. The load and its checks are
+//! those of `kills`, with consumer groups added.
 //!
-//! Cuts and full disks take rights that a machine may not give: the long run has them (`ODEON_CHAOS_ALL`),
-//! and says what it had to leave out. With `ODEON_CHAOS_SECURE`, the cluster has TLS, SCRAM and ACLs, and the nodes'
-//! certificates are replaced in every round.
+//! Network partitions and full disks need privileges that a machine may not grant. The long run (`ODEON_CHAOS_ALL`)
+//! includes them, and reports those that it had to skip. With `ODEON_CHAOS_SECURE`, the cluster has TLS, SCRAM and
+//! ACLs, and the nodes' certificates are replaced in every round.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -26,7 +26,7 @@ const SETTINGS: &[(&str, &str)] = &[
 
 const ALL: Surroundings = Surroundings { network: true, volume: Volume::Small(96) };
 
-/// What is done to a node, or to all.
+/// A fault of one node or of all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
     Kill,
@@ -35,15 +35,15 @@ enum Fault {
     Stop,
     /// All nodes are killed.
     Blackout,
-    /// Nothing comes from a node or gets to it, and nobody is told.
+    /// All packets to and from a node are dropped, without a connection reset.
     CutOff,
-    /// Nothing comes from a node.
+    /// A node's outgoing packets are dropped.
     Mute,
-    /// Two nodes do not hear each other; clients and the third hear both.
+    /// Two nodes cannot reach each other. Clients and the third node reach both.
     Apart,
-    /// There is no room in the log directory.
+    /// The log directory's disk is full.
     Full,
-    /// Each node suffers another fault, all at once.
+    /// Each node has a fault of its own, at the same time.
     Storm,
 }
 
@@ -64,9 +64,9 @@ impl Fault {
 struct Tally {
     rounds: u64,
     faults: BTreeMap<Fault, u64>,
-    /// Nodes that ended because they had no room.
+    /// Nodes that exited because their disk was full.
     ended: u64,
-    /// The longest that no record at all was acknowledged after a fault, clients' back-off included.
+    /// The longest time without an acknowledgement after a fault, including the clients' backoff.
     longest_silence: Duration,
 }
 
@@ -79,7 +79,7 @@ struct Chaos {
 
 #[test]
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
-fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
+fn random_cluster_faults_lose_and_duplicate_no_acknowledged_record() {
     let (rounds, seed) = (number("ODEON_CHAOS_ROUNDS", 4), number("ODEON_CHAOS_SEED", 1));
     let wanted = match number("ODEON_CHAOS_ALL", 0) {
         0 => Surroundings::SHARED,
@@ -151,7 +151,7 @@ fn a_cluster_in_chaos_loses_and_doubles_nothing_that_was_acknowledged() {
 
 impl Chaos {
     fn choose(&self, rounds: u64) -> Fault {
-        // A short run has one round of each kind that needs no rights.
+        // A short run has one round of each kind that needs no privileges.
         if rounds < 20 && self.surroundings == Surroundings::SHARED {
             return [Kill, Pause, Stop, Blackout][(self.tally.rounds % 4) as usize];
         }
@@ -160,7 +160,7 @@ impl Chaos {
         self.draw(&all)
     }
 
-    /// One of these that can be done here.
+    /// Chooses at random among the faults that this machine allows.
     fn draw(&self, from: &[Fault]) -> Fault {
         let possible = from.iter().filter(|fault| fault.takes(self.surroundings));
         let possible: Vec<Fault> = possible.copied().collect();
@@ -171,7 +171,7 @@ impl Chaos {
         Duration::from_millis(200 + self.rng.below(3_800))
     }
 
-    /// Does something to one node or to all, undoes it, and leaves a dead one dead.
+    /// Injects a fault and ends it. A single killed or stopped node stays down.
     fn hurt(&mut self, fault: Fault) {
         *self.tally.faults.entry(fault).or_default() += 1;
         let victim = 1 + self.rng.below(3) as i32;
@@ -205,7 +205,7 @@ impl Chaos {
         let has_end = faults.iter().any(|(_, fault)| *fault != Kill);
         while has_end && Instant::now() < until {
             for (victim, _) in faults.iter().filter(|(_, fault)| *fault == Full) {
-                // What retention frees is taken as well.
+                // This also fills the space that retention frees.
                 self.cluster.node(*victim).fill_disk();
             }
             sleep(Duration::from_millis(20));
@@ -253,7 +253,7 @@ impl Chaos {
         }
     }
 
-    /// Starts nodes that could not go on without room: with another one killed, too few would be left.
+    /// Restarts nodes that exited on a full disk. Otherwise the next kill would leave no majority.
     fn revive(&mut self) {
         for id in 1..=3 {
             let node = self.cluster.node(id);

@@ -1,7 +1,7 @@
-//! Our client copies a topic in transactions while nodes die, stand still and give their partitions away:
-//! each record is in the copy once, and in its place.
+//! Odeon's client copies a topic in transactions while nodes are killed or paused and leadership moves. The copy must
+//! have each record once and in order.
 //!
-//! `cargo xtask copy` does it more often.
+//! `cargo xtask copy` runs more rounds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -63,7 +63,7 @@ struct Work {
 }
 
 #[test]
-fn a_copy_has_each_record_once_whoever_dies() {
+fn a_transactional_copy_has_each_record_once_across_node_failures() {
     let (rounds, seed) = (number("ODEON_COPY_ROUNDS", 4), number("ODEON_COPY_SEED", 1));
     let (rng, begun) = (Rng::from_seed(seed), Instant::now());
     let runtime = Runtime::new().expect("a runtime");
@@ -155,7 +155,7 @@ async fn prepare(bootstrap: &str) -> Client {
     client
 }
 
-/// Writes numbers to each partition, from 0 on; how many.
+/// Writes ascending numbers from 0 to each partition, and returns their count per partition.
 async fn write(client: Client, is_written: Arc<AtomicBool>) -> i64 {
     let config = ProducerConfig { delivery_timeout: LIMIT, ..Default::default() };
     let producer = client.producer(config).expect("it is valid");
@@ -222,14 +222,14 @@ impl Copier {
         consumer.close().await.expect("the group is left");
     }
 
-    /// Copies what comes next; whether there was something.
+    /// Copies the next records in one transaction. Returns whether there were any.
     async fn copy(
         &self,
         consumer: &mut Consumer,
         producer: &mut TransactionalProducer,
         must_go_back: bool,
     ) -> Result<bool, ClientError> {
-        // This also brings the last transaction to its end, and only then it is known what is committed.
+        // `begin` also completes the previous transaction, and only then are the committed offsets known.
         let transaction = producer.begin().await?;
         if must_go_back {
             consumer.seek_to_committed().await?;
@@ -250,7 +250,7 @@ impl Copier {
     }
 }
 
-/// The leader of some partition: of the source, of a copy, or of what coordinators write.
+/// The leader of a random partition of the source, of a copy, or of a coordinator's internal topic.
 async fn victim(client: &Client, rng: &Rng) -> NodeId {
     let copy = COPIES[rng.below(COPIES.len() as u64) as usize].0;
     let id = format!("{copy}-{}", rng.below(COPIERS as u64));

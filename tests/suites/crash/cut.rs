@@ -1,5 +1,5 @@
-//! A leader is elected that lacks records, because its topic allows it: consumers that have read them go on with what
-//! is in their places.
+//! An unclean election truncates the log. A consumer that has read the lost records continues with the new records at
+//! their offsets.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -45,7 +45,7 @@ fn numbered(offsets: Range<i64>, values: Range<i64>) -> Vec<(i64, String)> {
 }
 
 #[test]
-fn a_consumer_reads_what_is_written_where_the_log_was_cut() {
+fn a_consumer_resumes_at_the_truncation_point_after_an_unclean_election() {
     let runtime = Runtime::new().expect("a runtime");
     let mut cluster = ClusterProcess::start(3, &[("min.insync.replicas", "1")]);
     runtime.block_on(async {
@@ -64,13 +64,13 @@ fn a_consumer_reads_what_is_written_where_the_log_was_cut() {
 
         write(&client, 0..3).await;
         assert_eq!(read(&mut consumer, 3).await, numbered(0..3, 0..3));
-        // The rest has only the one that goes next.
+        // Only node 2, which is killed next, gets the following records.
         cluster.node(3).kill();
         write(&client, 3..8).await;
         assert_eq!(read(&mut consumer, 5).await, numbered(3..8, 3..8));
         cluster.node(2).kill();
         cluster.node(3).start_again();
-        // More than were lost: their places alone do not tell.
+        // More records than were lost, so that offsets alone do not reveal the truncation.
         write(&client, 100..110).await;
         assert_eq!(read(&mut consumer, 10).await, numbered(3..13, 100..110));
     });

@@ -29,12 +29,12 @@ struct Tally {
 
 #[test]
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
-fn sigkill_under_load_loses_and_doubles_nothing_that_was_acknowledged() {
+fn sigkill_under_load_loses_and_duplicates_no_acknowledged_record() {
     let (kills, seed) = (number("ODEON_CRASH_KILLS", 4), number("ODEON_CRASH_SEED", 1));
     let (rng, begun) = (Rng::from_seed(seed), Instant::now());
     let mut node = NodeProcess::start(SETTINGS);
-    // In a long run the reader shall see nearly all before it goes; and what it takes to count the
-    // batches that a kill hits, librdkafka's log in Python, is not for every day.
+    // A long run retains more, so that the consumer sees nearly all records before they expire. Only a long run counts
+    // the batches in flight at a kill, because that needs librdkafka's log in Python.
     let is_long = kills >= 20;
     let shape = Shape {
         retention_bytes: if is_long { 2_000_000 } else { 130_000 },
@@ -45,14 +45,14 @@ fn sigkill_under_load_loses_and_doubles_nothing_that_was_acknowledged() {
     let (mut tally, mut torn, mut acked) = (Tally::default(), 0, 0);
     while tally.kills < kills {
         if !is_long {
-            // Each of a few kills has to fall on clients that are back.
+            // With few kills, each must happen after the clients have reconnected.
             acked = acked_beyond(&mut load, acked, || ());
         }
         sleep(Duration::from_millis(50 + rng.below(1_450)));
         assert_eq!(load.count("faults"), 0, "{:?}", load.ask("finish"));
         node.kill();
         tally.kills += 1;
-        // Now and then it dies again on its way up, in the middle of the recovery.
+        // Sometimes the node is killed again during its recovery.
         if rng.below(5) == 0 {
             node.launch();
             sleep(Duration::from_millis(rng.below(400)));
@@ -78,7 +78,7 @@ fn sigkill_under_load_loses_and_doubles_nothing_that_was_acknowledged() {
     assert!(!log.contains("panicked"), "the node's log has a panic");
     let deleted = report["deleted"].as_u64().expect("a count");
     assert!(deleted > 0, "retention was not active: {report}");
-    // The first kills after a start may come before the clients are back.
+    // A kill soon after a start may precede the clients' reconnection.
     assert!(
         !is_long || tally.in_flight >= kills * 9 / 10,
         "kills with batches in flight: {tally:?}"
@@ -86,7 +86,7 @@ fn sigkill_under_load_loses_and_doubles_nothing_that_was_acknowledged() {
     assert!(node.stop("TERM").0.success());
 }
 
-/// Waits until more than `acked` records are acknowledged; how many are by then.
+/// Waits until more than `acked` records are acknowledged, and returns their number.
 pub(super) fn acked_beyond(load: &mut Load, acked: u64, mut meanwhile: impl FnMut()) -> u64 {
     let waiting = Instant::now();
     loop {
@@ -117,7 +117,7 @@ fn active_segment(node: &NodeProcess, index: u32) -> PathBuf {
     logs.pop().expect("the partition has records")
 }
 
-/// The start and the bytes of the last batch of a segment, and the offset behind it.
+/// The position and the bytes of a segment's last batch, and the offset after it.
 fn last_batch(bytes: &[u8]) -> (usize, Bytes, i64) {
     let batches = split_batches(Bytes::copy_from_slice(bytes));
     let (header, batch) = batches.map(|batch| batch.expect("whole batches")).last().expect("one");
@@ -126,7 +126,7 @@ fn last_batch(bytes: &[u8]) -> (usize, Bytes, i64) {
 
 #[test]
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
-fn a_node_that_loses_or_doubles_acknowledged_records_is_found_out() {
+fn the_checker_detects_lost_and_duplicated_records() {
     // A journal would restore the batch that this test removes.
     let mut node = NodeProcess::start(&[SETTINGS, &[("odeon.log.journal.bytes", "0")]].concat());
     let shape = Shape { partitions: 3, retention_bytes: 10_000_000, ..Shape::ONE_NODE };
@@ -136,11 +136,11 @@ fn a_node_that_loses_or_doubles_acknowledged_records_is_found_out() {
     }
     load.ask("pause");
     node.kill();
-    // What a page cache without fsync does when the power goes.
+    // This imitates power loss without an fsync.
     let shortened = active_segment(&node, 0);
     let bytes = std::fs::read(&shortened).expect("the log is readable");
     std::fs::write(&shortened, &bytes[..last_batch(&bytes).0]).expect("it is writable");
-    // What a broker without sequences does with a batch that is sent again.
+    // This imitates a retried batch on a broker without idempotence.
     let doubled = active_segment(&node, 1);
     let mut bytes = std::fs::read(&doubled).expect("the log is readable");
     let (_, batch, next) = last_batch(&bytes);

@@ -1,4 +1,4 @@
-//! The load and its judge: a Python process over librdkafka, see `load.py`.
+//! Runs `load.py`, which produces and consumes with librdkafka and checks the records.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use odeon_tests::process::target_dir;
 
 const CLIENT: &str = "confluent-kafka==2.16.1";
 
-/// What a load does; the fields are told to `load.py` by their names.
+/// The load's parameters, which `load.py` receives under the same names.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Shape {
     pub(super) partitions: u32,
@@ -22,9 +22,9 @@ pub(super) struct Shape {
     pub(super) rate: u32,
     /// Whether to count batches that a kill hit in flight.
     pub(super) torn: bool,
-    /// Whether producers are as librdkafka makes them, and not in a hurry.
+    /// Whether producers use librdkafka's defaults instead of short backoffs.
     pub(super) defaults: bool,
-    /// How many groups read along.
+    /// The number of consumer groups that also read the topic.
     pub(super) groups: u32,
 }
 
@@ -75,7 +75,7 @@ impl Load {
         Self::script("load.py", &shape)
     }
 
-    /// Runs one of the scripts that are here.
+    /// Runs a script of this directory.
     pub(super) fn script(name: &str, shape: &Value) -> Self {
         let scripts = concat!(env!("CARGO_MANIFEST_DIR"), "/suites/crash");
         let mut command = Command::new(python());
@@ -90,7 +90,7 @@ impl Load {
         load
     }
 
-    /// Sends a command and waits for its answer.
+    /// Sends a command and waits for its reply.
     pub(super) fn ask(&mut self, command: &str) -> Value {
         writeln!(self.commands, "{command}").expect("the load listens");
         let mut line = String::new();
@@ -98,7 +98,7 @@ impl Load {
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{command}: {line:?}: {error}"))
     }
 
-    /// Ends the load and demands that its judge has nothing to say; the report.
+    /// Ends the load, asserts that its checker found no fault, and returns the report.
     pub(super) fn finish(mut self) -> Value {
         let report = self.ask("finish");
         assert_eq!(report["fault_count"], 0, "{report}");
@@ -108,13 +108,13 @@ impl Load {
         report
     }
 
-    /// A count of the load's.
+    /// A counter of the load's status.
     pub(super) fn count(&mut self, name: &str) -> u64 {
         self.ask("status")[name].as_u64().expect("counts are numbers")
     }
 }
 
-/// A Python with the client installed, below the target directory; made when first asked for.
+/// A Python with the client installed. It is created in the target directory on first use.
 fn python() -> &'static Path {
     static PYTHON: OnceLock<PathBuf> = OnceLock::new();
     PYTHON.get_or_init(|| {

@@ -1,9 +1,8 @@
-//! Power cuts under a whole log manager: two directories, partitions that come and go, and after
-//! each cut any part of what was not synced. (One log, and the Raft store at every single disk
-//! operation, are tested beside their code.)
+//! Power loss under a whole log manager with two directories, while partitions are created and deleted. Any part of the
+//! unsynced data may survive. A single log and the Raft store are tested at every disk operation in their own crates.
 //!
-//! What was promised: a record whose sync completed is there, in its place, once; nothing torn is
-//! served; a deleted partition stays deleted; a log start that was checkpointed holds.
+//! The guarantees: a synced record is present once, at its offset; no torn batch is served; a deleted partition stays
+//! deleted; a checkpointed log start offset does not decrease.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -25,7 +24,7 @@ const NAMES: i32 = 4;
 /// Base offset, records, and the timestamp that no other batch has.
 type Batch = (i64, i32, i64);
 
-/// What the outside knows of a partition.
+/// The model of a partition.
 #[derive(Debug, Default)]
 struct Known {
     id: Uuid,
@@ -132,7 +131,7 @@ impl Run {
             }
             let bytes = Bytes::from(builder.build().expect("not empty"));
             let batch = PreparedBatch::from_trusted(bytes).expect("well-formed");
-            // Out of sequence, where a planted fault has it forget what the producer sent.
+            // This fails as out of sequence if an injected bug made the log lose the producer's state.
             let staged = open.writer.stage(batch, Origin::Client);
             let staged = staged.map_err(|error| format!("an append: {error}"))?;
             assert_eq!(staged.base_offset, known.end);
@@ -205,7 +204,7 @@ impl Run {
         Ok(())
     }
 
-    /// The power goes, or the node stops in order; then everything is opened and looked at.
+    /// Cuts the power, sometimes after a clean shutdown. Then opens and checks all logs.
     fn restart(&mut self) -> Result<(), String> {
         self.open.clear();
         if self.rng.below(6) == 0 {
@@ -247,7 +246,7 @@ impl Run {
         Ok(())
     }
 
-    /// Lives a few lives; what was found after each.
+    /// Runs random steps and a restart four times. Returns the states after each restart.
     fn go(mut self, bug: Option<IgnoredSync>) -> Result<String, String> {
         if let Some(bug) = bug {
             self.disk.ignore_sync(bug);
@@ -264,7 +263,7 @@ impl Run {
 }
 
 impl Known {
-    /// Compares with what was found, and goes on from there.
+    /// Compares the recovered log with the model, and updates the model to match it.
     fn check(&mut self, log: &Log) -> Result<(), String> {
         let (start, end) = (log.view().log_start(), log.view().log_end());
         if self.acked == 0 && start == end {

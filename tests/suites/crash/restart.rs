@@ -1,4 +1,4 @@
-//! A whole node over the end of its process: what it had answered it still knows.
+//! A node keeps everything that it has acknowledged across a restart of its process.
 
 use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use odeon_protocol::messages::incremental_alter_configs_request::{
@@ -26,7 +26,7 @@ async fn connect(node: &NodeProcess) -> RawConnection {
     RawConnection::open(node.address()).await
 }
 
-/// Kills the node, at once, and starts it again.
+/// Kills the node, restarts it and connects to it.
 async fn die(node: &mut NodeProcess) -> RawConnection {
     node.kill();
     node.start_again();
@@ -125,7 +125,7 @@ async fn producer_id(connection: &mut RawConnection) -> i64 {
 }
 
 #[tokio::test]
-async fn metadata_that_was_answered_survives_a_kill_right_after() {
+async fn acknowledged_metadata_survives_an_immediate_kill() {
     let mut node = NodeProcess::start(&[]);
     let mut connection = connect(&node).await;
     let id = create_topic(&mut connection, "orders", 3, &[("retention.ms", "7200000")]).await;
@@ -160,7 +160,7 @@ async fn metadata_that_was_answered_survives_a_kill_right_after() {
 }
 
 #[tokio::test]
-async fn records_and_commits_that_were_acknowledged_survive_a_kill_right_after() {
+async fn acknowledged_records_and_commits_survive_an_immediate_kill() {
     let mut node = NodeProcess::start(&[]);
     let mut connection = connect(&node).await;
     create_topic(&mut connection, "orders", 1, &[]).await;
@@ -171,7 +171,7 @@ async fn records_and_commits_that_were_acknowledged_survive_a_kill_right_after()
         assert_eq!((done.error_code, done.base_offset), (0, round * 2), "{done:?}");
         connection = die(&mut node).await;
         assert_eq!(end_offset(&mut connection, "orders").await, round * 2 + 2);
-        // Sent again, as a client does that did not see the answer.
+        // A retry, as from a client that did not receive the response.
         let again = produce(&mut connection, "orders", 0, sent).await;
         assert_eq!((again.error_code, again.base_offset), (0, round * 2), "{again:?}");
         find_coordinator(&mut connection, "readers").await;
@@ -231,7 +231,7 @@ async fn a_clean_stop_waits_for_no_handover_and_the_next_start_recovers_nothing(
 }
 
 #[test]
-fn a_second_node_is_refused_and_the_first_goes_on() {
+fn a_second_node_on_the_same_port_or_directory_fails_and_the_first_continues() {
     let mut node = NodeProcess::start(&[]);
     let said = |output: std::process::Output| {
         assert!(!output.status.success() && output.status.code().is_some(), "{output:?}");

@@ -1,4 +1,4 @@
-//! The nodes of a cluster restarted in order, one after the other, under clients as they come.
+//! A rolling restart while clients with default settings run.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use super::load::{Load, Shape};
 /// How often each node is restarted.
 const TIMES: u32 = 2;
 
-/// Waits until all replicas are in sync, as one does before the next node.
+/// Waits until all replicas are in sync, as an operator does before restarting the next node.
 pub(crate) fn until_whole(cluster: &ClusterProcess) {
     let begun = Instant::now();
     loop {

@@ -1,5 +1,5 @@
-//! A cluster under as much load as the machine bears: nobody is elected, fenced or left behind without
-//! cause, also while a disk blocks each write for two seconds, again and again.
+//! A cluster under the highest load that the machine sustains has no needless election, fencing or ISR change, even
+//! while a disk repeatedly blocks all writes for two seconds.
 //!
 //! `cargo xtask steady` runs it for minutes.
 
@@ -18,14 +18,14 @@ const PARTITIONS: u32 = 12;
 /// How long a disk blocks, and how long it then works.
 const BLOCKED: Duration = Duration::from_secs(2);
 
-/// What must not move.
+/// The state that must not change.
 #[derive(Debug, PartialEq, Eq)]
 struct Standing {
     /// The term of the quorum: each election raises it.
     term: u64,
     /// Of each partition: the leader, its epoch, the ISR.
     leaders: Vec<(i32, i32, Vec<i32>)>,
-    /// Lines of the nodes' logs that tell of elections, fencings and other ISRs.
+    /// The nodes' log lines about elections, fencing and ISR changes.
     told: Vec<String>,
 }
 
@@ -75,7 +75,7 @@ fn standing(runtime: &tokio::runtime::Runtime, cluster: &ClusterProcess) -> Stan
 
 #[test]
 #[ignore = "installs librdkafka for Python: cargo xtask crash-quick"]
-fn a_cluster_under_full_load_elects_and_fences_nobody() {
+fn full_load_causes_no_election_or_fencing() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let seconds = number("ODEON_STEADY_SECONDS", 8);
     let blocks = number("ODEON_STEADY_BLOCKS", 0) == 1;

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_sent_to_an_actor_are_written_in_order_and_answered_with_their_offsets() {
+async fn a_producer_actor_writes_in_order_and_replies_with_the_offsets() {
     let (_node, client) = start().await;
     let producer = ProducerActor::new(client.producer(Default::default()).unwrap());
     let (orders, life) = Actor::spawn(None, producer, ()).await.unwrap();
@@ -42,7 +42,7 @@ async fn an_actor_takes_no_more_records_than_its_producer_has_memory_for() {
     let (leader, _) = client.cluster().leader(TOPIC, 0).unwrap();
     let leader = usize::try_from(leader).unwrap() - 1;
     nodes.remove(leader).abandon().await;
-    // Nobody writes it: it keeps the memory, and the next one is not taken in.
+    // Without a leader, this record keeps its buffer memory, so the next one is rejected.
     let (written, mut first) = oneshot::channel();
     orders.cast(Produce(record.clone(), written.into())).unwrap();
     let refused = call!(orders, Produce, record).unwrap();

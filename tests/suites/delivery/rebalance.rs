@@ -1,4 +1,4 @@
-//! An actor that hears which partitions it gets and loses.
+//! An actor that is notified of assigned and revoked partitions.
 
 use odeon_client::{Rebalance, RebalanceListener, Rebalanced};
 
@@ -24,7 +24,7 @@ impl From<Rebalanced> for Message {
     }
 }
 
-/// Tells what it hears, as text.
+/// Reports each message as text.
 struct Diary(mpsc::UnboundedSender<String>);
 
 #[ractor::async_trait]
@@ -74,7 +74,7 @@ impl Actor for Diary {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_actor_hears_what_it_gets_before_its_records_and_what_it_loses_behind_them() {
+async fn an_actor_receives_assignments_before_their_records_and_revocations_after_them() {
     let (_node, client) = start().await;
     let topic = NewTopic { partitions: Some(2), ..NewTopic::named(TOPIC) };
     client.admin().create_topics(&[topic], false).await.unwrap();
@@ -89,7 +89,7 @@ async fn an_actor_hears_what_it_gets_before_its_records_and_what_it_loses_behind
     let (diary, life) = Actor::spawn(None, Diary(told), client.clone()).await.unwrap();
     assert_eq!(next(&mut first).await, "revoked orders-1");
     assert_eq!(next(&mut second).await, "assigned orders-1");
-    // What stays with its actor goes on.
+    // Delivery continues for the partition that was not revoked.
     producer.send(record).await.unwrap();
     assert_eq!(next(&mut first).await, "orders-0@1");
     diary.stop(None);

@@ -22,7 +22,7 @@ async fn node_server(port: u16, name: &str) -> ActorRef<NodeServerMessage> {
     server.unwrap().0
 }
 
-/// The other process: a service that has a broker, and a producer for everybody.
+/// The other process: a service with an embedded broker and a producer actor that other nodes can call.
 #[test]
 #[ignore = "started by the next one"]
 fn another_service() {
@@ -89,7 +89,7 @@ async fn a_producer_is_reached_from_another_process() {
     }
     assert_eq!(seen[2].value.as_deref(), Some(&b"2"[..]));
 
-    // Who waits for an answer hears that the other process is gone.
+    // A call fails once the other process has exited.
     service.kill().unwrap();
     service.wait().unwrap();
     let late = call_t!(producer, Produce, LIMIT_MS, Record::to(TOPIC).value("late"));
