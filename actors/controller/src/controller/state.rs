@@ -12,24 +12,19 @@
 //! | `restrictions` | which brokers get no replicas |
 //! | `limits` | whether the nodes' limits allow a change |
 //! | `configs` | IncrementalAlterConfigs, AlterConfigs |
-//! | `brokers` | registration, heartbeats, fencing, controlled shutdown |
+//! | `brokers` | registration, heartbeats, fencing, controlled shutdown, AssignReplicasToDirs |
 //! | `sessions` | when a broker's session expires |
 //! | `partitions` | a partition's next ISR, leader and eligible replicas |
-//! | `reassignments` | AlterPartitionReassignments, and when a reassignment is complete |
-//! | `directories` | AssignReplicasToDirs |
-//! | `elections` | ElectLeaders, and the elections when brokers join and leave |
+//! | `reassignments` | AlterPartitionReassignments, the Balancer's requests, and when a reassignment is complete |
+//! | `elections` | ElectLeaders, preferred leaders, and the elections when brokers join, leave or have a hanging disk |
 //! | `isr_changes` | AlterPartition |
 //! | `log_reports` | when the logs of a partition without a leader are compared |
 //! | `comparison` | which of those logs leads |
-//! | `balance` | when leaders go back to preferred replicas |
-//! | `balancer` | the Balancer's reassignments |
 //! | `quotas` | AlterClientQuotas |
 //! | `credentials` | SCRAM credentials and delegation tokens |
 //! | `acls` | CreateAcls, DeleteAcls |
 //! | `features` | UpdateFeatures |
 //! | `min_insync` | how eligible leader replicas restrict `min.insync.replicas` |
-//! | `hung_disks` | which partitions a broker with a hanging disk gives up |
-//! | `ignored_configs` | which configs without effect are reported or rejected |
 //! | `tiering` | the owners of tiered topics, and the deletion of their objects |
 //! | `mirroring` | which changes of a mirror's settings are valid |
 //! | `cluster` | producer ids, and the records that bootstrap a cluster |
@@ -52,18 +47,13 @@ use crate::shell::ReplicatedState;
 
 mod acls;
 mod assignment;
-mod balance;
-mod balancer;
 mod brokers;
 mod cluster;
 mod comparison;
 mod configs;
 mod credentials;
-mod directories;
 mod elections;
 mod features;
-mod hung_disks;
-mod ignored_configs;
 mod isr_changes;
 mod limits;
 mod log_reports;

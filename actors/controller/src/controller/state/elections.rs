@@ -2,6 +2,12 @@
 //!
 //! A broker leaves every ISR when it registers, so a leader's in-sync followers have been running since they caught up
 //! and can be elected immediately. Any other election goes through `log_reports`.
+//!
+//! Leaders go back to where they belong, now and then. Kafka: `maybeBalancePartitionLeaders`.
+//!
+//! Takes partitions away from a broker that reports a hanging disk.
+//!
+//! Invariant: a partition loses its leader through this only if another eligible replica is live.
 
 use std::sync::Arc;
 
@@ -13,15 +19,18 @@ use odeon_schema::metadata::PartitionChangeRecord;
 
 use super::log_reports::{Trigger, compares_logs};
 use super::min_insync::topics_of;
-use super::partitions::{PartitionChange, Reach};
+use super::partitions::{PartitionChange, Reach, SAME_LEADER};
 use super::reassignments::Assignment;
 use super::{Decisions, Draft};
 use crate::controller::HANDOFF_FEATURE;
 use crate::controller::message::{Election, ElectionResult, Refusal};
-use crate::restrictions::without_store;
+use crate::controller::vocabulary::Now;
+use crate::restrictions::{Condition, is_tiered, without_store};
 
 /// The config that lets any replica lead.
 const UNCLEAN: &str = "unclean.leader.election.enable";
+/// The most leaders that one look moves; the next look comes at once if there are more.
+const MAX_MOVES: usize = 1_000;
 
 /// A change in a broker's availability.
 #[derive(Debug, Clone, Copy)]
@@ -292,6 +301,71 @@ impl Decisions {
         }
         let min = self.topic_value(image, topic, "min.insync.replicas");
         Some(min.and_then(|v| v.as_i64()).and_then(|v| usize::try_from(v).ok()).unwrap_or(1))
+    }
+
+    /// Has preferred replicas lead where they do not and could, if it is time to look. How many.
+    pub(in crate::controller) fn balance_leaders(&mut self, draft: &mut Draft, now: Now) -> usize {
+        let Some(interval) = self.settings.leader_balance_interval else {
+            return 0;
+        };
+        if now.monotonic.saturating_sub(self.last_balance) < interval {
+            return 0;
+        }
+        let image = &draft.image;
+        let astray: Vec<(String, PartitionId)> = image
+            .topics()
+            .flat_map(|topic| {
+                let partitions = topic.partitions.iter().filter(|(_, partition)| {
+                    let preferred = partition.preferred_leader();
+                    preferred.is_some_and(|id| {
+                        id != partition.leader
+                            && partition.isr.contains(&id)
+                            && image.is_active(id)
+                            && !(Condition::of(image, id).lacks_store
+                                && is_tiered(image, &topic.name))
+                    })
+                });
+                partitions.map(|(index, _)| (topic.name.to_string(), *index))
+            })
+            .take(MAX_MOVES)
+            .collect();
+        let count = astray.len();
+        if count < MAX_MOVES {
+            self.last_balance = now.monotonic;
+        }
+        if count > 0 {
+            self.elect_leaders(draft, Election::Preferred, Some(astray));
+        }
+        count
+    }
+
+    /// Removes a broker from the ISRs of partitions that another replica can lead. Returns whether it still leads any.
+    pub(super) fn leave_shared_isrs(&self, draft: &mut Draft, id: NodeId) -> bool {
+        let (image, mut still_leads) = (draft.image.clone(), false);
+        for topic in image.topics() {
+            for (index, current) in topic.partitions.iter().filter(|(_, one)| one.isr.contains(&id))
+            {
+                let change = PartitionChange {
+                    target_isr: current.isr.iter().copied().filter(|other| *other != id).collect(),
+                    ..self.change_of(&image, topic, *index, current)
+                };
+                if !change
+                    .target_isr
+                    .iter()
+                    .chain(&current.elr)
+                    .any(|other| (change.may_lead)(*other))
+                {
+                    still_leads |= current.leader == id;
+                } else if let Some(mut record) = change.build() {
+                    if record.leader == SAME_LEADER {
+                        // A new epoch keeps the leader from adding the broker again for its last reported position.
+                        record.leader = current.leader;
+                    }
+                    draft.push(record);
+                }
+            }
+        }
+        still_leads
     }
 }
 
