@@ -2,8 +2,7 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `heartbeat` | joining, subscribing and leaving |
-//! | `epochs` | when a new epoch starts, and its target from an [`Assignor`] |
+//! | `heartbeat` | joining, subscribing and leaving; new epochs, and their targets from an [`Assignor`] |
 //! | `classic` | members that use the classic protocol during a migration |
 //!
 //! Source: Kafka's `ConsumerGroup` and the consumer half of `GroupMetadataManager`.
@@ -12,7 +11,6 @@ pub(crate) mod assignor;
 mod classic;
 mod config;
 pub(crate) mod describe;
-mod epochs;
 pub(crate) mod hash;
 mod heartbeat;
 pub(crate) mod member;

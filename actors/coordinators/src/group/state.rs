@@ -2,47 +2,59 @@
 //!
 //! Methods receive the current time and produce effects: records to append, and replies to send once those records and
 //! all earlier ones are committed. [`Groups::apply`] rebuilds the groups from the records alone.
+//!
+//! The operations that every kind of group has. A group is of one kind at a time: it is classic unless it has a
+//! [`ManagedGroup`].
+//!
+//! The rules for a group whose positions a mirror copies from another cluster.
+//!
+//! Until the group is promoted, only the mirror may write to it. Applications get `COORDINATOR_LOAD_IN_PROGRESS`,
+//! which every client retries.
+//!
+//! Charges the estimated memory of each group to the node's limit, and rejects new groups and members above it.
 
-mod admin;
 mod checks;
-mod consumer;
-mod kinds;
-mod mirror;
 mod offsets;
-mod progress;
-mod share;
-mod streams;
-mod transactions;
-mod usage;
+mod protocols;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use odeon_metadata::MetadataImage;
+use odeon_kernel::{Charge, Limit};
+use odeon_metadata::{ConfigResource, MetadataImage};
+use odeon_model::mirror::{self, MirrorState};
 use odeon_model::{ErrorCode, Uuid};
 use odeon_schema::DecodeError;
 
 use super::classic::ClassicGroup;
 use super::config::GroupConfig;
 use super::consumer::{ConsumerGroup, ConsumerRecord};
+use super::managed::ManagedGroup;
 use super::member;
 use super::message::{
-    HeartbeatRequest, JoinReply, JoinRequest, LeaveRequest, LeftMember, SyncReply, SyncRequest,
+    DescribedGroup, GroupState, HeartbeatRequest, JOINING, JoinReply, JoinRequest, LeaveRequest,
+    LeftMember, ListFilter, ListedGroup, SyncReply, SyncRequest,
 };
-use super::offsets::Offsets;
+use super::offsets::{CommittedOffset, ExpiryBase, Offsets};
 use super::producers::{Producers, Undecided};
+use super::reconciled::CommittingGroup;
 use super::record::{self, GroupRecord};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
-use super::timers::Timers;
+use super::timers::{TimerKey, Timers};
 use super::turn::{Effects, Now, Token, Turn};
+use crate::coordinators::CoordinatorRecord;
+use crate::coordinators::footprint::Footprint;
 
-pub use mirror::mirrored_state;
-pub use progress::GroupProgress;
+pub use offsets::GroupProgress;
 
 /// The maximum length of a group id in the record format.
 const GROUP_ID_MAX_BYTES: usize = i16::MAX as usize;
+/// What a group takes without its records.
+const GROUP_BYTES: u64 = 2_560;
+/// What the first nodes of the maps of members take in addition.
+const MEMBERSHIP_BYTES: u64 = 5_120;
 
 /// A group with its offsets.
 #[derive(Debug)]
@@ -56,7 +68,7 @@ struct Group {
     undecided: Undecided,
     /// When the last member left a consumer or streams group, if that is known.
     empty_since_ms: Option<i64>,
-    usage: usage::Usage,
+    usage: Usage,
 }
 
 /// All groups of one coordinator.
@@ -336,7 +348,7 @@ impl Groups {
                     offsets: Offsets::default(),
                     undecided: Undecided::default(),
                     empty_since_ms: None,
-                    usage: usage::Usage::new(&self.config.limit),
+                    usage: Usage::new(&self.config.limit),
                 },
             );
         }
@@ -387,6 +399,112 @@ impl Groups {
             self.groups.remove(id);
         }
     }
+
+    /// Describes a classic group. A group of another type is reported as not found.
+    pub fn describe(&self, group_id: &str) -> DescribedGroup {
+        match self.groups.get(group_id) {
+            Some(group) if group.managed().is_none() => group.classic.describe(),
+            _ => DescribedGroup {
+                group_id: group_id.to_owned(),
+                error: ErrorCode::GroupIdNotFound,
+                state: GroupState::Dead,
+                protocol_type: String::new(),
+                protocol: String::new(),
+                members: Vec::new(),
+            },
+        }
+    }
+
+    /// Lists the groups that match the filter, ordered by id.
+    pub fn list(&self, filter: &ListFilter) -> Vec<ListedGroup> {
+        fn passes(wanted: &[String], name: &str) -> bool {
+            wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
+        }
+        let listed = self.groups.iter().map(|(id, group)| {
+            let (group_type, protocol_type) = group.kind();
+            ListedGroup {
+                group_id: id.to_string(),
+                protocol_type: protocol_type.to_owned(),
+                state: group.state(),
+                group_type,
+            }
+        });
+        listed
+            .filter(|group| passes(&filter.types, group.group_type))
+            .filter(|group| passes(&filter.states, group.state))
+            .collect()
+    }
+
+    /// Deletes groups with their offsets, and returns an error code for each.
+    pub fn delete(
+        &mut self,
+        now: Now,
+        group_ids: &[String],
+        effects: &mut Effects,
+    ) -> Vec<(String, ErrorCode)> {
+        let mut delete_one = |id: &String| {
+            let error = self.with_group(id, now, effects, |group, turn| {
+                if !group.is_empty() {
+                    return ErrorCode::NonEmptyGroup;
+                }
+                group.delete(turn, id);
+                ErrorCode::None
+            });
+            (id.clone(), error.unwrap_or(ErrorCode::GroupIdNotFound))
+        };
+        group_ids.iter().map(&mut delete_one).collect()
+    }
+
+    /// Checks that a write comes from the group's writer. `mirror` is the state that a mirror's write expects, and
+    /// `None` for an application's.
+    pub(crate) fn admit_writer(
+        &self,
+        group_id: &str,
+        mirror: Option<MirrorState>,
+    ) -> Result<(), ErrorCode> {
+        if mirrored_state(&self.image, group_id) == mirror {
+            Ok(())
+        } else if mirror.is_some() {
+            Err(mirror::WRONG_STATE)
+        } else {
+            Err(ErrorCode::CoordinatorLoadInProgress)
+        }
+    }
+
+    /// Rejects the heartbeats of a mirrored group, except those with which a member leaves.
+    fn admit_heartbeat(&self, group_id: &str, epoch: i32) -> Result<(), ErrorCode> {
+        if epoch < JOINING {
+            return Ok(());
+        }
+        self.admit_writer(group_id, None)
+    }
+
+    /// Checks that a group exists, or that the limit allows a new one.
+    fn admit_group(&self, id: &str) -> Result<(), ErrorCode> {
+        let is_admitted = self.config.limit.admits_new() || self.groups.contains_key(id);
+        is_admitted.then_some(()).ok_or(ErrorCode::PolicyViolation)
+    }
+
+    /// As [`Self::admit_group`], for a request that also adds to an existing group.
+    fn admit_member(&self, id: &str) -> Result<(), ErrorCode> {
+        self.admit_group(id)?;
+        // One more than the peak, because a member that restarts may join before its predecessor has left.
+        let returns = |group: &Group| group.charged_members() <= group.usage.peak_members;
+        let limit = &self.config.limit;
+        let is_admitted = limit.admits_growth()
+            || (limit.admits_return() && self.groups.get(id).is_some_and(returns));
+        is_admitted.then_some(()).ok_or(ErrorCode::PolicyViolation)
+    }
+
+    /// Updates a group's charge after one of its records was replayed.
+    fn charge_loaded(&mut self, id: &str, key: &Bytes, value: Option<&Bytes>) {
+        if let Some(group) = self.groups.get_mut(id) {
+            group.usage.records.note(key, value);
+            let bytes = group.estimate_bytes();
+            group.note_peak();
+            group.usage.charge.set_loaded(bytes);
+        }
+    }
 }
 
 /// Rejects a group id that members may not use.
@@ -401,4 +519,215 @@ fn check_group_id(group_id: &str) -> Result<(), ErrorCode> {
 /// Rejects a group id that is too long for the log. Offsets may be committed under the empty id.
 fn check_group_id_length(group_id: &str) -> Result<(), ErrorCode> {
     if group_id.len() > GROUP_ID_MAX_BYTES { Err(ErrorCode::InvalidGroupId) } else { Ok(()) }
+}
+
+impl Group {
+    fn managed(&self) -> Option<&dyn ManagedGroup> {
+        if let Some(group) = self.share.as_deref() {
+            return Some(group);
+        }
+        if let Some(group) = self.streams.as_deref() {
+            return Some(group);
+        }
+        let group = self.consumer.as_deref()?;
+        Some(group)
+    }
+
+    fn managed_mut(&mut self) -> Option<&mut dyn ManagedGroup> {
+        if let Some(group) = self.share.as_deref_mut() {
+            return Some(group);
+        }
+        if let Some(group) = self.streams.as_deref_mut() {
+            return Some(group);
+        }
+        let group = self.consumer.as_deref_mut()?;
+        Some(group)
+    }
+
+    /// The group, if its commits carry member epochs.
+    fn committing(&self) -> Option<&dyn CommittingGroup> {
+        if let Some(group) = self.streams.as_deref() {
+            return Some(group);
+        }
+        let group = self.consumer.as_deref()?;
+        Some(group)
+    }
+
+    /// Deletes the managed group, if there is one. An empty classic group remains, with the committed offsets.
+    fn dissolve_managed(&mut self, turn: &mut Turn<'_>) {
+        if let Some(group) = self.managed_mut() {
+            group.dissolve(turn);
+        }
+        self.consumer = None;
+        self.share = None;
+        self.streams = None;
+    }
+
+    fn timer_is_due(&mut self, turn: &mut Turn<'_>, key: &TimerKey) {
+        match self.managed_mut() {
+            Some(group) => group.timer_is_due(turn, key),
+            None => self.classic.timer_is_due(turn, key),
+        }
+        self.downgrade_if_classic(turn);
+    }
+
+    fn loaded(&mut self, turn: &mut Turn<'_>) {
+        self.delete_superseded_share_group(turn);
+        self.delete_superseded_streams_group(turn);
+        if !self.is_empty() {
+            self.empty_since_ms = None;
+        }
+        match self.managed_mut() {
+            Some(group) => group.loaded(turn),
+            None => self.classic.loaded(turn),
+        }
+    }
+
+    /// Kafka's name of the group's state.
+    fn state(&self) -> &'static str {
+        match self.managed() {
+            Some(group) => group.state(),
+            None => self.classic.state().name(),
+        }
+    }
+
+    /// Kafka's names of the group type and the protocol type.
+    fn kind(&self) -> (&'static str, &str) {
+        match self.managed() {
+            Some(group) => (group.kind(), group.kind()),
+            None => ("classic", self.classic.protocol_type()),
+        }
+    }
+
+    /// Whether the group has no members.
+    fn is_empty(&self) -> bool {
+        match self.managed() {
+            Some(group) => group.member_count() == 0,
+            None => self.classic.state() == GroupState::Empty,
+        }
+    }
+
+    fn is_subscribed_to(&self, topic: &str) -> bool {
+        match self.managed() {
+            Some(group) => group.is_subscribed_to(topic),
+            None => self.classic.is_subscribed_to(topic),
+        }
+    }
+
+    /// The time from which the age of offsets is measured, or `None` if nothing of the group may expire.
+    fn expiry_base(&self) -> Option<ExpiryBase> {
+        match (self.managed(), self.empty_since_ms) {
+            // As in Kafka, a share group stays until it is deleted.
+            _ if self.share.is_some() => None,
+            (Some(_), Some(since_ms)) => Some(ExpiryBase::EmptySince(since_ms)),
+            (Some(_), None) => Some(ExpiryBase::Commit),
+            (None, _) => self.classic.expiry_base(),
+        }
+    }
+
+    /// Deletes the group, but not its committed offsets.
+    fn disband(&mut self, turn: &mut Turn<'_>, id: &str) {
+        if self.managed().is_some() {
+            return self.dissolve_managed(turn);
+        }
+        if let Ok(tombstone) = record::group_record(id, None) {
+            turn.effects.records.push(tombstone);
+        }
+        self.classic.dissolve(turn);
+        self.classic = ClassicGroup::new(self.classic.id().clone());
+    }
+
+    /// Whether the group has no members, offsets or records. Such a group is dropped, so that rejected requests
+    /// leave nothing in memory.
+    fn is_gone(&self) -> bool {
+        self.classic.is_forgettable()
+            && self.managed().is_none_or(|group| group.is_forgettable())
+            && self.offsets.is_empty()
+            && self.undecided.is_empty()
+    }
+
+    /// Rewrites the offsets that have reached half of their retention. None then expires during a long mirror, or right
+    /// after a late failover.
+    fn renew(&mut self, turn: &mut Turn<'_>, id: &str) {
+        let now_ms = turn.now.wall_ms;
+        let due_ms = now_ms.saturating_sub(turn.config.offsets_retention_ms / 2);
+        let offsets = self.offsets.iter();
+        let due = offsets.filter(|(_, _, offset)| offset.commit_timestamp_ms <= due_ms);
+        let due = due.map(|(topic, partition, offset)| (topic.clone(), partition, offset.clone()));
+        for (topic, partition, offset) in Vec::from_iter(due) {
+            let offset = CommittedOffset {
+                commit_timestamp_ms: now_ms,
+                expire_timestamp_ms: None,
+                ..offset
+            };
+            // Encoding cannot fail, because the same offset was written before.
+            if let Ok(record) = record::offset_record(id, &topic, partition, Some(&offset)) {
+                turn.effects.records.push(record);
+                self.set_offset(&topic, partition, Some(offset));
+            }
+        }
+    }
+
+    /// Updates the charge after a decision that wrote these records.
+    fn charge(&mut self, records: &[CoordinatorRecord]) {
+        self.usage.records.note_all(records);
+        let bytes = self.estimate_bytes();
+        if self.usage.charge.limit().admits_growth() {
+            self.note_peak();
+        }
+        self.usage.charge.set(bytes);
+    }
+
+    fn charged_members(&self) -> usize {
+        self.classic.known_ids() + self.managed().map_or(0, |group| group.member_count())
+    }
+
+    fn note_peak(&mut self) {
+        self.usage.peak_members = self.usage.peak_members.max(self.charged_members());
+    }
+
+    fn estimate_bytes(&mut self) -> u64 {
+        let count = self.classic.known_ids();
+        let known = self.usage.classic.filter(|(known, _)| *known == count);
+        let classic = known.map_or_else(|| self.classic.member_bytes(), |(_, bytes)| bytes);
+        self.usage.classic = Some((count, classic));
+        let has_membership = count > 0 || self.managed().is_some();
+        let id_bytes = self.classic.id().len() as u64;
+        GROUP_BYTES
+            + u64::from(has_membership) * MEMBERSHIP_BYTES
+            + id_bytes
+            + classic
+            + self.usage.records.bytes()
+    }
+}
+
+/// Returns the state of a group that is copying or sealed.
+pub fn mirrored_state(image: &MetadataImage, group_id: &str) -> Option<MirrorState> {
+    let state = image.config_value(&ConfigResource::group(group_id), mirror::STATE)?;
+    MirrorState::parse(state).filter(|state| state.is_read_only())
+}
+
+#[derive(Debug)]
+struct Usage {
+    records: Footprint,
+    /// The number and the memory of the classic members, which have no records of their own. `None` after a JoinGroup.
+    classic: Option<(usize, u64)>,
+    /// The most members that the group has had while the limit admitted growth.
+    peak_members: usize,
+    charge: Charge,
+}
+
+impl Usage {
+    fn new(limit: &Limit) -> Self {
+        Self {
+            records: Footprint::default(),
+            classic: None,
+            peak_members: 0,
+            charge: limit.charge(),
+        }
+    }
+
+    fn forget_classic(&mut self) {
+        self.classic = None;
+    }
 }

@@ -10,13 +10,11 @@
 //! | `heartbeat` | joining, leaving, and when a new epoch starts |
 //! | `topology`, `layout` | a validated topology; its tasks and internal topics in this cluster |
 //! | `assignor`, `local_state` | the sticky assignor; which processes have the state of which tasks |
-//! | `describe` | the group for administrators, and its endpoints for interactive queries |
 //! | `record` | the records in `__consumer_offsets` |
 //!
 //! Kafka: `StreamsGroup`, `GroupMetadataManager`.
 
 mod assignor;
-mod describe;
 mod heartbeat;
 mod layout;
 mod local_state;
@@ -24,8 +22,11 @@ mod message;
 mod record;
 mod topology;
 
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use odeon_metadata::MetadataImage;
 use odeon_model::PartitionId;
 use odeon_schema::EncodeError;
 use odeon_schema::group::{
@@ -33,12 +34,9 @@ use odeon_schema::group::{
     StreamsGroupTargetAssignmentMetadataValue,
 };
 
-pub use message::*;
-pub(crate) use record::StreamsRecord;
-pub use topology::Topology;
-
 use super::managed::ManagedGroup;
 use super::message::CommitTopic;
+use super::reconciled::partitions::without_epochs;
 use super::reconciled::{CurrentAssignment, MemberMetadata, Protocol, ReconciledGroup};
 use super::timers::TimerKey;
 use super::turn::Turn;
@@ -46,6 +44,11 @@ use crate::coordinators::CoordinatorRecord;
 use assignor::Standbys;
 use layout::Layout;
 use local_state::LocalState;
+use topology::inputs;
+
+pub use message::*;
+pub(crate) use record::StreamsRecord;
+pub use topology::Topology;
 
 pub(crate) type StreamsGroup = ReconciledGroup<Streams>;
 
@@ -207,5 +210,62 @@ impl ManagedGroup for StreamsGroup {
             StreamsRecord::Epoch(None),
         ];
         self.delete(turn, tombstones);
+    }
+}
+
+impl StreamsGroup {
+    pub(crate) fn describe(&self) -> DescribedStreamsGroup {
+        let members = self.members.iter().map(|(id, member)| DescribedStreamsMember {
+            member_id: id.to_string(),
+            member_epoch: member.current.epoch,
+            metadata: member.subscription.clone(),
+            assignment: without_epochs(&member.current.assigned),
+            target: member.target.clone(),
+        });
+        DescribedStreamsGroup {
+            state: self.state(),
+            group_epoch: self.epoch,
+            assignment_epoch: self.target_epoch,
+            topology: self.protocol.topology.clone(),
+            partition_counts: self.protocol.layout.partition_counts.clone(),
+            members: members.collect(),
+        }
+    }
+
+    /// The input partitions of each endpoint. The threads of an instance share one entry, because Java's client keeps
+    /// only the last entry for an endpoint.
+    ///
+    /// The client hashes keys by the number of partitions listed here. They therefore come from the target, which also
+    /// has the tasks that are moving.
+    fn endpoints(&mut self, image: &MetadataImage) -> Arc<Endpoints> {
+        if let Some(cached) = &self.protocol.endpoints {
+            return cached.clone();
+        }
+        let subtopologies = self.protocol.topology.subtopologies().iter();
+        let subtopologies: BTreeMap<_, _> =
+            subtopologies.map(|one| (one.subtopology_id.as_str(), one)).collect();
+        let mut endpoints = Endpoints::default();
+        for member in self.members.values() {
+            let Some(endpoint) = &member.subscription.user_endpoint else {
+                continue;
+            };
+            let served =
+                endpoints.partitions.entry((endpoint.host.clone(), endpoint.port)).or_default();
+            for ((role, id), indexes) in &member.target {
+                let names = subtopologies.get(&**id).copied().into_iter().flat_map(inputs);
+                for topic in names.filter_map(|name| image.topic(name)) {
+                    // The topics of a subtopology can have different partition counts.
+                    for index in indexes.range(..topic.partition_count()) {
+                        served.entry((*role, topic.name.clone())).or_default().insert(*index);
+                    }
+                }
+            }
+        }
+        if !endpoints.partitions.is_empty() {
+            let mut hasher = DefaultHasher::new();
+            endpoints.partitions.hash(&mut hasher);
+            endpoints.epoch = ((hasher.finish() >> 33) as i32).max(1);
+        }
+        self.protocol.endpoints.insert(Arc::new(endpoints)).clone()
     }
 }

@@ -2,8 +2,13 @@
 //!
 //! Methods receive the current time and produce effects: records to append, and markers to write once those records and
 //! all earlier ones are committed. [`Transactions::apply`] rebuilds the state from the records alone.
+//!
+//! Which replies must wait until the coordinator has confirmed that it still leads.
+//!
+//! A paused or partitioned coordinator does not know that it was replaced, and its producers continue with its
+//! successor. A decision that writes a record is safe, because that append fails. One that writes nothing could fence a
+//! healthy producer, or take a new commit for a retry of the last one.
 
-mod confirmation;
 mod transaction_metadata;
 
 use std::collections::BTreeMap;
@@ -72,6 +77,43 @@ pub struct Turn<'a> {
 impl Turn<'_> {
     fn take_producer_id(&mut self) -> Result<ProducerId, Refusal> {
         self.spare_id.take().ok_or(Refusal::WantsProducerId)
+    }
+
+    /// Makes the result of InitProducerId or EndTxn depend on an append, unless the client will retry anyway.
+    pub(crate) fn confirm(
+        &mut self,
+        result: Result<Producer, Refusal>,
+    ) -> Result<Producer, Refusal> {
+        match result {
+            Err(Refusal::WantsProducerId) => {}
+            Err(Refusal::Code(code)) if !is_final(code) => {}
+            _ => self.ensure_record(),
+        }
+        result
+    }
+
+    /// The same for AddPartitionsToTxn. A successful verification writes nothing, because every transaction of version
+    /// 1 needs one for each partition. `can_write` is false while too few replicas are in sync.
+    pub(crate) fn confirm_add(
+        &mut self,
+        request: &AddRequest,
+        result: Result<Vec<TopicPartition>, ErrorCode>,
+        can_write: bool,
+    ) -> Result<Vec<TopicPartition>, ErrorCode> {
+        match &result {
+            Ok(missing) if request.verify_only && missing.is_empty() => {}
+            Err(code) if !is_final(*code) => {}
+            _ if !can_write => return Err(ErrorCode::CoordinatorNotAvailable),
+            _ => self.ensure_record(),
+        }
+        result
+    }
+
+    /// No producer can have the empty id, so its tombstone changes nothing, and compaction keeps at most one.
+    fn ensure_record(&mut self) {
+        if self.effects.records.is_empty() {
+            self.effects.records.extend(record::encode("", None));
+        }
     }
 }
 
@@ -318,4 +360,10 @@ impl Transactions {
             self.next_expiry_ms = Some(after(self.config.expiration_check_interval_ms));
         }
     }
+}
+
+/// Whether an error follows from the id's state, and ends a transaction or its producer.
+fn is_final(code: ErrorCode) -> bool {
+    use ErrorCode::*;
+    matches!(code, ProducerFenced | InvalidTxnState | InvalidProducerIdMapping)
 }

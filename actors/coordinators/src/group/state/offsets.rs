@@ -2,19 +2,28 @@
 //!
 //! Every change writes a record. An offset does not expire while the group subscribes to its topic, or while a
 //! transaction has a pending offset for its partition.
+//!
+//! An offset is pending until its transaction's marker is written. A commit marker makes it visible, unless an offset
+//! later in the log has already taken effect.
 
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::sync::Arc;
 
-use odeon_model::{ErrorCode, PartitionId, Uuid};
+use bytes::Bytes;
+use odeon_model::{ErrorCode, Offset, PartitionId, Uuid};
+use odeon_schema::DecodeError;
 
 use super::{Group, Groups, check_group_id_length, mirrored_state};
+use crate::coordinators::{Marker, TransactionVersion};
 use crate::group::message::{
     CommitPartition, CommitRequest, CommitTopic, FetchRequest, FetchedPartition, FetchedTopic,
     OffsetDeleteRequest, TopicErrors, TopicPartitions,
 };
 use crate::group::offsets::CommittedOffset;
-use crate::group::record;
+use crate::group::producers::OffsetsGuard;
+use crate::group::record::{self, GroupRecord};
+use crate::group::share::ShareOffsets;
 use crate::group::turn::{Effects, Now, Turn};
 use crate::producer_ids::Producer;
 
@@ -22,6 +31,9 @@ use crate::producer_ids::Producer;
 const EXPIRED_AT_ONCE: usize = 10_000;
 /// The delay before the next round, if one reached that limit.
 const EXPIRY_PAUSE_MS: i64 = 1_000;
+/// A page ends with the group that reaches this number of groups and offsets. The coordinator serves its clients
+/// between pages.
+const PAGE_ENTRIES: usize = 2_000;
 
 impl Groups {
     /// OffsetCommit. Returns an error code for each partition.
@@ -171,6 +183,146 @@ impl Groups {
             self.with_group(&id, now, effects, |group, turn| group.expire(turn, &id));
         }
         self.next_expiry_ms = Some(now.monotonic_ms.saturating_add(pause_ms));
+    }
+
+    /// Returns a verification guard if the producer's transaction is not open here yet. The caller must then verify the
+    /// transaction with its coordinator.
+    ///
+    /// # Errors
+    /// `INVALID_PRODUCER_EPOCH`.
+    pub fn begin_offsets(&self, producer: Producer) -> Result<Option<OffsetsGuard>, ErrorCode> {
+        self.producers.begin(producer)
+    }
+
+    /// TxnOffsetCommit. Returns an error code for each partition.
+    ///
+    /// # Errors
+    /// An error that applies to all partitions.
+    pub fn commit_in_transaction(
+        &mut self,
+        now: Now,
+        request: &CommitRequest,
+        (producer, guard): (Producer, Option<OffsetsGuard>),
+        effects: &mut Effects,
+    ) -> Result<Vec<TopicErrors>, ErrorCode> {
+        check_group_id_length(&request.group_id)?;
+        self.admit_writer(&request.group_id, None)?;
+        self.reject_share_group(&request.group_id)?;
+        self.producers.admit(producer, guard)?;
+        if request.generation < 0 {
+            self.admit_group(&request.group_id)?;
+            self.get_or_create(&request.group_id);
+        }
+        let id = &*request.group_id;
+        let committed = self.with_group(id, now, effects, |group, turn| {
+            group.admit_transactional_commit(request)?;
+            let topics = request.topics.iter();
+            Ok(topics
+                .map(|topic| group.commit_topic(turn, request, topic, None, Some(producer)))
+                .collect())
+        });
+        let committed = committed.unwrap_or(Err(ErrorCode::IllegalGeneration))?;
+        if !effects.records.is_empty() {
+            effects.producer = Some(producer);
+            self.producers.wrote(producer, &id.into(), now.wall_ms);
+        }
+        Ok(committed)
+    }
+
+    /// Writes a transaction's marker, and commits or discards its pending offsets.
+    ///
+    /// # Errors
+    /// `TRANSACTION_COORDINATOR_FENCED`, `INVALID_PRODUCER_EPOCH`.
+    pub fn end_transaction(
+        &mut self,
+        now: Now,
+        marker: &Marker,
+        effects: &mut Effects,
+    ) -> Result<(), ErrorCode> {
+        if self.producers.admit_marker(marker)? {
+            effects.marker = Some((marker.producer, marker.record()));
+            self.apply_marker(
+                now.wall_ms,
+                marker.producer,
+                marker.commit,
+                marker.coordinator_epoch,
+                marker.version,
+            );
+        }
+        Ok(())
+    }
+
+    /// Replays a transactional record. Returns false unless it is an offset commit.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if the record is malformed. The state is then unchanged.
+    pub(crate) fn apply_in_transaction(
+        &mut self,
+        key: &Bytes,
+        value: Option<&Bytes>,
+        now_ms: i64,
+        producer: Producer,
+    ) -> Result<bool, DecodeError> {
+        let Some(GroupRecord::Offset { group, topic, partition, value: Some(offset) }) =
+            record::decode(key, value)?
+        else {
+            return Ok(false);
+        };
+        let found = self.get_or_create(&group);
+        found.undecided.set(producer.id, &topic, partition, offset);
+        self.charge_loaded(&group, key, value);
+        self.producers.wrote(producer, &group.into(), now_ms);
+        Ok(true)
+    }
+
+    /// Commits or discards a producer's pending offsets in all groups.
+    pub(crate) fn apply_marker(
+        &mut self,
+        now_ms: i64,
+        producer: Producer,
+        commit: bool,
+        coordinator_epoch: i32,
+        version: TransactionVersion,
+    ) {
+        for id in self.producers.ended(producer, coordinator_epoch, version, now_ms) {
+            let Some(group) = self.groups.get_mut(&id) else {
+                continue;
+            };
+            for ((topic, partition), value) in group.undecided.end(producer.id, commit) {
+                group.offsets.set(&topic, partition, Some(value));
+            }
+            self.forget_if_gone(&id);
+        }
+    }
+
+    /// Returns a page of the groups whose ids follow `after`; empty at the end.
+    pub(crate) fn progress(&self, after: Option<&str>) -> Vec<GroupProgress> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let (mut page, mut entries) = (Vec::new(), 0);
+        for (id, group) in self.groups.range::<str, _>((from, Bound::Unbounded)) {
+            if entries >= PAGE_ENTRIES {
+                break;
+            }
+            let share_offsets =
+                group.share.as_ref().map(|share| share.offsets(&self.image)).unwrap_or_default();
+            entries += 1 + share_offsets.values().flatten().count();
+            let offsets = group.offsets.topics().map(|(topic, partitions)| {
+                entries += partitions.len();
+                let offsets = partitions.iter().map(|(index, one)| (*index, one.offset));
+                (Arc::clone(topic), offsets.collect())
+            });
+            page.push(GroupProgress {
+                id: Arc::clone(id),
+                state: group.state(),
+                members: match group.managed() {
+                    Some(managed) => managed.member_count(),
+                    None => group.classic.members().count(),
+                },
+                offsets: offsets.collect(),
+                share_offsets,
+            });
+        }
+        page
     }
 }
 
@@ -339,6 +491,18 @@ impl Group {
             self.delete(turn, id);
         }
     }
+
+    /// Checks that the sender may commit transactional offsets. The request need not identify a member.
+    fn admit_transactional_commit(&self, request: &CommitRequest) -> Result<(), ErrorCode> {
+        let Some(group) = self.committing() else {
+            return self.classic.admit_transactional_commit(request);
+        };
+        let is_anonymous = request.generation < 0 && request.member_id.is_empty();
+        if is_anonymous && request.instance_id.is_none() {
+            return Ok(());
+        }
+        group.admit_commit(request).map_err(transactional_error)
+    }
 }
 
 /// Translates an error for TxnOffsetCommit, whose clients know generations but not member epochs.
@@ -390,4 +554,21 @@ fn fetched(partition: PartitionId, committed: Option<&CommittedOffset>) -> Fetch
         metadata: committed.map(|committed| committed.metadata.clone()).unwrap_or_default(),
         error: ErrorCode::None,
     }
+}
+
+type PartitionOffsets = Vec<(PartitionId, Offset)>;
+
+/// The state and the committed offsets of one group.
+#[derive(Debug, Clone)]
+pub struct GroupProgress {
+    /// The group's id.
+    pub id: Arc<str>,
+    /// Kafka's name for the group's state.
+    pub state: &'static str,
+    /// The number of members.
+    pub members: usize,
+    /// The progress of a share group, which has no committed offsets.
+    pub share_offsets: ShareOffsets,
+    /// By topic name.
+    pub offsets: Vec<(Arc<str>, PartitionOffsets)>,
 }
