@@ -2,7 +2,7 @@
 //!
 //! It acts only on images that contain this process's registration.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use odeon_kernel::supervisor::{AddChildError, SupervisorHandle};
-use odeon_kernel::{Blocking, Rng, SharedClock, Stall, Stalls, TaskGuard, View, Watch, watch};
+use odeon_kernel::{
+    Blocking, Rng, SharedClock, Stall, Stalls, TaskGuard, View, Watch, locks, watch,
+};
 use odeon_log::{LogError, LogManager};
 use odeon_mesh::Mesh;
 use odeon_metadata::{BrokerImage, Endpoint, MetadataDelta, MetadataImage};
-use odeon_model::config::{BrokerConfig, ConfigMap};
+use odeon_model::config::{BrokerConfig, ConfigMap, TopicConfig};
 use odeon_model::{BrokerEpoch, NodeId, TopicId, TopicPartition, Uuid};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
@@ -27,6 +29,7 @@ use crate::partition::replication::fetcher::{self, Fetchers};
 use crate::partition::replication::server::ReplicaServer;
 use crate::partition::{IsrChanger, RoutingTable, Summaries};
 use crate::quota::ReplicationQuotas;
+use crate::settings::{broker_setting, topic_config};
 
 /// How many partitions change their role concurrently. Each change waits for other actors or for a disk.
 const CONCURRENT_ACTIONS: u64 = 32;
@@ -38,9 +41,6 @@ const RETRY: Duration = Duration::from_secs(1);
 mod hosting;
 mod manifests;
 mod strays;
-mod wanted;
-
-use wanted::Wanted;
 
 /// Why a replica does not run.
 #[derive(Debug, thiserror::Error)]
@@ -417,5 +417,38 @@ impl BrokerState {
                 known.follower.configure(config.clone(), expiration_ms);
             }
         }
+    }
+}
+
+struct Wanted<'a> {
+    image: &'a MetadataImage,
+    /// `producer.id.expiration.ms`, which may change while the broker runs.
+    producer_id_expiration_ms: i64,
+    arguments: &'a BrokerArguments,
+    /// Each topic's settings, resolved once and shared by its replicas.
+    configs: Mutex<HashMap<TopicId, Arc<TopicConfig>>>,
+}
+
+impl<'a> Wanted<'a> {
+    fn new(image: &'a MetadataImage, arguments: &'a BrokerArguments) -> Self {
+        let (node, statics) = (arguments.node_id, &arguments.properties);
+        let expiration = broker_setting(image, node, statics, "producer.id.expiration.ms");
+        Self {
+            image,
+            producer_id_expiration_ms: expiration
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(arguments.config.logs.producer_id_expiration_ms),
+            arguments,
+            configs: Mutex::default(),
+        }
+    }
+
+    fn config(&self, topic: &str, topic_id: TopicId) -> Arc<TopicConfig> {
+        let (node, statics) = (self.arguments.node_id, &self.arguments.properties);
+        let mut configs = locks::lock(&self.configs);
+        let config = configs
+            .entry(topic_id)
+            .or_insert_with(|| Arc::new(topic_config(self.image, node, statics, topic)));
+        config.clone()
     }
 }

@@ -13,14 +13,14 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use odeon_kernel::sim::{Bug, is_planted};
-use odeon_kernel::{Stall, TaskGuard, Waiter, Watch};
+use odeon_kernel::{Stall, StallKind, TaskGuard, Waiter, Watch};
 use odeon_metadata::MetadataImage;
 use odeon_model::config::GroupConfig;
 use odeon_model::{ErrorCode, Offset};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tokio::sync::oneshot;
 
-use super::attempts::{Attempts, STORING};
+use super::attempts::{Attempts, DEAD_LETTERS, STORING};
 use super::load::{LEASE, has_other_brokers, load};
 use super::member::{ShareView, UNLOADED, not_leader};
 use super::registry::Registration;
@@ -32,14 +32,14 @@ use crate::controller::Refusal;
 use crate::coordinators::{Alarm, Now};
 use crate::group::share::StateVersion;
 
-mod failed_records;
-
 /// How long an actor with unfinished records outlives its last member. In-flight batches are not stored, and a
 /// consumer that restarts should get the same ones.
 const LINGER_MS: i64 = 5_000;
 /// The most dead letters in one append.
 const MAX_DEAD_LETTERS: usize = 1_000;
 const MAX_STORE_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_DEAD_LETTER_BACKOFF: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL_MS: i64 = 5_000;
 
 pub(super) type Reply<T = ()> = oneshot::Sender<Result<T, Refusal>>;
 
@@ -384,6 +384,71 @@ impl State {
         self.alarm
             .set(&self.registration.shares.node.clock, at_ms, move || view.send(Message::Check));
     }
+
+    /// Keeps a stall for as long as retries fill the partition's limit.
+    fn report_retries(&mut self, now_ms: i64) {
+        let config = &self.config;
+        let Some(deliveries) =
+            self.deliveries.as_mut().filter(|state| state.is_full_of_retries(config))
+        else {
+            self.retrying = None;
+            return;
+        };
+        let (view, stalls) = (&self.registration.view, &self.registration.shares.node.stalls);
+        let (stall, due_ms) =
+            self.retrying.get_or_insert_with(|| (stalls.track(&RETRYING), now_ms));
+        if now_ms < *due_ms {
+            return;
+        }
+        *due_ms = now_ms + REPORT_INTERVAL_MS;
+        // Only a call to the coordinator shows that the group was reset or deleted.
+        deliveries.is_dirty |= deliveries.waiting() > 0;
+        stall.fail(
+            format_args!("group {:.200} in {}-{}", view.key.group, view.log.topic, view.log.partition),
+            format_args!(
+                "retries have reached share.partition.max.record.locks={}, with odeon.share.retry.backoff.ms={} and \
+                 odeon.share.retry.backoff.max.ms={}",
+                config.share_partition_max_record_locks,
+                config.share_retry_backoff_ms,
+                config.share_retry_backoff_max_ms
+            ),
+        );
+    }
+
+    fn write_dead_letters(&mut self, mut letters: Vec<DeadLetter>) {
+        if letters.is_empty() {
+            return;
+        }
+        let (shares, view) = (self.registration.shares.clone(), self.registration.view.clone());
+        let config = self.config.clone();
+        self.archiving.start(&self.registration, MAX_DEAD_LETTER_BACKOFF, async move {
+            let written = shares.dead_letters.write(&view, &config, &letters).await;
+            Message::Archived(written.map(|count| {
+                letters.truncate(count);
+                letters
+            }))
+        });
+    }
+
+    fn archive(&mut self, result: Result<Vec<DeadLetter>, String>) {
+        match &result {
+            Ok(_) => self.archiving.succeed(),
+            Err(error) => self.archiving.fail(&self.registration, &DEAD_LETTERS, error),
+        }
+        let view = &self.registration.view;
+        match (result, &mut self.deliveries) {
+            (Ok(letters), Some(deliveries)) => deliveries.archive(&letters),
+            // The first warning comes after about a second, and then one every five minutes.
+            (Err(error), _) if self.archiving.failures % 60 == 8 => tracing::warn!(
+                group = &*view.key.group,
+                topic = &*view.log.topic,
+                partition = view.log.partition,
+                error,
+                "failed to write a share group's dead letters; they count as lag until a retry succeeds"
+            ),
+            _ => {}
+        }
+    }
 }
 
 /// Notifies the actor when the metadata changes, and when its leader epoch ends.
@@ -400,3 +465,9 @@ async fn watch(view: Arc<ShareView>, mut image: Watch<MetadataImage>) {
     }
     view.send(Message::Check);
 }
+
+static RETRYING: StallKind = StallKind {
+    symptom: "cannot deliver new records to a share group, because too many failed ones wait for a retry",
+    remedy: "Repair the cause of the failures. The queue then continues by itself, or immediately after \
+             `odeon group config GROUP --set odeon.share.retry.backoff.ms=0`; restore that setting afterwards.",
+};

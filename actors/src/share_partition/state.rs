@@ -11,6 +11,8 @@
 //! - Only unfinished records are kept, as ascending, disjoint spans. Any other offset before `end` is finished.
 //! - A finished record never becomes unfinished.
 //! - Acquiring never raises the number of unfinished records above [`MAX_UNFINISHED`].
+//!
+//! The waits between a record's deliveries. They are not stored, so a new leader offers waiting records immediately.
 
 use std::ops::Range;
 
@@ -18,11 +20,9 @@ use odeon_model::config::GroupConfig;
 use odeon_model::{ErrorCode, Offset};
 
 use crate::controller::Refusal;
-use crate::group::share::MAX_STATE_RANGES;
+use crate::group::share::{DeliveryState, MAX_STATE_RANGES, ShareState, StateRange};
 
 mod acquire;
-mod backoff;
-mod stored;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +32,8 @@ pub use acquire::{Acquired, Delivery, Demand, Scan};
 const MAX_UNFINISHED: i64 = 10_000;
 // A finished range may follow each unfinished record.
 const _: () = assert!(2 * MAX_UNFINISHED as usize <= MAX_STATE_RANGES);
+/// Deadlines are rounded up to a multiple of this, so that neighbouring spans merge.
+const GRANULARITY_MS: i64 = 100;
 
 /// Identifies the member that holds a lock.
 pub(super) type Owner = u64;
@@ -133,7 +135,7 @@ impl Span {
     ) {
         self.status =
             if !is_rejected && i64::from(self.deliveries) < config.share_delivery_count_limit {
-                backoff::after_failure(self.deliveries, now_ms, config)
+                after_failure(self.deliveries, now_ms, config)
             } else if config.dead_letter_topic.is_some() {
                 Status::Archiving { is_rejected }
             } else {
@@ -345,10 +347,98 @@ impl Deliveries {
             merges
         });
     }
+
+    /// Ends the waits that are over, and shortens those that are longer than the settings now allow.
+    pub(super) fn end_waits(&mut self, now_ms: i64, config: &GroupConfig) {
+        let mut has_ended = false;
+        for span in &mut self.spans {
+            let Status::Waiting { until_ms } = &mut span.status else {
+                continue;
+            };
+            match after_failure(span.deliveries, now_ms, config) {
+                Status::Waiting { until_ms: latest } if now_ms < *until_ms => {
+                    *until_ms = latest.min(*until_ms)
+                }
+                _ => (span.status, has_ended) = (Status::Available, true),
+            }
+        }
+        if has_ended {
+            self.compact();
+        }
+    }
+
+    pub(super) fn waiting(&self) -> i64 {
+        self.count(|span| matches!(span.status, Status::Waiting { .. }))
+    }
+
+    /// Whether records that are retried with a backoff leave no capacity for new ones.
+    pub(super) fn is_full_of_retries(&self, config: &GroupConfig) -> bool {
+        config.share_retry_backoff_ms > 0
+            && self.count(|span| match span.status {
+                Status::Available | Status::Waiting { .. } => span.deliveries > 0,
+                Status::Locked { .. } => span.deliveries > 1,
+                Status::Archiving { .. } | Status::Finished => false,
+            }) >= config.share_partition_max_record_locks
+    }
+
+    /// Restores a stored state.
+    pub(super) fn restore(start: Offset, ranges: &[StateRange], config: &GroupConfig) -> Self {
+        let mut state = Self { spans: Vec::new(), end: start, is_dirty: false, dropped: None };
+        for range in ranges {
+            if state.end < range.first {
+                state.spans.push(Span::new(state.end, range.first));
+            }
+            state.end = range.last + 1;
+            let deliveries = range.delivery_count;
+            let status = match range.state {
+                DeliveryState::Available => Status::Available,
+                // The cause is not stored.
+                DeliveryState::Archiving => Status::Archiving {
+                    is_rejected: i64::from(deliveries) < config.share_delivery_count_limit,
+                },
+                DeliveryState::Acknowledged | DeliveryState::Archived => continue,
+            };
+            state.spans.push(Span { status, deliveries, ..Span::new(range.first, state.end) });
+        }
+        state
+    }
+
+    /// The state to store. A delivery in progress is not counted, so that failovers cannot exhaust a record.
+    pub(super) fn snapshot(&self) -> ShareState {
+        let mut ranges = Vec::new();
+        let mut push = |first, end: Offset, state, delivery_count| {
+            if first < end && (state, delivery_count) != (DeliveryState::Available, 0) {
+                ranges.push(StateRange { first, last: end - 1, state, delivery_count });
+            }
+        };
+        let mut next = self.start();
+        for span in &self.spans {
+            let state = match span.status {
+                Status::Archiving { .. } => DeliveryState::Archiving,
+                _ => DeliveryState::Available,
+            };
+            push(next, span.start, DeliveryState::Archived, 0);
+            push(span.start, span.end, state, span.deliveries - i16::from(span.lock().is_some()));
+            next = span.end;
+        }
+        push(next, self.end, DeliveryState::Archived, 0);
+        ShareState { start_offset: Some(self.start()), ranges }
+    }
 }
 
 /// The error for acknowledging a record without its lock.
 pub(super) fn not_locked() -> Refusal {
     let message = "The member does not hold a record's lock. It may have expired, or the leader may have changed.";
     Refusal::new(ErrorCode::InvalidRecordState, message)
+}
+
+/// The status of a record whose delivery with this number fails now, and is not its last.
+fn after_failure(deliveries: i16, now_ms: i64, config: &GroupConfig) -> Status {
+    match config.share_retry_wait_ms(deliveries.into()) {
+        0 => Status::Available,
+        wait_ms => Status::Waiting {
+            until_ms: now_ms.saturating_add(wait_ms + GRANULARITY_MS) / GRANULARITY_MS
+                * GRANULARITY_MS,
+        },
+    }
 }

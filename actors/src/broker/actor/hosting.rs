@@ -15,8 +15,7 @@ use odeon_metadata::{NO_LEADER, PartitionImage, directory};
 use odeon_model::config::TopicConfig;
 use odeon_model::{LeaderEpoch, NodeId, Uuid};
 
-use super::wanted::Wanted;
-use super::{Action, BrokerState, ReplicaError};
+use super::{Action, BrokerState, ReplicaError, Wanted};
 use crate::broker::logs::open;
 use crate::broker::reconcile::Which;
 use crate::limits::{REPLICAS, runnable_replicas};

@@ -15,8 +15,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::TopicPartition;
 use ractor::ActorRef;
 
-use super::wanted::Wanted;
-use super::{BrokerMsg, BrokerState};
+use super::{BrokerMsg, BrokerState, Wanted};
 use crate::broker::handover::Handover;
 use crate::broker::logs::set_aside;
 use crate::broker::reconcile::{Which, is_stray, removals};
