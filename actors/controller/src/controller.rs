@@ -12,8 +12,8 @@
 
 mod acls;
 mod actor;
+mod command;
 mod credentials;
-mod deaths;
 mod dispatch;
 mod election_counts;
 mod handle;
@@ -21,13 +21,14 @@ mod link;
 mod log_report;
 mod machine;
 mod message;
+mod process_exits;
 mod recovery;
 mod state;
-mod vocabulary;
 mod voters;
 
 pub use acls::MAX_ACLS_PER_REQUEST;
 pub use actor::{ClusterController, ControllerArguments, ControllerState};
+pub use command::ControllerMsg;
 pub use credentials::{NewToken, ScramChange, ScramCredential, TokenCommand};
 pub use election_counts::ElectionCounts;
 pub use handle::ControllerHandle;
@@ -48,7 +49,6 @@ pub use state::{
     PRODUCER_ID_BLOCK, check_topic_name, remote_deletions, topic_name_problem,
 };
 pub use state::{owner_of, writer_of};
-pub use vocabulary::ControllerMsg;
 
 #[cfg(test)]
 mod tests;

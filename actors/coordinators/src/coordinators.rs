@@ -2,7 +2,7 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `running`, `life` | Starts, finds, configures and stops the coordinators of one kind |
+//! | `running`, `lifecycle` | Starts, finds, configures and stops the coordinators of one kind |
 //! | `placement` | [`coordinator_for`]: the partition to which a name belongs |
 //! | `log`, `leader_log` | [`CoordinatorLog`]: appends to the partition's log, and its replay |
 //! | `journal` | Appends decisions, and replies after their commit |
@@ -13,7 +13,7 @@
 pub(crate) mod footprint;
 pub(crate) mod journal;
 pub(crate) mod leader_log;
-pub(crate) mod life;
+pub(crate) mod lifecycle;
 pub(crate) mod log;
 mod marker;
 #[cfg(test)]

@@ -35,6 +35,7 @@ mod classic;
 mod command;
 mod config;
 mod consumer;
+mod context;
 mod describe;
 mod handle;
 mod log;
@@ -50,17 +51,17 @@ pub mod share;
 mod state;
 pub mod streams;
 mod timers;
-mod turn;
 
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::ChildSpec;
 
-use crate::coordinators::life;
+use crate::coordinators::lifecycle;
 
 pub use actor::GroupArguments;
 pub use command::GroupMessage;
 pub use config::GroupConfig;
 pub use consumer::{Assignor, ConsumerGroupConfig, MigrationPolicy};
+pub use context::{Effects, Now, Token};
 pub use describe::describe_record;
 pub use handle::GroupHandle;
 pub use message::GroupState;
@@ -69,7 +70,6 @@ pub use producers::OffsetsGuard;
 pub use router::GroupRouter;
 pub use state::GroupProgress;
 pub use state::{Groups, mirrored_state};
-pub use turn::{Effects, Now, Token};
 
 #[cfg(test)]
 mod tests;
@@ -82,7 +82,8 @@ pub fn child(arguments: GroupArguments) -> (ChildSpec, GroupHandle) {
     let slot = Slot::new(arguments.clock.clone());
     let partition = arguments.partition;
     let limit = arguments.config.commit_timeout;
-    let spec =
-        life::child(KIND, partition, &slot, move || (actor::GroupCoordinator, arguments.clone()));
+    let spec = lifecycle::child(KIND, partition, &slot, move || {
+        (actor::GroupCoordinator, arguments.clone())
+    });
     (spec, GroupHandle::new(partition, slot, limit))
 }

@@ -20,7 +20,7 @@
 //! | `record` | Kafka's format in `__transaction_state` |
 //! | `actor`, `command`, `handle` | the actor, its mailbox, what others hold of it |
 //! | [`markers`] | the records that end a transaction in its partitions, written where they are led |
-//! | `surroundings` | what a coordinator needs of the cluster |
+//! | `cluster` | what a coordinator needs of the cluster |
 //!
 //! A decision is made on everything decided before it, committed or not, and answered when all that
 //! is committed. Once the log says how a transaction ends (`PrepareCommit`, `PrepareAbort`) nothing
@@ -31,6 +31,7 @@
 //! transaction can never touch the next.
 
 mod actor;
+mod cluster;
 mod command;
 mod config;
 mod describe;
@@ -41,14 +42,14 @@ pub mod message;
 mod record;
 mod router;
 mod state;
-mod surroundings;
 
 use odeon_kernel::Slot;
 use odeon_kernel::supervisor::ChildSpec;
 
-use crate::coordinators::life;
+use crate::coordinators::lifecycle;
 
 pub use actor::{Pending, Surroundings, TransactionArguments};
+pub use cluster::ClusterSurroundings;
 pub use command::TransactionMessage;
 pub use config::TransactionConfig;
 pub use describe::describe_record;
@@ -56,7 +57,6 @@ pub use handle::TransactionHandle;
 pub use message::TransactionState;
 pub use router::TransactionRouter;
 pub use state::Transactions;
-pub use surroundings::ClusterSurroundings;
 
 #[cfg(test)]
 mod tests;
@@ -68,7 +68,7 @@ const KIND: &str = "transactions";
 pub fn child(arguments: TransactionArguments) -> (ChildSpec, TransactionHandle) {
     let slot = Slot::new(arguments.clock.clone());
     let limit = arguments.config.request_timeout;
-    let spec = life::child(KIND, arguments.partition, &slot, move || {
+    let spec = lifecycle::child(KIND, arguments.partition, &slot, move || {
         (actor::TransactionCoordinator, arguments.clone())
     });
     (spec, TransactionHandle::new(slot, limit))

@@ -26,14 +26,14 @@ use odeon_model::config::BrokerConfig;
 use odeon_quorum::{ProposeError, Proposed, Proposer, Quorum, QuorumRole};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 
-use super::deaths;
+use super::command::{Command, ControllerMsg, Message, Now, Reply};
 use super::dispatch::{
     PendingReply, decide, defer_reply, not_controller, overloaded, refuse, unknown_outcome,
 };
 use super::handle::ControllerHandle;
 use super::message::Refusal;
+use super::process_exits;
 use super::state::{ControllerSettings, Decisions, Draft};
-use super::vocabulary::{Command, ControllerMsg, Message, Now, Reply};
 use super::voters::{self, Voters};
 use crate::shell::{Shell, Ticket};
 
@@ -126,7 +126,7 @@ impl Actor for ClusterController {
                 }
             }
         });
-        let exit_reporter = deaths::tell(&arguments);
+        let exit_reporter = process_exits::tell(&arguments);
         let clock = arguments.clock.clone();
         let last_tick = clock.monotonic();
         let ticking = TaskGuard::spawn(async move {

@@ -4,9 +4,9 @@
 
 use odeon_model::ErrorCode;
 
+use super::command::{Command, Decided, Now, Outcome, Reply};
 use super::message::Refusal;
 use super::state::{Decisions, Draft};
-use super::vocabulary::{Command, Decided, Now, Outcome, Reply};
 use super::voters::Voters;
 
 /// A deferred reply. It is called once, with the committed log index or with the error of the write.

@@ -7,6 +7,7 @@ use odeon_model::acl::{Acl, AclFilter};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId, PartitionId, ProducerId, Uuid};
 
 use super::acls::{AclChange, PackedAcl, PackedFilter, SizeLimit};
+use super::command::{Command, ControllerMsg, Outcome};
 use super::credentials::{ScramChange, TokenCommand};
 use super::link::{ControllerClient, ControllerLink};
 use super::message::FIRST_RANGE_START;
@@ -16,7 +17,6 @@ use super::message::{
     NewPartitions, NewTopic, ProducerIdBlock, QuotaAlteration, Reassignment, Refusal,
     TopicCreation, TopicRef, TopicResult,
 };
-use super::vocabulary::{Command, ControllerMsg, Outcome};
 use crate::balancer_moves::BalancerRequest;
 
 /// Sends a command and extracts the expected variant of its outcome.

@@ -17,9 +17,9 @@ use odeon_model::{ErrorCode, NodeId};
 use odeon_quorum::QuorumRole;
 use tokio::sync::Semaphore;
 
+use super::command::{Command, ControllerMsg, Decided, Message, Outcome};
 use super::dispatch::{not_controller, overloaded, unknown_outcome};
 use super::message::Refusal;
-use super::vocabulary::{Command, ControllerMsg, Decided, Message, Outcome};
 
 /// The service's name in the mesh.
 const SERVICE: &str = "controller";

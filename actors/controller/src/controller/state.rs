@@ -40,8 +40,8 @@ use odeon_model::config::{BrokerLayers, ConfigMap, Value, find_topic, validate};
 use odeon_model::{BrokerEpoch, ErrorCode, NodeId};
 use odeon_schema::metadata::UserScramCredentialRecord;
 
+use super::command::Now;
 use super::message::{NewTopic, Refusal};
-use super::vocabulary::Now;
 use crate::settings::liveness;
 use crate::shell::ReplicatedState;
 

@@ -8,9 +8,9 @@ use odeon_metadata::{
 use odeon_model::config::{AlterOp, ConfigMap};
 use odeon_model::{ErrorCode, NodeId, Uuid};
 
+use super::command::Now;
 use super::message::*;
 use super::state::{ControllerSettings, Decisions, Draft};
-use super::vocabulary::Now;
 
 mod actor;
 mod balancer_mode;

@@ -14,12 +14,12 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
 
 use super::command::{Command, Decision, GroupMessage};
 use super::config::GroupConfig;
+use super::context::{Effects, Now, Token};
 use super::log;
 use super::message::{JoinReply, JoinRequest, SyncReply, SyncRequest};
 use super::state::Groups;
-use super::turn::{Effects, Now, Token};
 use crate::coordinators::journal::{Journal, Release};
-use crate::coordinators::life;
+use crate::coordinators::lifecycle;
 use crate::coordinators::log::Entry;
 use crate::coordinators::time::Alarm;
 use crate::coordinators::{CoordinatorLog, CoordinatorLogError};
@@ -80,7 +80,7 @@ impl Actor for GroupCoordinator {
             syncs: BTreeMap::new(),
             next_token: 0,
             alarm: Alarm::default(),
-            _load: life::load(myself, reading, loaded),
+            _load: lifecycle::load(myself, reading, loaded),
         })
     }
 
@@ -111,7 +111,7 @@ impl Actor for GroupCoordinator {
                 Ok(())
             }
         };
-        done.or_else(|error| life::end(&myself, error))
+        done.or_else(|error| lifecycle::end(&myself, error))
     }
 }
 

@@ -24,6 +24,7 @@ use odeon_schema::consumer_protocol::ConsumerProtocolSubscription;
 use odeon_schema::group::GroupMetadataValue;
 use odeon_schema::{Decoder, Message};
 
+use super::context::{Token, Turn};
 use super::member::Member;
 use super::message::{
     DescribedGroup, DescribedMember, GroupState, JoinReply, JoinRequest, JoinedMember, SyncReply,
@@ -31,7 +32,6 @@ use super::message::{
 use super::offsets::ExpiryBase;
 use super::record;
 use super::timers::{Deadline, TimerKey, TimerKind, Timers};
-use super::turn::{Token, Turn};
 
 /// The protocol type of consumers.
 pub(crate) const CONSUMER: &str = "consumer";

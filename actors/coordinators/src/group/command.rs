@@ -7,9 +7,9 @@ use odeon_model::ErrorCode;
 use ractor::RpcReplyPort;
 
 use super::config::GroupConfig;
+use super::context::{Effects, Now};
 use super::message::*;
 use super::state::{GroupProgress, Groups};
-use super::turn::{Effects, Now};
 use crate::coordinators::CoordinatorLogError;
 use crate::coordinators::journal::{Appended, Release};
 

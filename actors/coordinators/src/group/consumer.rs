@@ -27,11 +27,11 @@ pub use config::{ConsumerGroupConfig, MigrationPolicy};
 pub(crate) use heartbeat::check;
 pub(crate) use record::ConsumerRecord;
 
+use super::context::Turn;
 use super::managed::ManagedGroup;
 use super::message::CommitTopic;
 use super::reconciled::{CurrentAssignment, Protocol, ReconciledGroup};
 use super::timers::TimerKey;
-use super::turn::Turn;
 use crate::coordinators::CoordinatorRecord;
 use member::Subscription;
 use partitions::Partitions;

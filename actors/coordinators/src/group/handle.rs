@@ -9,10 +9,10 @@ use ractor::RpcReplyPort;
 
 use super::command::{Command, Decision, GroupMessage};
 use super::config::GroupConfig;
+use super::context::{Effects, Now};
 use super::message::*;
 use super::producers::OffsetsGuard;
 use super::state::{GroupProgress, Groups};
-use super::turn::{Effects, Now};
 use crate::coordinators::Marker;
 use crate::coordinators::running::Coordinator;
 use crate::producer_ids::Producer;

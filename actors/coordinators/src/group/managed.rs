@@ -4,8 +4,8 @@
 use odeon_model::ErrorCode;
 use odeon_schema::EncodeError;
 
+use super::context::Turn;
 use super::timers::TimerKey;
-use super::turn::Turn;
 use crate::coordinators::CoordinatorRecord;
 
 /// The heartbeat interval of a member that waits for an assignment. Kafka uses the full configured interval.

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use odeon_schema::group::MemberMetadata;
 
+use super::context::Token;
 use super::message::{JoinRequest, JoinedMember};
 use super::timers::Deadline;
-use super::turn::Token;
 
 /// A member of a classic group.
 #[derive(Debug, Clone, PartialEq, Eq)]

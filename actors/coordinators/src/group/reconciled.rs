@@ -32,9 +32,9 @@ use odeon_model::{ErrorCode, PartitionId};
 use odeon_schema::EncodeError;
 
 use super::classic::MemberId;
+use super::context::Turn;
 use super::managed;
 use super::message::CommitTopic;
-use super::turn::Turn;
 use crate::coordinators::CoordinatorRecord;
 use partitions::{Owners, Partitions, each, without_epochs};
 

@@ -43,9 +43,9 @@ pub(crate) use store::{StateReply, StateRequest};
 
 use super::classic::MemberId;
 use super::consumer::partitions::Partitions;
+use super::context::Turn;
 use super::managed::{self, ManagedGroup};
 use super::timers::{Deadline, TimerKey, TimerKind};
-use super::turn::Turn;
 use record::StoredState;
 
 /// The maximum number of partitions for which one group has a delivery state.

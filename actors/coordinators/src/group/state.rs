@@ -30,6 +30,7 @@ use odeon_schema::DecodeError;
 use super::classic::ClassicGroup;
 use super::config::GroupConfig;
 use super::consumer::{ConsumerGroup, ConsumerRecord};
+use super::context::{Effects, Now, Token, Turn};
 use super::managed::ManagedGroup;
 use super::member;
 use super::message::{
@@ -43,7 +44,6 @@ use super::record::{self, GroupRecord};
 use super::share::ShareGroup;
 use super::streams::StreamsGroup;
 use super::timers::{TimerKey, Timers};
-use super::turn::{Effects, Now, Token, Turn};
 use crate::coordinators::CoordinatorRecord;
 use crate::coordinators::footprint::Footprint;
 

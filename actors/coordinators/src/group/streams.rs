@@ -34,12 +34,12 @@ use odeon_schema::group::{
     StreamsGroupTargetAssignmentMetadataValue,
 };
 
+use super::context::Turn;
 use super::managed::ManagedGroup;
 use super::message::CommitTopic;
 use super::reconciled::partitions::without_epochs;
 use super::reconciled::{CurrentAssignment, MemberMetadata, Protocol, ReconciledGroup};
 use super::timers::TimerKey;
-use super::turn::Turn;
 use crate::coordinators::CoordinatorRecord;
 use assignor::Standbys;
 use layout::Layout;

@@ -1,8 +1,8 @@
 //! Scenario and property tests of the pure group state, and tests of the actor with an in-memory log.
 
 mod actor;
-mod bench;
 mod consumers;
+mod harness;
 mod limits;
 mod membership;
 mod mirror;

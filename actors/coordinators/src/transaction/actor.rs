@@ -20,7 +20,7 @@ use super::log;
 use super::message::{Ending, TransactionVersion};
 use super::state::{Effects, Refusal, Transactions, Turn};
 use crate::coordinators::journal::{Journal, Release};
-use crate::coordinators::life;
+use crate::coordinators::lifecycle;
 use crate::coordinators::log::Entry;
 use crate::coordinators::time::Alarm;
 use crate::coordinators::{CoordinatorLog, CoordinatorLogError, Now};
@@ -96,7 +96,7 @@ impl Actor for TransactionCoordinator {
             transactions: None,
             alarm: Alarm::default(),
             marking: BTreeMap::new(),
-            _load: life::load(myself, reading, loaded),
+            _load: lifecycle::load(myself, reading, loaded),
         })
     }
 
@@ -107,7 +107,7 @@ impl Actor for TransactionCoordinator {
         state: &mut CoordinatorState,
     ) -> Result<(), ActorProcessingErr> {
         let done = state.handle_command(&myself, command);
-        done.or_else(|error| life::end(&myself, error))
+        done.or_else(|error| lifecycle::end(&myself, error))
     }
 }
 

@@ -1,8 +1,8 @@
 //! The pure state: tables, stories and properties; then the actor over a log in memory.
 
 mod actor;
-mod bench;
 mod epochs;
+mod harness;
 mod properties;
 mod record;
 mod table;

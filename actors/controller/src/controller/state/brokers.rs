@@ -15,10 +15,10 @@ use odeon_schema::metadata::{
 use super::elections::{BrokerChange, Loss};
 use super::partitions::{Reach, SAME_LEADER};
 use super::{Decisions, Draft};
+use crate::controller::command::Now;
 use crate::controller::message::{
     AssignDirectories, BrokerHeartbeat, BrokerRegistration, HeartbeatReply, Refusal,
 };
-use crate::controller::vocabulary::Now;
 
 /// The maximum number of endpoints, features or directories in a registration.
 const MAX_LIST: usize = 1_000;

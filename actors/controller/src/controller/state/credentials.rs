@@ -10,9 +10,9 @@ use odeon_schema::metadata::{
 };
 
 use super::{Decisions, Draft, number};
+use crate::controller::command::Now;
 use crate::controller::credentials::{NewToken, ScramChange, TokenCommand};
 use crate::controller::message::Refusal;
-use crate::controller::vocabulary::Now;
 
 /// The most tokens of one requester. Every authenticated user may create tokens, so their number needs a limit.
 const MAX_TOKENS_PER_REQUESTER: usize = 10_000;

@@ -23,8 +23,8 @@ use super::partitions::{PartitionChange, Reach, SAME_LEADER};
 use super::reassignments::Assignment;
 use super::{Decisions, Draft};
 use crate::controller::HANDOFF_FEATURE;
+use crate::controller::command::Now;
 use crate::controller::message::{Election, ElectionResult, Refusal};
-use crate::controller::vocabulary::Now;
 use crate::restrictions::{Condition, is_tiered, without_store};
 
 /// The config that lets any replica lead.

@@ -14,7 +14,7 @@ use odeon_schema::metadata::PartitionChangeRecord;
 use super::comparison::{Choice, Wait, choose};
 use super::partitions::{PartitionChange, Reach};
 use super::{Decisions, Draft};
-use crate::controller::vocabulary::Now;
+use crate::controller::command::Now;
 use crate::controller::{LOG_REPORTS_FEATURE, LogReport};
 use crate::restrictions::without_store;
 

@@ -3,9 +3,9 @@
 use odeon_model::ErrorCode;
 
 use super::{ClassicGroup, InitialDelay, MemberId};
+use crate::group::context::Turn;
 use crate::group::message::GroupState;
 use crate::group::timers::{TimerKey, TimerKind, Timers};
-use crate::group::turn::Turn;
 
 /// Members may want no time at all to join again.
 const MIN_PAUSE_MS: i64 = 1_000;

@@ -11,12 +11,12 @@ use bytes::Bytes;
 use odeon_model::{ErrorCode, Uuid};
 
 use super::{ClassicGroup, MemberId};
+use crate::group::context::{Token, Turn};
 use crate::group::member::Member;
 use crate::group::message::{
     CommitRequest, GroupState, HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, LeftMember,
     SyncReply, SyncRequest,
 };
-use crate::group::turn::{Token, Turn};
 
 impl ClassicGroup {
     /// A client asks for a place. `request` has passed [`crate::group::member::tidy`]; `unique`

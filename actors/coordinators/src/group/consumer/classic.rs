@@ -23,11 +23,11 @@ use super::partitions::{Partitions, held_since, without_epochs};
 use super::{ConsumerGroup, ConsumerRecord};
 use crate::coordinators::record::versioned;
 use crate::group::classic::{CONSUMER, ClassicGroup, MemberId};
+use crate::group::context::{Token, Turn};
 use crate::group::managed::ManagedGroup;
 use crate::group::member::Member as ClassicMember;
 use crate::group::message::{HeartbeatRequest, JoinReply, JoinRequest, SyncReply, SyncRequest};
 use crate::group::reconciled::{CurrentAssignment, MemberState};
-use crate::group::turn::{Token, Turn};
 
 /// The newest supported version of the embedded consumer protocol. Later versions only append fields.
 const NEWEST_PROTOCOL_VERSION: i16 = 3;

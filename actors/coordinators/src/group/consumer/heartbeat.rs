@@ -19,12 +19,12 @@ use super::partitions::{Partitions, listed};
 use super::{Assignor, ConsumerGroup, ConsumerGroupConfig, ConsumerRecord};
 use crate::group::classic::MemberId;
 use crate::group::config::GroupConfig;
+use crate::group::context::Turn;
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::{
     ConsumerHeartbeatReply, ConsumerHeartbeatRequest, JOINING, LEAVING_FOR_NOW, TopicFilter,
 };
 use crate::group::reconciled::Sender;
-use crate::group::turn::Turn;
 use crate::pattern;
 
 /// The minimum time before a pattern is matched against new topics, as in Kafka.

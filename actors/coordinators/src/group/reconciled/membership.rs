@@ -7,9 +7,9 @@ use odeon_model::ErrorCode;
 use super::partitions::{Partitions, each};
 use super::{CurrentAssignment, Member, MemberMetadata, MemberState, Protocol, ReconciledGroup};
 use crate::group::classic::MemberId;
+use crate::group::context::Turn;
 use crate::group::message::{JOINING, LEAVING, LEAVING_FOR_NOW, LeavingMember, LeftMember};
 use crate::group::timers::{TimerKey, TimerKind, Timers};
-use crate::group::turn::Turn;
 
 /// The member that sent a heartbeat, as the heartbeat describes it.
 #[derive(Debug)]

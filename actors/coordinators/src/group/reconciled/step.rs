@@ -19,7 +19,7 @@ use odeon_model::ErrorCode;
 use super::partitions::{Held, Partitions};
 use super::{CurrentAssignment, MemberState, Protocol, ReconciledGroup};
 use crate::group::classic::MemberId;
-use crate::group::turn::Turn;
+use crate::group::context::Turn;
 
 impl<P: Protocol> ReconciledGroup<P> {
     /// Moves a member one step towards its target, and returns whether its assignment changed.

@@ -13,7 +13,7 @@ use super::{
     MAX_GROUP_PARTITIONS, ShareGroup, ShareOffsets, ShareProgress, ShareRecord, ShareState,
     StartOffsets, StateReply, StateRequest, StateVersion,
 };
-use crate::group::turn::Turn;
+use crate::group::context::Turn;
 
 impl ShareGroup {
     /// Serves a partition's leader.

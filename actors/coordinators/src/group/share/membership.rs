@@ -14,11 +14,11 @@ use crate::group::classic::MemberId;
 use crate::group::consumer::describe::named;
 use crate::group::consumer::hash::group_hash;
 use crate::group::consumer::partitions::listed;
+use crate::group::context::Turn;
 use crate::group::managed::{ManagedGroup, heartbeat_interval_ms};
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::{ConsumerHeartbeatReply, JOINING, LEAVING};
 use crate::group::timers::{TimerKey, TimerKind};
-use crate::group::turn::Turn;
 use crate::settings;
 
 impl Member {

@@ -6,7 +6,7 @@ use odeon_schema::group::GroupMetadataValue;
 use super::Group;
 use crate::group::streams::Role;
 #[cfg(test)]
-use crate::group::{Groups, offsets::Offsets, turn::Token};
+use crate::group::{Groups, context::Token, offsets::Offsets};
 
 /// Larger groups are not checked, because every request would take time in proportion to their size.
 const MAX_CHECKED_MEMBERS: usize = 16;

@@ -16,6 +16,7 @@ use odeon_schema::DecodeError;
 
 use super::{Group, Groups, check_group_id_length, mirrored_state};
 use crate::coordinators::{Marker, TransactionVersion};
+use crate::group::context::{Effects, Now, Turn};
 use crate::group::message::{
     CommitPartition, CommitRequest, CommitTopic, FetchRequest, FetchedPartition, FetchedTopic,
     OffsetDeleteRequest, TopicErrors, TopicPartitions,
@@ -24,7 +25,6 @@ use crate::group::offsets::CommittedOffset;
 use crate::group::producers::OffsetsGuard;
 use crate::group::record::{self, GroupRecord};
 use crate::group::share::ShareOffsets;
-use crate::group::turn::{Effects, Now, Turn};
 use crate::producer_ids::Producer;
 
 /// The maximum number of tombstones in one round of expiry.

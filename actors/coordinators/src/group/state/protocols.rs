@@ -14,6 +14,7 @@ use odeon_model::{ErrorCode, Uuid};
 use super::{ClassicGroup, Group, Groups, check_group_id};
 use crate::controller::Refusal;
 use crate::group::consumer::{ConsumerGroup, check};
+use crate::group::context::{Effects, Now, Token, Turn};
 use crate::group::managed::ManagedGroup;
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::*;
@@ -25,7 +26,6 @@ use crate::group::share::{
 use crate::group::streams::{
     DescribedStreamsGroup, StreamsGroup, StreamsHeartbeat, StreamsHeartbeatReply, StreamsRecord,
 };
-use crate::group::turn::{Effects, Now, Token, Turn};
 
 impl Groups {
     /// ConsumerGroupHeartbeat. `unique` becomes the id of a member that has none.

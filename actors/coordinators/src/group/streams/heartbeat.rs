@@ -16,11 +16,11 @@ use super::{
 use crate::controller::Refusal;
 use crate::group::classic::MemberId;
 use crate::group::consumer::hash::group_hash;
+use crate::group::context::Turn;
 use crate::group::member::NAME_MAX_BYTES;
 use crate::group::message::{JOINING, LEAVING_FOR_NOW};
 use crate::group::reconciled::partitions::without_epochs;
 use crate::group::reconciled::{Sender, Timing};
-use crate::group::turn::Turn;
 use crate::settings;
 
 const MAX_TAGS: usize = 32;

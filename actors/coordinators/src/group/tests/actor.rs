@@ -9,7 +9,7 @@ use odeon_metadata::MetadataImage;
 use odeon_model::ErrorCode;
 use odeon_records::{BatchBuilder, ControlRecord, control_batch};
 
-use super::bench::*;
+use super::harness::*;
 use crate::coordinators::log::{Entry, encode_batches};
 use crate::coordinators::memory::{MemoryLog, TestClock};
 use crate::coordinators::running::Coordinator;

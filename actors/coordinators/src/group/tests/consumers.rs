@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use odeon_model::{ErrorCode, Uuid};
 
-use super::bench::*;
+use super::harness::*;
 use crate::group::consumer::partitions::{Partitions, each};
 use crate::group::message::*;
 

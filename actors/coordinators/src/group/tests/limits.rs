@@ -3,7 +3,7 @@
 use odeon_kernel::Limit;
 use odeon_model::ErrorCode;
 
-use super::bench::{Bench, GROUP, commit, new_style};
+use super::harness::{Bench, GROUP, commit, new_style};
 use crate::group::GroupConfig;
 
 fn bench(max: u64) -> Bench {

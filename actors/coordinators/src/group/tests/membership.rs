@@ -2,7 +2,7 @@
 
 use odeon_model::ErrorCode;
 
-use super::bench::*;
+use super::harness::*;
 use crate::group::message::{LeaveRequest, LeavingMember, ListFilter};
 use crate::group::{GroupConfig, GroupState};
 

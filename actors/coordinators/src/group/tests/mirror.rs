@@ -7,7 +7,7 @@ use odeon_model::mirror::MirrorState::{self, Copying, Promoted, Sealed};
 use odeon_model::mirror::{STATE, WRONG_STATE};
 use odeon_schema::metadata::{ConfigRecord, FeatureLevelRecord};
 
-use super::bench::{Bench, GROUP, commit, new_style, topic_id};
+use super::harness::{Bench, GROUP, commit, new_style, topic_id};
 use crate::group::message::{CommitRequest, ConsumerHeartbeatRequest, JOINING, LEAVING};
 use crate::group::share::{ShareHeartbeatRequest, ShareKey, StateReply, StateRequest};
 use crate::group::streams::StreamsHeartbeat;

@@ -2,7 +2,7 @@
 
 use odeon_model::{ErrorCode, Uuid};
 
-use super::bench::*;
+use super::harness::*;
 use crate::coordinators::Marker;
 use crate::coordinators::TransactionVersion;
 use crate::group::GroupState;

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::bench::*;
+use super::harness::*;
 use crate::group::message::*;
 use crate::group::{GroupConfig, Token};
 use odeon_model::ErrorCode;

@@ -9,7 +9,7 @@ use odeon_schema::metadata::{FeatureLevelRecord, RemoveTopicRecord};
 use odeon_schema::share::share_update_value::StateBatch;
 use odeon_schema::share::{ShareSnapshotKey, ShareSnapshotValue, ShareUpdateValue};
 
-use super::bench::{Bench, GROUP, new_style, topic_id};
+use super::harness::{Bench, GROUP, new_style, topic_id};
 use crate::coordinators::record::versioned;
 use crate::group::message::{ConsumerHeartbeatReply, JOINING, LEAVING};
 use crate::group::share::{

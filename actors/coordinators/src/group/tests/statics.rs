@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use odeon_model::ErrorCode;
 
-use super::bench::*;
+use super::harness::*;
 use crate::group::message::{HeartbeatRequest, JoinRequest, SyncRequest};
 use crate::group::{GroupConfig, GroupState};
 

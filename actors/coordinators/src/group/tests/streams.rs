@@ -13,7 +13,7 @@ use odeon_schema::group::streams_group_topology_value::TopicInfo;
 use odeon_schema::group::{StreamsGroupTopologyValue, Subtopology};
 use odeon_schema::metadata::{ConfigRecord, FeatureLevelRecord};
 
-use super::bench::*;
+use super::harness::*;
 use crate::controller::Refusal;
 use crate::group::reconciled::partitions::each;
 use crate::group::streams::*;

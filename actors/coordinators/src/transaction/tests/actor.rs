@@ -7,7 +7,7 @@ use odeon_kernel::{SharedClock, Supervisor};
 use odeon_model::{ErrorCode, LeaderEpoch, ProducerId};
 use tokio::sync::Notify;
 
-use super::bench::{ID, TIMEOUT_MS};
+use super::harness::{ID, TIMEOUT_MS};
 use crate::coordinators::CoordinatorLogError;
 use crate::coordinators::memory::{MemoryLog, TestClock};
 use crate::producer_ids::Producer;

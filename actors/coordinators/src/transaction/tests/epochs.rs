@@ -2,7 +2,7 @@
 
 use odeon_model::ErrorCode;
 
-use super::bench::{Bench, TIMEOUT_MS};
+use super::harness::{Bench, TIMEOUT_MS};
 use crate::producer_ids::Producer;
 use crate::transaction::message::TransactionState::*;
 use crate::transaction::message::{ListFilter, TransactionVersion};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::bench::{Bench, ID};
+use super::harness::{Bench, ID};
 use crate::producer_ids::Producer;
 use crate::transaction::message::TransactionState::*;
 use crate::transaction::message::TransactionVersion;

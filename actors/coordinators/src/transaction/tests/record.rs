@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::bench::{Bench, ID};
+use super::harness::{Bench, ID};
 use crate::transaction::message::TransactionVersion;
 use crate::transaction::{Transactions, describe_record};
 

@@ -5,7 +5,7 @@ use odeon_model::ErrorCode::{
     InvalidTransactionTimeout, InvalidTxnState, ProducerFenced,
 };
 
-use super::bench::Bench;
+use super::harness::Bench;
 use crate::producer_ids::Producer;
 use crate::transaction::message::TransactionState::{self, *};
 use crate::transaction::message::TransactionVersion;
