@@ -21,7 +21,7 @@ use super::start::address_with_default_port;
 use super::topic::parse_pair;
 use super::{Failure, output, text_file};
 use crate::NodeError;
-use crate::connect::{self, Rest};
+use crate::internal::connect::{self, Rest};
 
 const EXAMPLES: &str = "\
 Every node already runs a worker. A separate one adds your own plugins, isolates connectors from the
@@ -156,7 +156,7 @@ pub(super) async fn run(args: ConnectArgs, plugins: Vec<Plugin>) -> Result<(), F
         name: address.map_or_else(unnamed, connect::worker_name),
         client: config.client_config(),
     };
-    let plugins = crate::connectors::with_bundled(plugins);
+    let plugins = crate::internal::with_bundled(plugins);
     let worker = Worker::new(config, plugins, Arc::new(host), clock.clone());
     let options = SupervisorOptions::new("Worker", clock);
     let mut children = vec![connect::child_spec(&worker, listening, &options)];

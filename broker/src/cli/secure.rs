@@ -15,7 +15,7 @@ use odeon_model::config::HostPort;
 use odeon_tls::{Authority, KeyStore, TlsError, Usage, format_time};
 
 use super::{Failure, output, text_file};
-use crate::defaults::is_every_interface;
+use crate::internal::is_every_interface;
 
 mod add_node;
 mod gitignore;

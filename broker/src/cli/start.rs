@@ -17,9 +17,10 @@ use serde_json::json;
 use super::signal::Interrupts;
 use super::topic::parse_pair;
 use super::{Failure, output};
-use crate::connect::Rest;
-use crate::defaults::{MEMORY_BYTES, is_every_interface, set_over};
-use crate::node::{ConnectOptions, registry, tiering};
+use crate::internal::connect::Rest;
+use crate::internal::{
+    ConnectOptions, MEMORY_BYTES, is_every_interface, registry, set_over, tiering,
+};
 use crate::{
     MeshSource, Node, NodeError, NodeOptions, cluster_properties, default_properties,
     ephemeral_properties,
@@ -289,7 +290,7 @@ pub(super) fn failed_start(error: NodeError) -> Failure {
     let text = error.to_string();
     let failure = Failure::new(format!("the node cannot start: {text}"));
     match error {
-        NodeError::Listen { listener, .. } if listener == crate::connect::LISTENER => {
+        NodeError::Listen { listener, .. } if listener == crate::internal::connect::LISTENER => {
             failure.hint("Use --connect to choose another address, or `--connect off`.")
         }
         NodeError::Listen { listener, .. } if listener == registry::LISTENER => {

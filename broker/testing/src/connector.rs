@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use odeon::{Node, NodeBuilder};
 use odeon_client::{Consumer, ConsumerConfig, Isolation, NewTopic, Record, Start, TopicPartition};
 use odeon_connect::{Plugin, Properties, Request, Worker, json};
 use odeon_kernel::locks::lock;
 use odeon_kernel::{Clock, Rng, SystemClock};
+use odeon_node::{Node, NodeBuilder};
 
 const NAME: &str = "test";
 /// The topic that a sink consumes.

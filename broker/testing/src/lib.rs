@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread::{Builder, JoinHandle};
 
-use odeon::{Node, NodeBuilder, NodeError};
+use odeon_node::{Node, NodeBuilder, NodeError};
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 
@@ -61,7 +61,7 @@ impl Broker {
     /// of milliseconds.
     ///
     /// ```
-    /// let settings = odeon::Node::builder().set("num.partitions", "12");
+    /// let settings = odeon_node::Node::builder().set("num.partitions", "12");
     /// let broker = odeon_testing::Broker::start(settings, 1);
     /// ```
     ///

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use odeon::{Node, NodeBuilder};
 use odeon_client::ClientConfig;
 use odeon_kernel::rng::unpredictable;
 use odeon_kernel::{Clock, SystemClock};
+use odeon_node::{Node, NodeBuilder};
 use odeon_tls::{Authority, Issued, Usage};
 
 use crate::Broker;

@@ -101,40 +101,44 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "odeon",
+        "odeon-node",
         &[
             "console",
             "gateway",
-            "registry",
-            "formats",
+            "connect-sql",
+            "connect-search",
+            "connect-s3",
+            "connect-postgres",
+            "connect-mysql",
+            "connect-mqtt",
+            "connect-http",
+            "connect-cdc",
             "connect",
-            "streams",
-            "mirror",
             "client",
             "actors",
             "quorum",
+            "security",
             "metadata",
             "log",
             "mesh",
-            "tls",
             "kernel",
+            "tls",
+            "sasl",
+            "registry",
             "records",
-            "protocol",
             "schema",
             "model",
-            "security",
-            "sasl",
-            "connect-cdc",
-            "connect-postgres",
-            "connect-mysql",
-            "connect-sql",
-            "connect-http",
-            "connect-search",
-            "connect-s3",
-            "connect-mqtt",
         ],
     ),
-    ("odeon-testing", &["odeon", "connect", "client", "kernel", "tls"]),
+    (
+        "odeon",
+        &[
+            "node", "mirror", "streams", "console", "gateway", "formats", "connect", "client",
+            "actors", "security", "metadata", "log", "kernel", "tls", "sasl", "records",
+            "protocol", "model",
+        ],
+    ),
+    ("odeon-testing", &["node", "connect", "client", "kernel", "tls"]),
     ("base2histogram", &[]),
 ];
 
@@ -368,7 +372,7 @@ fn seams(name: &str, text: &str, faults: &mut Vec<String>) {
 }
 
 fn biased(name: &str, text: &str, faults: &mut Vec<String>) {
-    let directories = ["actors/", "broker/gateway/", "broker/src/node"];
+    let directories = ["actors/", "broker/gateway/", "broker/node/"];
     if !directories.iter().any(|directory| name.starts_with(directory)) {
         return;
     }

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::cli::topic::parse_pair;
 use crate::cli::{Failure, output, start};
-use crate::node::Survivor;
+use crate::internal::Survivor;
 
 const STATES: &str = "
 in sync  A survivor was in sync at that time. If it fell behind later, the newest records are missing.

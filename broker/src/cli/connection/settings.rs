@@ -13,7 +13,7 @@ use odeon_model::parse_properties;
 use super::ConfigFileArgs;
 use crate::cli::profile::Store;
 use crate::cli::{Failure, text_file};
-use crate::providers;
+use crate::internal::providers;
 
 const PROTOCOL: &str = "security.protocol";
 /// The providers of a file that declares none.

@@ -7,7 +7,7 @@ use odeon_model::config::ConfigMap;
 use super::MirrorArgs;
 use crate::cli::connection::{PROVIDERS, read_properties};
 use crate::cli::{Failure, diagnosis};
-use crate::providers::{self, Resolved};
+use crate::internal::providers::{self, Resolved};
 
 const SOURCE: &str = "source.";
 const TARGET: &str = "target.";

@@ -8,7 +8,7 @@ use odeon_model::config::ConfigMap;
 
 use crate::cli::connection::read_properties;
 use crate::cli::{Failure, output};
-use crate::providers;
+use crate::internal::providers;
 
 /// It has no `Debug`, because it holds secrets.
 pub(super) struct Properties(pub(super) ConfigMap);

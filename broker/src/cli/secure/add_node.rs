@@ -14,8 +14,7 @@ use odeon_tls::{Usage, format_time};
 use super::templates::data_directory;
 use super::{CommonArgs, failed, names_of, nodes, print_json, quoted, templates, write_all};
 use crate::cli::{Failure, output, start, text_file};
-use crate::defaults::is_every_interface;
-use crate::node::FIRST_USERS;
+use crate::internal::{FIRST_USERS, is_every_interface};
 
 const VOTERS: &str = "controller.quorum.voters";
 const SERVERS: &str = "controller.quorum.bootstrap.servers";

@@ -318,7 +318,7 @@ pub(super) mod tests {
     #[test]
     fn bitnamis_sasl_settings_are_rejected_on_a_node_without_sasl() {
         let address = odeon_client::parse_address("127.0.0.1").unwrap();
-        let properties = crate::defaults::default_properties(&address, "data");
+        let properties = crate::default_properties(&address, "data");
         let (open, _) = BrokerConfig::from_properties(&properties).unwrap();
         for (line, is_allowed) in [
             ("KAFKA_CFG_SASL_ENABLED_MECHANISMS=PLAIN", false),

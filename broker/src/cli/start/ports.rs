@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use odeon_model::config::HostPort;
 
 use crate::cli::Failure;
-use crate::connect;
-use crate::node::registry;
+use crate::internal::{connect, registry};
 
 const CONSOLE_PORT: u16 = 9644;
 /// Connect's ports begin two above the registry's, so the registries cannot use consecutive ports.

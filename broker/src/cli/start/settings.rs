@@ -7,7 +7,7 @@ use odeon_model::config::SecurityProtocol;
 use super::volumes::{self, Volumes};
 use super::*;
 use crate::cli::text_file;
-use crate::defaults::replica_properties;
+use crate::internal::replica_properties;
 
 /// The settings that `--cluster` or `--join`, and `--node`, decide.
 const CLUSTER_KEYS: [&str; 7] = [
@@ -230,7 +230,7 @@ fn add_first_users(properties: &mut ConfigMap, arguments: &[String]) -> Result<(
             true => argument.clone(),
             false => text_file::read(Path::new(argument))?,
         };
-        let entries = properties.entry(crate::node::FIRST_USERS.to_owned()).or_default();
+        let entries = properties.entry(crate::internal::FIRST_USERS.to_owned()).or_default();
         entries.push('\n');
         entries.push_str(&text);
     }
@@ -267,7 +267,7 @@ fn additional_broker(
     }
     let default_data = format!("{DEFAULT_DATA}-{node}");
     let mut properties = one_of_many(nodes, 1, Some(data.unwrap_or(&default_data)))?;
-    crate::defaults::make_additional_broker(&mut properties, node, listen);
+    crate::internal::make_additional_broker(&mut properties, node, listen);
     Ok(properties)
 }
 

@@ -11,7 +11,7 @@ use super::mounts::{self, Mount};
 use super::{DEFAULT_DATA, absolute};
 use crate::cli::Failure;
 use crate::cli::secure::quoted;
-use crate::node::Contents;
+use crate::internal::Contents;
 
 /// The data directories of Kafka's images, each with the outermost mount point that counts as its volume.
 const PLACES: [(&str, &str); 5] = [

@@ -16,7 +16,7 @@ use serde_json::json;
 use super::parse_pair;
 use crate::cli::signal::Interrupts;
 use crate::cli::{Failure, output, start};
-use crate::node::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
+use crate::internal::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
 use crate::{AdoptError, AdoptedTopic, Node, NodeOptions, TopicAdoption};
 
 const ADOPT_HELP: &str = "\

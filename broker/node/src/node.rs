@@ -36,26 +36,26 @@ mod metrics;
 mod open;
 mod probes;
 mod ready;
-pub(crate) mod registry;
+pub mod registry;
 mod runtime;
 mod security;
 mod start;
 mod stop;
 mod supported;
-pub(crate) mod tiering;
+pub mod tiering;
 mod tree;
 
 pub use adopt::{AdoptError, AdoptedTopic, TopicAdoption};
-pub(crate) use adopt::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
+pub use adopt::{SHARE_STATE_TOPIC, SourceCluster, TopicSettings};
 pub use application::{ActorContext, ActorSpec, AskError, NamedRef};
 pub use builder::NodeBuilder;
-pub(crate) use connect::ConnectOptions;
-pub(crate) use directories::Contents;
-pub(crate) use directories::recovery::Survivor;
+pub use connect::ConnectOptions;
+pub use directories::Contents;
+pub use directories::recovery::Survivor;
 pub use error::NodeError;
 pub use mesh::MeshSource;
 use runtime::SystemRuntime;
-pub(crate) use security::sasl::FIRST_USERS;
+pub use security::sasl::FIRST_USERS;
 use security::{acls, http, links, permissions, sasl, tls};
 
 /// Longer than any node runs.
@@ -66,7 +66,7 @@ const NEVER: Duration = Duration::from_secs(365 * 86_400);
 /// ```
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use odeon::{BrokerConfig, HostPort, Node, NodeOptions, default_properties};
+/// use odeon_node::{BrokerConfig, HostPort, Node, NodeOptions, default_properties};
 ///
 /// # let folder = tempfile::tempdir()?;
 /// # let data = folder.path().to_str().unwrap();
@@ -119,7 +119,7 @@ impl NodeOptions {
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let folder = tempfile::tempdir()?;
 /// # let data = folder.path().join("orders");
-/// let node = odeon::Node::builder().data(data).start().await?;
+/// let node = odeon_node::Node::builder().data(data).start().await?;
 /// println!("any Kafka client connects to {}", node.bootstrap());
 /// node.stop().await;
 /// # Ok(())
@@ -165,7 +165,9 @@ impl Node {
         Self::start_with(options, ConnectOptions::default()).await
     }
 
-    pub(crate) async fn start_with(
+    /// Like [`Node::start`], with the options that only the command line sets.
+    #[doc(hidden)]
+    pub async fn start_with(
         options: NodeOptions,
         connect: ConnectOptions,
     ) -> Result<Self, NodeError> {

@@ -15,15 +15,15 @@ use crate::NodeError;
 
 const HOST: &str = "127.0.0.1";
 /// Kafka Connect's port.
-pub(crate) const DEFAULT_PORT: u16 = 8083;
+pub const DEFAULT_PORT: u16 = 8083;
 /// How many ports from the default one are tried before any free one is taken.
 const DEFAULT_PORTS: u16 = 10;
 /// What errors call the REST listener.
-pub(crate) const LISTENER: &str = "Connect REST API";
+pub const LISTENER: &str = "Connect REST API";
 
 /// Where a worker's REST API listens.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) enum Rest {
+pub enum Rest {
     /// Nowhere, whatever `listeners` says.
     Off,
     /// At `listeners`, or nowhere.
@@ -38,13 +38,14 @@ pub(crate) enum Rest {
 }
 
 impl Rest {
-    pub(crate) fn local(port: u16) -> Self {
+    /// At this port of the loopback address.
+    pub fn local(port: u16) -> Self {
         let host = HOST.to_owned();
         Self::At(HostPort { host, port })
     }
 
     /// Opens the socket. `has_login` is whether clients need a node's login or a certificate.
-    pub(crate) async fn bind(
+    pub async fn bind(
         &self,
         config: &WorkerConfig,
         has_login: bool,
@@ -83,7 +84,7 @@ impl Rest {
 }
 
 /// Validates a worker's properties, and logs those that have no effect.
-pub(crate) fn worker_config(
+pub fn worker_config(
     properties: &Properties,
     data_dirs: &[PathBuf],
 ) -> Result<WorkerConfig, NodeError> {
@@ -98,7 +99,7 @@ pub(crate) fn worker_config(
 }
 
 /// What the REST API calls a worker that listens at `address`.
-pub(crate) fn worker_name(address: SocketAddr) -> String {
+pub fn worker_name(address: SocketAddr) -> String {
     match address.ip().is_unspecified() {
         true => format!("{}:{}", odeon_kernel::system::host_name(), address.port()),
         false => address.to_string(),
@@ -106,7 +107,7 @@ pub(crate) fn worker_name(address: SocketAddr) -> String {
 }
 
 /// The supervisor `Connect`, with the HTTP server if there is a socket.
-pub(crate) fn child_spec(
+pub fn child_spec(
     worker: &Worker,
     rest: Option<(Listening, PortSecurity)>,
     options: &SupervisorOptions,

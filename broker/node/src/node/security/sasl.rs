@@ -27,7 +27,7 @@ pub(in crate::node) use refresher::KeySetRefresher;
 
 const JAAS_FILE: &str = "odeon.sasl.jaas.file";
 /// The setting behind `--add-scram`.
-pub(crate) const FIRST_USERS: &str = "odeon.sasl.add.scram";
+pub const FIRST_USERS: &str = "odeon.sasl.add.scram";
 
 /// What a node needs for logins.
 #[derive(Debug)]

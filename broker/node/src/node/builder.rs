@@ -31,7 +31,7 @@ const HOST: &str = "127.0.0.1";
 /// ```
 /// #[tokio::main]
 /// async fn main() -> Result<(), Box<dyn std::error::Error>> {
-///     let node = odeon::Node::builder().start().await?;
+///     let node = odeon_node::Node::builder().start().await?;
 ///     let client = odeon_client::Client::connect(&node.bootstrap()).await?;
 ///     let producer = client.producer(Default::default())?;
 ///     producer.send(odeon_client::Record::to("orders").value("paid")).await?;
@@ -203,7 +203,7 @@ impl NodeBuilder {
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// use std::sync::Arc;
-    /// use odeon::{Authorizer, Node, Operation, Requester, Resource};
+    /// use odeon_node::{Authorizer, Node, Operation, Requester, Resource};
     ///
     /// #[derive(Debug)]
     /// struct ReadOnly;
@@ -232,7 +232,7 @@ impl NodeBuilder {
     /// # async fn ask_the_directory(_: &str, _: &str) -> bool { false }
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let node = odeon::Node::builder()
+    /// let node = odeon_node::Node::builder()
     ///     .set("listeners", "CLIENT://127.0.0.1:0")
     ///     .set("listener.security.protocol.map", "CLIENT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT")
     ///     .set("inter.broker.listener.name", "CLIENT")
@@ -283,7 +283,7 @@ impl NodeBuilder {
     /// ```
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut nodes = odeon::Node::builder().start_cluster(3).await?;
+    /// let mut nodes = odeon_node::Node::builder().start_cluster(3).await?;
     /// let producer = nodes[1].client().await?.producer(Default::default())?;
     /// producer.send(odeon_client::Record::to("orders").value("one")).await?;
     /// nodes.remove(0).stop().await; // the other nodes keep running

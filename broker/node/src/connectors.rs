@@ -3,7 +3,7 @@
 use odeon_connect::Plugin;
 
 /// The plugins of the enabled features, after `own`, which take precedence over those of the same name.
-pub(crate) fn with_bundled(own: Vec<Plugin>) -> Vec<Plugin> {
+pub fn with_bundled(own: Vec<Plugin>) -> Vec<Plugin> {
     let groups = [
         own,
         #[cfg(feature = "sql")]

@@ -26,7 +26,7 @@ use super::kafka_log::{BadBatch, read_batch};
 use super::{AdoptError, AdoptedTopic, Checked, Node, SourceCluster, TopicSettings, create};
 
 /// The topic of Kafka's share coordinators.
-pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
 /// How long a coordinator may take to load an imported partition of `__consumer_offsets`.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(600);
 const LOAD_BACKOFF: Duration = Duration::from_millis(20);

@@ -32,11 +32,13 @@ use authorization::NodeAuthorization;
 
 /// What a node's worker is started with, beside the node's `odeon.connect.*` keys.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ConnectOptions {
-    pub(crate) plugins: Vec<Plugin>,
-    pub(crate) rest: Rest,
+pub struct ConnectOptions {
+    /// The user's own plugins.
+    pub plugins: Vec<Plugin>,
+    /// Where the worker's REST API listens.
+    pub rest: Rest,
     /// Where the schema registry listens.
-    pub(crate) registry: Rest,
+    pub registry: Rest,
 }
 
 /// A worker's validated configuration and its open socket, before the node starts.

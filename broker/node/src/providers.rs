@@ -10,21 +10,23 @@ use odeon_model::config::{BrokerConfig, ConfigError, ConfigMap};
 const PROVIDERS: &str = "config.providers";
 
 /// Properties whose references are replaced, without the keys that define the providers.
-pub(crate) struct Resolved {
-    pub(crate) properties: ConfigMap,
+#[allow(missing_debug_implementations, reason = "it holds secrets")]
+pub struct Resolved {
+    /// They include the substituted values.
+    pub properties: ConfigMap,
     /// The substituted values.
     secrets: Secrets,
 }
 
 impl Resolved {
     /// Returns the text of an error without the substituted values, which may come from any file.
-    pub(crate) fn mask(&self, error: &dyn Display) -> String {
+    pub fn mask(&self, error: &dyn Display) -> String {
         self.secrets.mask(&error.to_string())
     }
 }
 
 /// Resolves the references to the providers that `config.providers` lists. Reads files.
-pub(crate) fn resolve(submitted: &ConfigMap) -> Result<Resolved, ConfigError> {
+pub fn resolve(submitted: &ConfigMap) -> Result<Resolved, ConfigError> {
     let (mut properties, mut secrets) = (submitted.clone(), Vec::new());
     if properties.get(PROVIDERS).is_some_and(|list| !list.trim().is_empty()) {
         (properties, secrets) = odeon_connect::resolve_own_references(&properties)

@@ -62,7 +62,8 @@ impl Node {
 }
 
 /// The locked directories of a stopped node.
-pub(crate) struct Survivor<'a> {
+#[derive(Debug)]
+pub struct Survivor<'a> {
     config: &'a BrokerConfig,
     disk: &'a SharedDisk,
     dirs: Vec<(PathBuf, Box<dyn DirLock>)>,
@@ -70,7 +71,7 @@ pub(crate) struct Survivor<'a> {
 
 impl<'a> Survivor<'a> {
     /// Fails if a node uses one of the directories.
-    pub(crate) fn lock(config: &'a BrokerConfig, disk: &'a SharedDisk) -> io::Result<Self> {
+    pub fn lock(config: &'a BrokerConfig, disk: &'a SharedDisk) -> io::Result<Self> {
         let paths = config.log_dirs.iter().chain([&config.metadata_log_dir]);
         let mut dirs = Vec::new();
         for dir in BTreeSet::from_iter(paths.map(roster::absolute)) {
@@ -82,12 +83,12 @@ impl<'a> Survivor<'a> {
     }
 
     /// Returns whether a committed recovery still needs [`Self::complete`].
-    pub(crate) fn is_interrupted(&self) -> bool {
+    pub fn is_interrupted(&self) -> bool {
         self.disk.exists(&staged(self.config))
     }
 
     /// Returns the metadata after the last entry of the log, whether or not that was committed.
-    pub(crate) fn metadata(&self) -> io::Result<MetadataImage> {
+    pub fn metadata(&self) -> io::Result<MetadataImage> {
         let stored = super::inspect(self.config, self.disk).map_err(io::Error::other)?;
         let cluster_id = match (stored.state, stored.cluster_id) {
             (State::LostMetadata(found), _) => return Err(io::Error::other(found)),
@@ -113,12 +114,12 @@ impl<'a> Survivor<'a> {
     }
 
     /// Returns the voters according to the metadata log.
-    pub(crate) fn voters(&self) -> io::Result<Vec<NodeId>> {
+    pub fn voters(&self) -> io::Result<Vec<NodeId>> {
         Ok(bootstrap::verify(self.disk, &metadata_log(self.config))?.unwrap_or_default())
     }
 
     /// Returns when entries or a snapshot were last written, in Unix milliseconds.
-    pub(crate) fn metadata_modified_ms(&self) -> io::Result<i64> {
+    pub fn metadata_modified_ms(&self) -> io::Result<i64> {
         let (dir, mut newest) = (metadata_log(self.config), 0);
         for file in self.disk.read_dir(&dir)? {
             if file.name.ends_with(".raft") || file.name.ends_with(".snapshot") {
@@ -130,7 +131,7 @@ impl<'a> Survivor<'a> {
     }
 
     /// Returns the names of the partition directories.
-    pub(crate) fn partitions(&self) -> io::Result<BTreeSet<String>> {
+    pub fn partitions(&self) -> io::Result<BTreeSet<String>> {
         let mut names = BTreeSet::new();
         for (dir, _) in &self.dirs {
             let entries = self.disk.read_dir(dir)?.into_iter();
@@ -144,11 +145,7 @@ impl<'a> Survivor<'a> {
     }
 
     /// Returns the node's next metadata: that of a new cluster, or an empty image of the recovered cluster `into`.
-    pub(crate) fn plan(
-        stale: &MetadataImage,
-        into: Option<&str>,
-        rng: &Rng,
-    ) -> io::Result<MetadataImage> {
+    pub fn plan(stale: &MetadataImage, into: Option<&str>, rng: &Rng) -> io::Result<MetadataImage> {
         let (old_id, Position { index, term }) = (stale.cluster_id(), stale.position());
         let problem = match into {
             // A node that was given a mistyped id has never received metadata, and can be given another.
@@ -173,7 +170,7 @@ impl<'a> Survivor<'a> {
     }
 
     /// Durably commits the recovery to an image from [`Self::plan`].
-    pub(crate) fn commit(&self, image: &MetadataImage) -> io::Result<()> {
+    pub fn commit(&self, image: &MetadataImage) -> io::Result<()> {
         let (disk, parent) = (self.disk, Path::new(&self.config.metadata_log_dir));
         let temporary = parent.join(format!("{STAGED}.tmp"));
         if disk.exists(&temporary) {
@@ -194,7 +191,7 @@ impl<'a> Survivor<'a> {
     }
 
     /// Completes a committed recovery, and returns the id of the new cluster.
-    pub(crate) fn complete(&self, rng: &Rng) -> io::Result<String> {
+    pub fn complete(&self, rng: &Rng) -> io::Result<String> {
         let (disk, parent) = (self.disk, Path::new(&self.config.metadata_log_dir));
         let (staged, log) = (staged(self.config), metadata_log(self.config));
         // An earlier process may have ended before it synced the commit.

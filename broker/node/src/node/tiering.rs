@@ -24,11 +24,13 @@ mod store;
 #[cfg(feature = "s3")]
 mod tests;
 
-pub(crate) const ENABLE: &str = "remote.log.storage.system.enable";
-pub(crate) const ROOT: &str = "rsm.config.storage.root";
+/// The setting that enables tiered storage.
+pub const ENABLE: &str = "remote.log.storage.system.enable";
+/// The setting that names a directory as the store.
+pub const ROOT: &str = "rsm.config.storage.root";
 
 /// Returns the directory of a store, unless it looks like a URL, an ARN or `HOST:PORT`.
-pub(crate) fn parse_root(text: &str) -> Result<String, String> {
+pub fn parse_root(text: &str) -> Result<String, String> {
     let (first, rest) = text.trim().split_once('/').unwrap_or((text, ""));
     let lacks_colon = rest.starts_with('/')
         && ["s3", "s3a", "gs", "http", "https"].contains(&first.to_lowercase().as_str());

@@ -56,7 +56,7 @@ impl Node {
     /// ```
     /// # #[tokio::main]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// let node = odeon::Node::builder().start().await?;
+    /// let node = odeon_node::Node::builder().start().await?;
     /// let producer = node.client().await?.producer(Default::default())?;
     /// producer.send(odeon_client::Record::to("orders").value("paid")).await?;
     /// node.stop().await;

@@ -20,7 +20,8 @@ pub(in crate::node) fn warn_of_closed_console(config: &BrokerConfig, address: So
 
 impl Node {
     /// The URL of the node's HTTP port at `address`.
-    pub(crate) fn http_url(&self, address: SocketAddr) -> String {
+    #[doc(hidden)]
+    pub fn http_url(&self, address: SocketAddr) -> String {
         match HttpSettings::read(&self.handle.config).uses_tls(address.ip()) {
             true => format!("https://{address}/"),
             false => format!("http://{address}/"),

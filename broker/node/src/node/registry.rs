@@ -21,9 +21,9 @@ use super::{Node, NodeError, NodeOptions, acls};
 use crate::connect::Rest;
 
 /// The port of Confluent's registry.
-pub(crate) const DEFAULT_PORT: u16 = 8081;
+pub const DEFAULT_PORT: u16 = 8081;
 /// What errors call the listener.
-pub(crate) const LISTENER: &str = "schema registry";
+pub const LISTENER: &str = "schema registry";
 pub(super) const LISTENER_KEY: &str = "odeon.registry.listener";
 const HOST: &str = "127.0.0.1";
 

@@ -3,7 +3,7 @@
 use odeon_model::config::{ConfigMap, HostPort};
 
 /// The default capacity of a node that keeps its data in memory, in bytes.
-pub(crate) const MEMORY_BYTES: u64 = 1 << 30;
+pub const MEMORY_BYTES: u64 = 1 << 30;
 
 /// Returns the configuration of a single node that is both broker and controller. It has one plaintext listener
 /// at `listen` (port 0 selects a free port), stores its data in `data`, and keeps one replica of each internal
@@ -46,10 +46,10 @@ pub fn ephemeral_properties(listen: &HostPort) -> ConfigMap {
 /// Returns `None` if `node` is out of range or a controller port would be invalid.
 ///
 /// ```
-/// use odeon::HostPort;
+/// use odeon_node::HostPort;
 ///
 /// let nodes = ["a", "b", "c"].map(|host| HostPort { host: host.to_owned(), port: 9092 });
-/// let properties = odeon::cluster_properties(&nodes, 1, "odeon-data").unwrap();
+/// let properties = odeon_node::cluster_properties(&nodes, 1, "odeon-data").unwrap();
 /// assert_eq!(properties["controller.quorum.voters"], "1@a:9093,2@b:9093,3@c:9093");
 /// ```
 pub fn cluster_properties(nodes: &[HostPort], node: usize, data: &str) -> Option<ConfigMap> {
@@ -77,7 +77,7 @@ pub fn cluster_properties(nodes: &[HostPort], node: usize, data: &str) -> Option
 }
 
 /// Turns [`cluster_properties`] into those of an additional broker, which keeps the cluster's defaults for topics.
-pub(crate) fn make_additional_broker(properties: &mut ConfigMap, node: u32, listen: &HostPort) {
+pub fn make_additional_broker(properties: &mut ConfigMap, node: u32, listen: &HostPort) {
     properties.insert("node.id".to_owned(), node.to_string());
     properties.insert("process.roles".to_owned(), "broker".to_owned());
     properties.insert("listeners".to_owned(), client_listener(listen));
@@ -92,7 +92,7 @@ fn client_listener(listen: &HostPort) -> String {
 }
 
 /// The replication settings for a cluster of this size, including those of internal topics.
-pub(crate) fn replica_properties(nodes: usize) -> ConfigMap {
+pub fn replica_properties(nodes: usize) -> ConfigMap {
     let replicas = nodes.min(3);
     let in_sync = replicas.saturating_sub(1).max(1);
     let properties = [
@@ -111,7 +111,7 @@ const LONE_CONTROLLER: &str = "CONTROLLER://127.0.0.1:0";
 
 /// Applies the user's settings over the defaults. A standalone node's controller settings are adjusted to match, so
 /// that the user can set the client listeners or the node id alone.
-pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
+pub fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
     let is_default = |key: &str, part: &str| {
         let value = properties.get(key);
         value.is_some_and(|value| value.contains(part))
@@ -158,7 +158,7 @@ pub(crate) fn set_over(properties: &mut ConfigMap, mut wanted: ConfigMap) {
 }
 
 /// Whether a host stands for all interfaces.
-pub(crate) fn is_every_interface(host: &str) -> bool {
+pub fn is_every_interface(host: &str) -> bool {
     host.is_empty()
         || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_unspecified())
 }

@@ -24,8 +24,8 @@ mod share_state;
 mod tests;
 
 use configs::{Candidate, oldest_timestamp_ms};
-pub(crate) use configs::{SourceCluster, TopicSettings};
-pub(crate) use share_state::SHARE_STATE_TOPIC;
+pub use configs::{SourceCluster, TopicSettings};
+pub use share_state::SHARE_STATE_TOPIC;
 
 /// Receives the number of bytes processed since the last call.
 type Progress = Arc<dyn Fn(u64) + Send + Sync>;
@@ -37,7 +37,7 @@ type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 /// # #[tokio::main]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use std::sync::Arc;
-/// use odeon::{Node, TopicAdoption};
+/// use odeon_node::{Node, TopicAdoption};
 /// use odeon_kernel::{RealDisk, SharedDisk};
 /// use odeon_log::LogSource;
 ///
@@ -147,7 +147,8 @@ impl Node {
     }
 
     /// Like [`Node::adopt`], for several topics of one cluster. Also returns the settings that the topic got.
-    pub(crate) async fn adopt_from(
+    #[doc(hidden)]
+    pub async fn adopt_from(
         &self,
         cluster: &SourceCluster,
         mut topic: TopicAdoption,

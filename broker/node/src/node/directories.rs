@@ -61,10 +61,12 @@ pub(super) enum State {
 
 /// Whose data a directory holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Contents {
+pub enum Contents {
     /// It has no data, or does not exist.
     Empty,
+    /// Odeon wrote it.
     Odeon,
+    /// Apache Kafka wrote it.
     Kafka,
     /// It cannot be read, or has partitions of unknown origin. A start on it reports the details.
     Unknown,
@@ -72,7 +74,7 @@ pub(crate) enum Contents {
 
 impl Contents {
     /// Inspects a directory without changing it. Blocks.
-    pub(crate) fn of(disk: &SharedDisk, path: &Path) -> Self {
+    pub fn of(disk: &SharedDisk, path: &Path) -> Self {
         match survey::directory(disk, path) {
             Ok(dir) if check::check_not_kafka(&dir, false).is_err() => Self::Kafka,
             _ if disk.exists(&path.join(roster::FILE)) => Self::Odeon,

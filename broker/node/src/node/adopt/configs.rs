@@ -36,7 +36,7 @@ const INHERITED: [&str; 11] = [
 
 /// What is known about the configuration of the cluster that wrote the sources.
 #[derive(Debug, Default)]
-pub(crate) struct SourceCluster {
+pub struct SourceCluster {
     /// The metadata logs that were found, the longest first.
     pub(super) logs: Vec<KafkaMetadata>,
     /// Why others could not be read.
@@ -61,21 +61,18 @@ pub(super) struct Candidate<'a> {
 
 /// The settings that an imported topic gets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct TopicSettings {
-    pub(crate) configs: ConfigMap,
+pub struct TopicSettings {
+    /// The topic's own settings.
+    pub configs: ConfigMap,
     /// What the operator must know: settings that were dropped, and settings that were added to keep records.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// Whether its retention is this node's default, because Kafka's default is not known.
-    pub(crate) uses_default_retention: bool,
+    pub uses_default_retention: bool,
 }
 
 impl SourceCluster {
     /// Looks for Kafka's metadata log in each of `dirs`. Blocks.
-    pub(crate) fn read(
-        disk: &SharedDisk,
-        dirs: BTreeSet<PathBuf>,
-        statics: Option<ConfigMap>,
-    ) -> Self {
+    pub fn read(disk: &SharedDisk, dirs: BTreeSet<PathBuf>, statics: Option<ConfigMap>) -> Self {
         let mut cluster = Self { statics, ..Self::default() };
         for dir in dirs {
             match KafkaMetadata::read(disk, &dir.join(METADATA_LOG)) {
