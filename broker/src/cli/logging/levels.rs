@@ -16,6 +16,7 @@ const LISTED: &str = "root odeon odeon::node odeon_actors odeon_actors::broker o
 /// The crates that `odeon-actors` consists of. A logger `odeon_actors::MODULE` covers that module in any of them.
 const ACTOR_CRATES: [&str; 4] =
     ["odeon_actors", "odeon_actors_controller", "odeon_actors_partition", "odeon_actors_group"];
+const NODE_CRATE: &str = "odeon_node";
 /// Kafka's names. Rust has no level above `ERROR`, so `FATAL` logs nothing.
 const LEVELS: [(&str, LevelFilter); 7] = [
     ("OFF", LevelFilter::OFF),
@@ -76,8 +77,14 @@ impl Levels {
             }
             _ => format!("{name}={level}"),
         });
-        let all: Vec<_> = levels.chain(self.other.iter().cloned()).collect();
-        all.join(",")
+        // A logger `odeon::MODULE` covers that module of `odeon-node` too.
+        let all = levels.chain(self.other.iter().cloned()).map(|directive| {
+            match directive.strip_prefix("odeon::") {
+                Some(rest) => format!("{directive},{NODE_CRATE}::{rest}"),
+                None => directive,
+            }
+        });
+        all.collect::<Vec<_>>().join(",")
     }
 
     /// Returns the effective level of each known logger.
@@ -115,6 +122,7 @@ impl Levels {
         let mut known = LISTED
             .split_whitespace()
             .chain(ACTOR_CRATES)
+            .chain([NODE_CRATE])
             .chain(self.initial.keys().map(|name| &**name));
         if name.len() > MAX_NAME_BYTES
             || !is_path
@@ -163,6 +171,24 @@ mod tests {
         assert_eq!(levels.directives(), initial);
         let directives = Levels::new("odeon_actors::group=debug").directives();
         assert!(directives.contains("odeon_actors_group::group=debug"));
+    }
+
+    #[test]
+    fn released_logger_names_select_the_events_of_the_node_crate() {
+        let is_enabled = |levels: &Levels| {
+            let subscriber = tracing_subscriber::fmt().with_env_filter(levels.directives());
+            tracing::subscriber::with_default(
+                subscriber.finish(),
+                || tracing::enabled!(target: "odeon_node::node::start", tracing::Level::DEBUG),
+            )
+        };
+        assert!(!is_enabled(&Levels::new("odeon=debug,odeon::node=info")));
+        for name in ["odeon", "odeon::node", "odeon::node::start", "odeon_node::node"] {
+            assert!(is_enabled(&Levels::new(&format!("{name}=debug"))), "{name}");
+            let mut levels = Levels::new("odeon=info");
+            levels.set(name, Some("DEBUG"), 0).unwrap();
+            assert!(is_enabled(&levels), "{name}");
+        }
     }
 
     #[test]
