@@ -18,7 +18,7 @@
 //! | `rest METHOD PATH [BODY]` | Calls Connect's API, and outputs the status and any error. |
 //! | `values`, `stored [NAME]`, `problems` | Outputs the topic, an index or bucket, or the number of problems. |
 //! | `node [OPTION...]`, `offline COMMAND` | Restarts the node with more options, or around a shell command. |
-//! | `released`, `upgrade`, `server [COMMAND]` | Starts the last release; upgrades it; restarts the server. |
+//! | `released`, `upgrade`, `server [COMMAND]` | Starts release 0.1.0; upgrades it; restarts the server. |
 
 use std::panic::AssertUnwindSafe;
 use std::process::Command;

@@ -67,7 +67,7 @@ enum Suite {
     Mqtt,
     /// Random tables, writes and DDL through change data capture, the converters and the SQL sink
     Generated,
-    /// Connectors that the last release has stored; builds it unless ODEON_RELEASED_BINARY is set
+    /// Connectors that release 0.1.0 has stored; builds it unless ODEON_RELEASED_BINARY is set
     Upgrade,
     /// The test harness itself
     Servers,

@@ -96,7 +96,7 @@ async fn sessions_keep_the_servers_zone_and_positions_survive_a_change_of_zone()
 }
 
 #[tokio::test]
-#[ignore = "needs servers and the last release"]
+#[ignore = "needs servers and release 0.1.0"]
 async fn an_upgrade_keeps_utc_sessions_and_neither_skips_nor_repeats_a_row() {
     let (mut setup, time) = (Setup::start(Kind::MySql).await, ("10:00", ""));
     setup.odeon = Odeon::start_released().await;
