@@ -36,7 +36,7 @@ async fn mysql_and_mariadb_keep_rows_through_a_kill() {
 #[ignore = "needs servers"]
 async fn minio_keeps_a_bucket_through_a_kill() {
     let certificates = Certificates::new();
-    let mut server = Minio::start_with(&[], Some(&certificates)).await;
+    let mut server = Minio::start_with(Some(&certificates)).await;
     server.create_bucket("kept").await;
     server.restart().await;
     assert!(server.objects("kept").await.is_empty());

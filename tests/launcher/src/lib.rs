@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+pub mod minio;
 mod ports;
 mod process;
 

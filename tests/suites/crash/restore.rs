@@ -1,11 +1,12 @@
 //! Three nodes upload a transactional load to MinIO while they and MinIO are killed. Then all their disks are erased,
 //! and a new cluster restores the topic. `restore.py` has the load and the checks.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use odeon_kernel::Rng;
+use odeon_launcher::minio::{self, ACCESS_KEY, SECRET_KEY};
 use odeon_launcher::{Process, free_port};
 use odeon_tests::process::{ClusterProcess, binary};
 use serde_json::json;
@@ -14,17 +15,11 @@ use super::load::Load;
 use super::number;
 
 const BUCKET: &str = "history";
-const KEY: &str = "testkey";
-const SECRET: &str = "testsecret";
 
-fn start_minio(home: &Path, address: &str) -> Process {
+fn start_minio(home: &Path, port: u16) -> Process {
     let servers = std::env::var_os("ODEON_SERVERS_DIR").expect("run by `cargo xtask restore`");
-    std::fs::create_dir_all(home.join("data").join(BUCKET)).unwrap();
-    let mut minio = Command::new(PathBuf::from(servers).join("minio/bin/minio"));
-    minio.args(["server", "data", "--certs-dir", "certs", "--address", address]);
-    minio.envs([("MINIO_ROOT_USER", KEY), ("MINIO_ROOT_PASSWORD", SECRET)]);
-    minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
-    Process::start(minio.current_dir(home), &home.join("log")).unwrap()
+    let command = Command::new(Path::new(&servers).join(minio::PROGRAM));
+    minio::start(command, home, port, BUCKET).unwrap()
 }
 
 /// A new node must not start with settings that the store rejects.
@@ -41,15 +36,15 @@ fn check_wrong_settings(cluster: &ClusterProcess, home: &Path) {
 #[test]
 #[ignore = "needs MinIO and Python; run by `cargo xtask restore`"]
 fn tiered_records_survive_kills_and_the_loss_of_all_disks() {
-    let (home, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port()));
-    let (mut minio, url) = (start_minio(home.path(), &address), format!("http://{address}"));
+    let (home, port) = (tempfile::tempdir().unwrap(), free_port());
+    let (mut minio, url) = (start_minio(home.path(), port), format!("http://127.0.0.1:{port}"));
     let settings = [
         ("remote.log.storage.system.enable", "true"),
         ("rsm.config.key.prefix", "cluster/"),
         ("rsm.config.storage.s3.endpoint.url", &*url),
         ("rsm.config.storage.s3.bucket.name", BUCKET),
-        ("rsm.config.storage.aws.access.key.id", KEY),
-        ("rsm.config.storage.aws.secret.access.key", SECRET),
+        ("rsm.config.storage.aws.access.key.id", ACCESS_KEY),
+        ("rsm.config.storage.aws.secret.access.key", SECRET_KEY),
         ("remote.log.manager.task.interval.ms", "200"),
         ("remote.log.manager.task.retry.backoff.max.ms", "2000"),
         ("odeon.remote.offsets.interval.ms", "500"),
@@ -62,7 +57,7 @@ fn tiered_records_survive_kills_and_the_loss_of_all_disks() {
         "odeon": binary(),
         "bootstrap": cluster.bootstrap(),
         "bucket": format!("{url}/{BUCKET}"),
-        "login": format!("{KEY}:{SECRET}"),
+        "login": format!("{ACCESS_KEY}:{SECRET_KEY}"),
     });
     let mut load = Load::script("restore.py", &arguments);
     load.ask("upload");
@@ -81,11 +76,11 @@ fn tiered_records_survive_kills_and_the_loss_of_all_disks() {
         cluster.start_all();
         // Otherwise the next node is killed and restarted during the outage.
         if !is_store_up && (kill % 3 != 0 || rng.below(2) == 0) {
-            (minio, is_store_up) = (start_minio(home.path(), &address), true);
+            (minio, is_store_up) = (start_minio(home.path(), port), true);
         }
         load.ask(if is_store_up { "upload" } else { "in-sync" });
     }
-    let _restarted = (!is_store_up).then(|| start_minio(home.path(), &address));
+    let _restarted = (!is_store_up).then(|| start_minio(home.path(), port));
     println!("after the kills: {}", load.ask("verify"));
 
     for id in 1..=3 {

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use odeon_launcher::{Process, free_port};
+use odeon_launcher::free_port;
+use odeon_launcher::minio::{self, ACCESS_KEY, SECRET_KEY};
 
 use crate::compat::broker::{fresh, kafka_jars};
 use crate::connectors::install::{self, Server};
@@ -72,21 +73,15 @@ pub(crate) fn bench(megabytes: u32) -> Result<()> {
     let servers = install::directory()?;
     Server::Minio.install(&servers)?;
     let (store_port, proxy_port) = (free_port(), free_port());
-    fresh(&home.join("minio/history"))?;
     // It stands in for another machine, so it gets only idle CPU time.
-    let mut minio = Command::new("chrt");
-    minio.args(["--idle", "0"]).arg(servers.join("minio/bin/minio"));
-    minio
-        .args(["server", "minio", "--certs-dir", "certs", "--address"])
-        .arg(format!("127.0.0.1:{store_port}"));
-    minio.envs([("MINIO_ROOT_USER", "testkey"), ("MINIO_ROOT_PASSWORD", "testsecret")]);
-    minio.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
-    let minio = Process::start(minio.current_dir(&home), &home.join("minio.log"))?;
+    let mut idle = Command::new("chrt");
+    idle.args(["--idle", "0"]).arg(servers.join(minio::PROGRAM));
+    let store = minio::start(idle, &home, store_port, "history")?;
     let settings = format!(
         "{TIERED}rsm.config.storage.s3.endpoint.url=http://127.0.0.1:{proxy_port}\n\
          rsm.config.storage.s3.bucket.name=history\n\
-         rsm.config.storage.aws.access.key.id=testkey\n\
-         rsm.config.storage.aws.secret.access.key=testsecret\n\
+         rsm.config.storage.aws.access.key.id={ACCESS_KEY}\n\
+         rsm.config.storage.aws.secret.access.key={SECRET_KEY}\n\
          min.insync.replicas=1\n"
     );
     let nodes = Nodes::start_configured(&home, &Make::Odeon(binary.clone()), 2, &settings)?;
@@ -103,7 +98,7 @@ pub(crate) fn bench(megabytes: u32) -> Result<()> {
             .arg(sh::root().join("tests/bench/remote_reads.py"))
             .arg(arguments.to_string()),
     );
-    drop((nodes, minio));
-    std::fs::remove_dir_all(home.join("minio"))?;
+    drop((nodes, store));
+    std::fs::remove_dir_all(home.join(minio::DATA))?;
     result
 }

@@ -10,6 +10,7 @@ use object_store::client::{HttpRequest, HttpService};
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{Certificate, ClientOptions, ObjectStore, ObjectStoreExt};
+use odeon_launcher::minio;
 
 use super::{Certificates, Process, Scratch, free_port, http_client, installed, wait_for};
 
@@ -24,25 +25,22 @@ pub(crate) struct Minio {
 }
 
 impl Minio {
-    pub(crate) const ACCESS_KEY: &str = "testkey";
-    pub(crate) const SECRET_KEY: &str = "testsecret";
+    pub(crate) const ACCESS_KEY: &str = minio::ACCESS_KEY;
+    pub(crate) const SECRET_KEY: &str = minio::SECRET_KEY;
     pub(crate) const REGION: &str = "us-east-1";
 
     pub(crate) async fn start() -> Self {
-        Self::start_with(&[], None).await
+        Self::start_with(None).await
     }
 
-    pub(crate) async fn start_with(args: &[&str], tls: Option<&Certificates>) -> Self {
+    pub(crate) async fn start_with(tls: Option<&Certificates>) -> Self {
         let (directory, port) = (Scratch::new(), free_port());
         directory.give_to_server();
-        let mut process = Process::server(&installed("minio/bin/minio"), &directory);
-        process.set_env("MINIO_ROOT_USER", Self::ACCESS_KEY);
-        process.set_env("MINIO_ROOT_PASSWORD", Self::SECRET_KEY);
-        process.set_env("MINIO_UPDATE", "off").set_env("MINIO_BROWSER", "off");
-        let certificates = tls.map_or_else(|| directory.file("certs"), Certificates::directory);
-        process.add_args(["server", "--certs-dir", &certificates]);
-        process.add_args(["--address", &format!("127.0.0.1:{port}")]);
-        process.add_args(args).add_args([directory.file("data")]);
+        let mut process = Process::server(&installed(minio::PROGRAM), &directory);
+        for (name, value) in minio::ENVIRONMENT {
+            process.set_env(name, value);
+        }
+        process.add_args(minio::arguments(port, tls.map(Certificates::directory).as_deref()));
         let mut options = ClientOptions::new().with_allow_http(true);
         if let Some(tls) = tls {
             let authority = Certificate::from_pem(&std::fs::read(&tls.ca).unwrap()).unwrap();

@@ -84,7 +84,7 @@ async fn validation_names_what_is_wrong() {
 #[ignore = "needs servers"]
 async fn tls_verifies_the_certificate_and_its_host() {
     let (certificates, unrelated) = (Certificates::new(), Certificates::new());
-    let (minio, odeon) = tokio::join!(Minio::start_with(&[], Some(&certificates)), Odeon::start());
+    let (minio, odeon) = tokio::join!(Minio::start_with(Some(&certificates)), Odeon::start());
     minio.create_bucket(BUCKET).await;
     let trusting = |url: &str, ca: &str| config(url, json!({"s3.ssl.truststore.location": ca}));
     let other_host = Proxy::at("127.0.0.2", minio.port).await;
