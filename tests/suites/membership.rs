@@ -1,16 +1,14 @@
 //! Processes that bootstrap a cluster, lose their state, move, lose their quorum and stop together.
 
-#![expect(clippy::disallowed_methods, reason = "real processes have real files and clocks")]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 use odeon_client::{Client, ClientConfig, QuorumState, parse_addresses};
+use odeon_launcher::NodeFiles;
 use odeon_tests::process::{Process, READY_LIMIT, binary, free_port_pairs, says};
 use serde_json::{Value, json};
 
@@ -49,7 +47,7 @@ impl Cluster {
     }
 
     fn log(&self, id: i32) -> String {
-        fs::read_to_string(self.home.path().join(format!("{id}.log"))).unwrap()
+        fs::read_to_string(NodeFiles::new(self.home.path(), id).log).unwrap()
     }
 
     fn address(&self, id: i32) -> String {
@@ -75,14 +73,11 @@ impl Cluster {
             self.settings,
             self.data(id).display()
         );
-        let file = self.home.path().join(format!("{id}.properties"));
-        fs::write(&file, text).unwrap();
+        let files = NodeFiles::new(self.home.path(), id);
         let console = format!("127.0.0.1:{}", self.ports[&id][1]);
-        let mut command = Command::new(binary());
-        command.args(["start", "--connect", "off", "--console", &console, "--config"]).arg(file);
-        let log = self.home.path().join(format!("{id}.log"));
-        fs::write(&log, "").unwrap();
-        self.running.insert(id, Process::start(&mut command, &log).unwrap());
+        let mut command = files.command(binary(), &text).unwrap();
+        command.args(["--connect", "off", "--console", &console]);
+        self.running.insert(id, files.start_with_empty_log(&mut command).unwrap());
     }
 
     fn kill(&mut self, id: i32) {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use odeon_client::{
     Client, ClientConfig, Isolation, NewTopic, ProducerConfig, Record, parse_addresses,
 };
-use odeon_launcher::Process;
+use odeon_launcher::{NodeFiles, Process};
 use odeon_tests::process::{ClusterProcess, binary, says};
 use tokio::time::timeout;
 
@@ -230,22 +230,12 @@ fn the_three_commands_of_the_readme_start_a_cluster() {
     runtime.block_on(async { produce(&at(&bootstrap).await, "readme", 0, "two").await });
 }
 
-/// Starts a node from a file with these lines, in a directory of its own.
+/// Starts a node from a file with these lines.
 fn from_file(home: &Path, id: i32, lines: &str) -> Process {
-    let directory = home.join(id.to_string());
-    std::fs::create_dir_all(&directory).expect("a temporary directory");
-    let file = directory.join("server.properties");
-    let text = format!("node.id={id}\nlog.dirs={}\n{lines}", directory.join("data").display());
-    std::fs::write(&file, text).expect("a temporary directory");
-    let mut process = std::process::Command::new(binary());
-    let log = std::fs::File::options()
-        .create(true)
-        .append(true)
-        .open(directory.join("log"))
-        .expect("a log");
-    process.args(["start", "--console", "off", "--config"]).arg(file);
-    process.stdout(std::process::Stdio::null()).stderr(log);
-    Process::from(process.spawn().expect("the binary starts"))
+    let files = NodeFiles::new(home, id);
+    let text = format!("node.id={id}\nlog.dirs={}/data-{id}\n{lines}", home.display());
+    let mut command = files.command(binary(), &text).expect("the directory is writable");
+    files.start(command.args(["--console", "off"])).expect("the binary starts")
 }
 
 #[test]

@@ -7,9 +7,11 @@
 use std::time::{Duration, Instant};
 
 pub mod minio;
+mod node;
 mod ports;
 mod process;
 
+pub use node::NodeFiles;
 pub use ports::{free_port, free_port_pairs};
 pub use process::{Process, READY_LIMIT, send_signal};
 

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use odeon_launcher::{Process, send_signal};
+use odeon_launcher::{NodeFiles, Process, send_signal};
 use odeon_tests::process::{CLIENTS, ClusterProcess, Surroundings, Volume};
 
 /// What becomes of a node.
@@ -58,13 +57,10 @@ pub enum Nodes {
 fn start_kafka(ids: &[i32]) -> BTreeMap<i32, Process> {
     let directory = std::env::var("ODEON_FAILOVER_DIRECTORY").expect("a directory");
     let words = std::env::var("ODEON_FAILOVER_COMMAND").expect("a command, one word a line");
-    let (words, mut nodes) = (Vec::from_iter(words.lines()), BTreeMap::new());
+    let line = Vec::from_iter(words.lines().map(String::from));
+    let mut nodes = BTreeMap::new();
     for id in ids {
-        let log = Path::new(&directory).join(format!("{id}.log"));
-        std::fs::write(&log, "").expect("an empty log");
-        let mut command = Command::new(words[0]);
-        command.args(&words[1..]).arg(format!("{id}.properties"));
-        let node = Process::start_logged(command.current_dir(&directory), &log);
+        let node = NodeFiles::new(Path::new(&directory), id).start_logged(&line);
         nodes.insert(*id, node.expect("Java runs"));
     }
     for node in nodes.values_mut() {

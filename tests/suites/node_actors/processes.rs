@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use odeon_client::{Client, ConsumerConfig, Isolation, OffsetSpec, Start, TopicPartition};
+use odeon_launcher::NodeFiles;
 use odeon_tests::process::{Process, binary, free_port_pairs, send_signal};
 
 use super::*;
@@ -62,8 +63,7 @@ impl Services {
     }
 
     fn launch(&mut self, id: i32, command: &mut std::process::Command) {
-        command.current_dir(self.home.path()).stdin(Stdio::piped());
-        let process = Process::start(command, &self.home.path().join(format!("{id}.log")));
+        let process = NodeFiles::new(self.home.path(), id).start(command.stdin(Stdio::piped()));
         self.processes.insert(id, process.unwrap());
     }
 
@@ -100,7 +100,7 @@ impl Services {
     }
 
     fn log(&self, id: i32) -> String {
-        std::fs::read_to_string(self.home.path().join(format!("{id}.log"))).unwrap()
+        std::fs::read_to_string(NodeFiles::new(self.home.path(), id).log).unwrap()
     }
 
     fn until_healthy(&self) {

@@ -1,11 +1,11 @@
 //! A node in a process of its own, started from a whole properties file.
 
-#![allow(clippy::disallowed_methods, reason = "processes have real files")]
+#![allow(clippy::disallowed_methods, reason = "waiting for a process blocks a real thread")]
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
+use odeon_launcher::NodeFiles;
 use odeon_tests::process::{READY_LIMIT, binary};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -71,7 +71,7 @@ impl Process {
     }
 
     pub fn log(&self) -> String {
-        self.read("node.log")
+        self.read("server.log")
     }
 
     /// A file of the node's working directory; empty if it does not exist.
@@ -91,21 +91,9 @@ pub async fn start_all(properties: impl IntoIterator<Item = String>) -> Vec<Proc
 }
 
 fn spawn(home: &Path, properties: &str) -> Option<odeon_launcher::Process> {
-    fs::write(home.join("server.properties"), properties).unwrap();
-    let mut command = Command::new(binary());
-    command
-        .args([
-            "start",
-            "--json",
-            "--config",
-            "server.properties",
-            "--data",
-            "data",
-            "--console",
-            "off",
-        ])
-        .current_dir(home)
-        .env("RUST_LOG", "warn,odeon=debug,openraft=error");
-    fs::write(home.join("node.log"), "").unwrap();
-    Some(odeon_launcher::Process::start(&mut command, &home.join("node.log")).unwrap())
+    let files = NodeFiles::new(home, "server");
+    let mut command = files.command(binary(), properties).unwrap();
+    command.args(["--json", "--data", "data", "--console", "off"]);
+    command.env("RUST_LOG", "warn,odeon=debug,openraft=error");
+    Some(files.start_with_empty_log(&mut command).unwrap())
 }

@@ -7,10 +7,10 @@ use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use odeon_launcher::{Process, send_signal};
+use odeon_launcher::{NodeFiles, Process, send_signal};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::compat::broker::{CLUSTER_ID, Ports, free_ports, fresh, voters};
+use crate::compat::broker::{CLUSTER_ID, Ports, free_ports, fresh, node_properties, voters};
 use crate::sh::{self, Result};
 
 /// In a larger cluster, only the first three nodes are controllers.
@@ -90,7 +90,7 @@ impl Nodes {
     /// Adds lines to every node's properties file.
     pub(crate) fn configure(&self, settings: &str) -> Result<()> {
         for id in 1..=self.count {
-            let path = self.folder.join(format!("{id}.properties"));
+            let path = NodeFiles::new(&self.folder, id).properties;
             fs::write(&path, fs::read_to_string(&path)? + settings)?;
         }
         Ok(())
@@ -118,11 +118,12 @@ impl Nodes {
         let ports = free_ports(count);
         let controllers = if count > MAX_CONTROLLERS { 3 } else { count };
         let voters = voters(&ports[..controllers]);
-        for (id, own) in (1..).zip(&ports) {
-            let path = folder.join(format!("{id}.properties"));
+        for (id, own) in (1_usize..).zip(&ports) {
+            let path = NodeFiles::new(&folder, id).properties;
             let tls = stores.map(|stores| tls_properties(stores, *own));
-            let mut text = properties(&folder, id, *own) + &tls.unwrap_or_default();
-            if id as usize > controllers {
+            let data = folder.join(format!("data-{id}"));
+            let mut text = node_properties(id, *own, &data) + SETTINGS + &tls.unwrap_or_default();
+            if id > controllers {
                 text +=
                     &format!("process.roles=broker\nlisteners=PLAINTEXT://127.0.0.1:{}\n", own[0]);
             }
@@ -179,11 +180,7 @@ impl Nodes {
     /// Starts a node with an empty log, after killing it if it runs. Does not wait until it serves.
     pub(crate) fn spawn(&self, id: usize) -> Result<()> {
         self.kill(id);
-        let (line, log) = (self.command_line(), self.log(id));
-        fs::write(&log, "")?;
-        let mut command = Command::new(&line[0]);
-        command.args(&line[1..]).arg(format!("{id}.properties"));
-        let process = Process::start_logged(command.current_dir(&self.folder), &log)?;
+        let process = NodeFiles::new(&self.folder, id).start_logged(&self.command_line())?;
         self.processes().insert(id, process);
         Ok(())
     }
@@ -195,7 +192,7 @@ impl Nodes {
 
     /// The file with a node's output.
     pub(crate) fn log(&self, id: usize) -> PathBuf {
-        self.folder.join(format!("{id}.log"))
+        NodeFiles::new(&self.folder, id).log
     }
 
     /// The ids of the started nodes that have exited.
@@ -280,25 +277,13 @@ impl Make {
     }
 }
 
-fn properties(folder: &Path, id: i32, [port, controller, ..]: Ports) -> String {
-    format!(
-        "process.roles=broker,controller\n\
-         node.id={id}\n\
-         listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-         advertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
-         controller.listener.names=CONTROLLER\n\
-         inter.broker.listener.name=PLAINTEXT\n\
-         listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-         group.initial.rebalance.delay.ms=0\n\
-         group.share.min.record.lock.duration.ms=1000\n\
-         log.retention.check.interval.ms=10000\n\
-         log.segment.delete.delay.ms=100\n\
-         log.dirs={}/data-{id}\n",
-        folder.display()
-    )
-}
+const SETTINGS: &str = "\
+group.share.min.record.lock.duration.ms=1000
+log.retention.check.interval.ms=10000
+log.segment.delete.delay.ms=100
+";
 
-/// Overrides the listeners of [`properties`]. The plaintext one stays, for the commands that create topics.
+/// Overrides the listeners of [`node_properties`]. The plaintext one stays, for the commands that create topics.
 fn tls_properties(stores: &Path, [port, controller, _, tls, ..]: Ports) -> String {
     let (clients, stores) =
         (format!("PLAINTEXT://127.0.0.1:{port},SSL://127.0.0.1:{tls}"), stores.display());

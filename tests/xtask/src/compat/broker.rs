@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use odeon_launcher::{Process, free_port_pairs, poll};
+use odeon_launcher::{NodeFiles, Process, free_port_pairs, poll};
 
 use super::secure;
 use crate::sh::{self, Result};
@@ -83,18 +83,13 @@ impl Broker {
         }
         for (id, own) in (1..).zip(&ports) {
             let data = data.map_or_else(|| folder.join(format!("data{id}")), Path::to_owned);
-            let mut more = format!("{more}node.id={id}\nlog.dirs={}\n", data.display());
+            let mut text = node_properties(id, *own, &data) + SETTINGS + &more;
             if is_secured {
-                more.push_str(&secure::settings(&folder, *own));
+                text.push_str(&secure::settings(&folder, *own));
             }
-            let config = write_config(&folder, *own, &more)?;
-            let own_config = folder.join(format!("server{id}.properties"));
-            fs::rename(config, &own_config)?;
-            let mut command = Command::new(binary);
-            command.args(["start", "--json", "--request-log", "--console", "off"]);
-            command.arg("--config").arg(&own_config);
-            command.env("RUST_LOG", "info,openraft=error");
-            command.current_dir(&folder).stdin(Stdio::null());
+            let mut command = NodeFiles::new(&folder, id).command(binary, &text)?;
+            command.args(["--json", "--request-log", "--console", "off"]);
+            command.env("RUST_LOG", "info,openraft=error").stdin(Stdio::null());
             broker.children.push(Process::start(&mut command, &log)?);
         }
         for child in &broker.children {
@@ -110,8 +105,9 @@ impl Broker {
         let folder = fresh(&home.join("node-kafka"))?;
         let ports = free_ports(1)[0];
         let environment = secure::prepare(&folder, ports)?;
-        let config =
-            write_config(&folder, ports, &(secure::settings(&folder, ports) + KAFKA_ONLY))?;
+        let NodeFiles { properties, log, .. } = NodeFiles::new(&folder, "node");
+        let text = node_properties(1, ports, &folder.join("data")) + &voters(&[ports]) + SETTINGS;
+        fs::write(&properties, text + &secure::settings(&folder, ports) + KAFKA_ONLY)?;
         let log4j = sh::root().join("tests/compat/lib/log4j2-server.xml");
         let java = |class: &str| {
             let mut java = Command::new("java");
@@ -121,19 +117,16 @@ impl Broker {
             java
         };
         let mut format = java("kafka.tools.StorageTool");
-        format.args(["format", "-t", CLUSTER_ID, "-c"]).arg(&config);
+        format.args(["format", "-t", CLUSTER_ID, "-c"]).arg(&properties);
         sh::run(format.stdout(File::create(folder.join("format.log"))?))?;
-        let log = folder.join("node.log");
-        let mut command = java("kafka.Kafka");
-        command.arg(&config).stdin(Stdio::null());
-        command.stdout(File::create(&log)?).stderr(File::create(folder.join("node.err"))?);
+        let node = Process::start_logged(java("kafka.Kafka").arg(&properties), &log)?;
         let broker = Self {
             bootstrap: format!("127.0.0.1:{}", ports[0]),
             name: "Apache Kafka",
             data: Some(folder.join("data")),
             log: Some(log),
             environment,
-            children: vec![command.spawn()?.into()],
+            children: vec![node],
         };
         broker.wait()?;
         Ok(broker)
@@ -211,25 +204,23 @@ pub(crate) fn free_ports(nodes: usize) -> Vec<Ports> {
     (0..nodes).map(|_| free_port_pairs()).collect()
 }
 
-/// What suites want of a broker, in the words of Kafka's server.properties.
-fn write_config(folder: &Path, [port, controller, ..]: Ports, more: &str) -> Result<PathBuf> {
-    let path = folder.join("server.properties");
-    let text = format!(
+/// The properties of a node that is both broker and controller, without the [`voters`]. Later lines override them.
+pub(crate) fn node_properties(id: usize, [port, controller, ..]: Ports, data: &Path) -> String {
+    format!(
         "process.roles=broker,controller\n\
-         node.id=1\n\
+         node.id={id}\n\
          listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
          advertised.listeners=PLAINTEXT://127.0.0.1:{port}\n\
          controller.listener.names=CONTROLLER\n\
          inter.broker.listener.name=PLAINTEXT\n\
          listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
-         controller.quorum.voters=1@127.0.0.1:{controller}\n\
-         log.dirs={}\n{SETTINGS}{more}",
-        folder.join("data").display()
-    );
-    fs::write(&path, text)?;
-    Ok(path)
+         group.initial.rebalance.delay.ms=0\n\
+         log.dirs={}\n",
+        data.display()
+    )
 }
 
+/// The settings that the suites expect.
 const SETTINGS: &str = "\
 num.partitions=4
 auto.create.topics.enable=true
@@ -239,7 +230,6 @@ offsets.topic.replication.factor=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=8
-group.initial.rebalance.delay.ms=0
 group.min.session.timeout.ms=1000
 group.streams.min.session.timeout.ms=6000
 group.streams.min.heartbeat.interval.ms=1000

@@ -1,14 +1,23 @@
 //! Three nodes with a producer, consumer groups and connectors.
 
-use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use odeon_launcher::NodeFiles;
+
 use super::{Process, http, succeeds, until};
-use crate::compat::broker::{Ports, free_ports, voters};
+use crate::compat::broker::{Ports, free_ports, node_properties, voters};
 use crate::sh::Result;
+
+const SETTINGS: &str = "\
+default.replication.factor=3
+min.insync.replicas=2
+odeon.http.console.open=true
+offsets.topic.num.partitions=6
+transaction.state.log.num.partitions=3
+";
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -37,26 +46,13 @@ impl Cluster {
     }
 
     pub(super) fn start_node(&mut self, index: usize) -> Result<()> {
-        let ([port, controller, console, connect, ..], id) = (self.ports[index], index + 1);
-        let properties = format!(
-            "process.roles=broker,controller\n\
-             node.id={id}\n\
-             listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}\n\
-             controller.listener.names=CONTROLLER\n\
-             log.dirs=data-{id}\n\
-             default.replication.factor=3\n\
-             min.insync.replicas=2\n\
-             odeon.http.console.open=true\n\
-             offsets.topic.num.partitions=6\n\
-             transaction.state.log.num.partitions=3\n\
-             group.initial.rebalance.delay.ms=0\n{}",
-            voters(&self.ports)
-        );
-        fs::write(self.home.join(format!("{id}.properties")), properties)?;
-        let start = format!(
-            "start --config {id}.properties --console 127.0.0.1:{console} --connect 127.0.0.1:{connect}"
-        );
-        self.nodes[index] = Some(self.spawn(&start, &format!("node-{id}.log"))?);
+        let id = index + 1;
+        let own = node_properties(id, self.ports[index], Path::new(&format!("data-{id}")));
+        let files = NodeFiles::new(&self.home, format!("node-{id}"));
+        let mut command = files.command(&self.odeon, &(own + SETTINGS + &voters(&self.ports)))?;
+        command.arg("--console").arg(&self.consoles()[index]);
+        command.arg("--connect").arg(&self.addresses(3)[index]);
+        self.nodes[index] = Some(files.start(command.stdin(Stdio::piped()))?);
         Ok(())
     }
 
