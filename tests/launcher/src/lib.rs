@@ -13,7 +13,7 @@ mod process;
 
 pub use node::NodeFiles;
 pub use ports::{free_port, free_port_pairs};
-pub use process::{Process, READY_LIMIT, send_signal};
+pub use process::{Process, READY_LIMIT, ignored_test, proc_kib, send_signal, status_kib};
 
 /// Calls `check` until it succeeds, at growing intervals.
 ///

@@ -33,6 +33,28 @@ pub fn send_signal(pid: u32, name: &str) {
     kill_process(pid, signal).expect("the process exists");
 }
 
+/// Returns the command that runs one ignored test of the current executable, for code that needs its own process.
+///
+/// # Panics
+/// The executable's path is unknown.
+pub fn ignored_test(name: &str) -> Command {
+    let mut command = Command::new(std::env::current_exe().expect("the test has a path"));
+    command.args([name, "--exact", "--ignored", "--nocapture"]);
+    command
+}
+
+/// Reads a field of a process's `status` file, such as `VmRSS:`, in KiB.
+pub fn status_kib(pid: u32, field: &str) -> Option<u64> {
+    proc_kib(&format!("{pid}/status"), field)
+}
+
+/// Like [`status_kib`], for any file below `/proc`.
+pub fn proc_kib(file: &str, field: &str) -> Option<u64> {
+    let text = fs::read_to_string(format!("/proc/{file}")).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(field))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
 fn spawn(command: &mut Command) -> io::Result<Child> {
     let child = command.spawn();
     child.map_err(|error| io::Error::other(format!("{command:?}: {error}")))
@@ -85,6 +107,13 @@ impl Process {
     pub fn next_line(&self, timeout: Duration) -> Result<String, mpsc::RecvTimeoutError> {
         let lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         lines.recv_timeout(timeout)
+    }
+
+    /// Skips standard output up to `marker`, and returns the rest of that line. `timeout` applies to each line.
+    pub fn text_after(&self, marker: &str, timeout: Duration) -> io::Result<String> {
+        let mut lines = std::iter::from_fn(|| self.next_line(timeout).ok());
+        let text = lines.find_map(|line| Some(line.split_once(marker)?.1.to_owned()));
+        text.ok_or_else(|| self.error(&format!("did not print {marker:?}")))
     }
 
     /// Waits for the ready message of a node or a worker that was started with `--json`.

@@ -2,11 +2,11 @@
 
 use std::io::Read;
 use std::net::Ipv4Addr;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use odeon_connect::{SinkMessage, SourceBatch, SourceMessage, TaskContext};
-use odeon_tests::process::free_port_pairs;
+use odeon_launcher::{Process, READY_LIMIT, free_port_pairs, ignored_test};
 use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, call_t, pg};
 use ractor_cluster::{NodeServer, NodeServerMessage, RactorClusterMessage, client_connect};
 
@@ -117,13 +117,6 @@ async fn node_server(port: u16, name: &str) -> ActorRef<NodeServerMessage> {
     Actor::spawn(None, server.with_listen_addr(Ipv4Addr::LOCALHOST.into()), ()).await.unwrap().0
 }
 
-/// Starts one of this file's ignored tests in a process of its own.
-fn process(test: &str) -> Command {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([&format!("connect::actors::{test}"), "--exact", "--ignored", "--nocapture"]);
-    command
-}
-
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "started by a_bare_actor_is_restarted_and_talks_to_an_actor_in_another_process"]
 async fn ledger_process() {
@@ -167,13 +160,11 @@ async fn bookkeeper_process() {
 #[test]
 fn a_bare_actor_is_restarted_and_talks_to_an_actor_in_another_process() {
     let log = tempfile::NamedTempFile::new().unwrap();
-    let ledger =
-        odeon_launcher::Process::start(process("ledger_process").stdin(Stdio::piped()), log.path())
-            .unwrap();
-    let port = std::iter::from_fn(|| ledger.next_line(odeon_launcher::READY_LIMIT).ok())
-        .find_map(|line| Some(line.split_once("ready ")?.1.to_owned()))
-        .unwrap();
-    let output = process("bookkeeper_process").env("LEDGER_PORT", port).output().unwrap();
+    let mut ledger = ignored_test("connect::actors::ledger_process");
+    let ledger = Process::start(ledger.stdin(Stdio::piped()), log.path()).unwrap();
+    let port = ledger.text_after("ready ", READY_LIMIT).unwrap();
+    let mut bookkeeper = ignored_test("connect::actors::bookkeeper_process");
+    let output = bookkeeper.env("LEDGER_PORT", port).output().unwrap();
     let (printed, errors) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success() && printed.contains("1 passed"), "{printed}{errors}");

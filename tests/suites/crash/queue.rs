@@ -7,7 +7,6 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -122,12 +121,9 @@ async fn worker() {
 }
 
 fn start_worker(directory: &Path, bootstrap: &str, index: usize) -> Process {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command
-        .args(["--ignored", "--nocapture", "--exact", "crash::queue::worker"])
-        .current_dir(directory);
+    let mut command = odeon_launcher::ignored_test("crash::queue::worker");
     command.env("ODEON_QUEUES_BOOTSTRAP", bootstrap).env("ODEON_QUEUES_WORKER", index.to_string());
-    Process::start(&mut command, &directory.join("workers.log")).unwrap()
+    Process::start(command.current_dir(directory), &directory.join("workers.log")).unwrap()
 }
 
 async fn produce(client: Client, jobs: Range<u64>) {

@@ -2,10 +2,10 @@
 
 use std::io::Read;
 use std::net::{IpAddr, Ipv4Addr};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use odeon_client::ClientError;
-use odeon_tests::process::free_port_pairs;
+use odeon_launcher::{Process, READY_LIMIT, free_port_pairs, ignored_test};
 use ractor::{call_t, pg};
 use ractor_cluster::{NodeServer, NodeServerMessage, client_connect};
 
@@ -44,18 +44,12 @@ fn another_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_producer_is_reached_from_another_process() {
-    let inner = ["delivery::remote::another_service", "--exact", "--ignored", "--nocapture"];
     let log = tempfile::NamedTempFile::new().unwrap();
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(inner).stdin(Stdio::piped());
-    let mut service = odeon_launcher::Process::start(&mut command, log.path()).unwrap();
-    let ready = std::iter::from_fn(|| service.next_line(odeon_launcher::READY_LIMIT).ok())
-        .find_map(|line| {
-            let (_, ready) = line.split_once("ready ")?;
-            let (port, bootstrap) = ready.split_once(' ')?;
-            Some((port.parse::<u16>().unwrap(), bootstrap.to_owned()))
-        });
-    let (port, bootstrap) = ready.expect("the service starts");
+    let mut command = ignored_test("delivery::remote::another_service");
+    let mut service = Process::start(command.stdin(Stdio::piped()), log.path()).unwrap();
+    let ready = service.text_after("ready ", READY_LIMIT).unwrap();
+    let (port, bootstrap) = ready.split_once(' ').unwrap();
+    let port: u16 = port.parse().unwrap();
 
     let server = node_server(0, "caller").await;
     client_connect(&server, (HOST, port)).await.unwrap();
@@ -79,7 +73,7 @@ async fn a_producer_is_reached_from_another_process() {
     let refused = refused.unwrap().unwrap_err();
     assert!(matches!(refused, ClientError::Refused { .. }), "{refused:?}");
 
-    let client = Client::connect(&bootstrap).await.unwrap();
+    let client = Client::connect(bootstrap).await.unwrap();
     let mut consumer = client.consumer(ConsumerConfig::default());
     let all = (TopicPartition::new(TOPIC, 0), Start::Find(OffsetSpec::Earliest));
     consumer.assign([all]);

@@ -6,7 +6,7 @@
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,16 +87,11 @@ impl Target {
     fn start() -> Self {
         let dir = tempfile::TempDir::new().unwrap();
         let log = dir.path().join("stderr");
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command
-            .args(["--exact", "gateway::hostile::the_node", "--ignored", "--nocapture"])
-            .env("RUST_BACKTRACE", "0")
-            .stdin(Stdio::piped());
+        let mut command = odeon_launcher::ignored_test("gateway::hostile::the_node");
+        command.env("RUST_BACKTRACE", "0").stdin(Stdio::piped());
         let child = odeon_launcher::Process::start(&mut command, &log).unwrap();
-        let line = std::iter::from_fn(|| child.next_line(odeon_launcher::READY_LIMIT).ok())
-            .find(|line| line.starts_with(MARK));
-        let line = line.expect("the node starts");
-        let mut words = line.split(' ').skip(1);
+        let line = child.text_after(MARK, odeon_launcher::READY_LIMIT).unwrap();
+        let mut words = line.split(' ');
         let address = words.next().unwrap().parse().unwrap();
         let id = u128::from_str_radix(words.next().unwrap(), 16).unwrap();
         let world = World { topic_id: odeon_model::Uuid(id.to_be_bytes()) };
@@ -105,11 +100,7 @@ impl Target {
 
     /// Resident memory in MiB.
     fn resident_mib(&self) -> u64 {
-        let path = format!("/proc/{}/status", self.child.id());
-        let status = std::fs::read_to_string(path).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
-        let kib: u64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
-        kib / 1024
+        odeon_launcher::status_kib(self.child.id(), "VmRSS:").unwrap() / 1024
     }
 
     /// What is wrong with the node, if anything.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use odeon_client::{Client, ConsumerConfig, Isolation, OffsetSpec, Start, TopicPartition};
-use odeon_launcher::NodeFiles;
+use odeon_launcher::{NodeFiles, ignored_test};
 use odeon_tests::process::{Process, binary, free_port_pairs, send_signal};
 
 use super::*;
@@ -69,8 +69,7 @@ impl Services {
 
     fn start(&mut self, id: i32) {
         let arguments = serde_json::json!([self.list, id, format!("data-{id}"), self.partitions]);
-        let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "node_actors::processes::service", "--ignored", "--nocapture"]);
+        let mut command = ignored_test("node_actors::processes::service");
         self.launch(id, command.env(SERVICE, arguments.to_string()));
     }
 
@@ -85,13 +84,7 @@ impl Services {
     fn ask(&mut self, id: i32, command: &Command) -> Result<Identity, String> {
         let process = self.processes.get_mut(&id).unwrap();
         writeln!(process.stdin.as_mut().unwrap(), "{}", serde_json::json!(command)).unwrap();
-        loop {
-            if let Some((_, outcome)) =
-                process.next_line(TIMEOUT * 2).unwrap().split_once("outcome ")
-            {
-                return serde_json::from_str(outcome).unwrap();
-            }
-        }
+        serde_json::from_str(&process.text_after("outcome ", TIMEOUT * 2).unwrap()).unwrap()
     }
 
     /// Retries, because a request to a node that has just failed has an unknown outcome.

@@ -5,6 +5,8 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+pub(crate) use odeon_launcher::{proc_kib, status_kib};
+
 /// Whatever went wrong, in words.
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
@@ -96,16 +98,4 @@ pub(crate) fn need(program: &str) -> Result<()> {
         apt(&["update", "-q"])?;
         install()
     })
-}
-
-/// What the kernel says of a process's memory, in KiB: a line of its `status`.
-pub(crate) fn status_kib(process: u32, name: &str) -> Option<u64> {
-    proc_kib(&format!("{process}/status"), name)
-}
-
-/// The same of any file below `/proc`.
-pub(crate) fn proc_kib(file: &str, name: &str) -> Option<u64> {
-    let all = std::fs::read_to_string(format!("/proc/{file}")).ok()?;
-    let line = all.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_whitespace().next()?.parse().ok()
 }

@@ -211,9 +211,7 @@ impl Process {
 
     /// A field of the process's `status` file.
     pub(crate) fn status_kib(&self, field: &str) -> u64 {
-        let status = self.proc_file("status");
-        let line = status.lines().find_map(|line| line.strip_prefix(field));
-        line.unwrap().trim_end_matches("kB").trim().parse().unwrap()
+        odeon_launcher::status_kib(self.pid(), field).unwrap()
     }
 }
 
