@@ -10,6 +10,8 @@ pub mod minio;
 mod node;
 mod ports;
 mod process;
+#[cfg(feature = "proxy")]
+pub mod proxy;
 
 pub use node::NodeFiles;
 pub use ports::{free_port, free_port_pairs};

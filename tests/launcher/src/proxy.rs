@@ -9,7 +9,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-use super::free_port;
+use crate::free_port;
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Faults {
@@ -21,8 +21,9 @@ struct Faults {
 }
 
 /// Forwards a loopback port to another. It runs on the test's runtime, so it stalls while the test blocks its thread.
-pub(crate) struct Proxy {
-    pub(crate) port: u16,
+#[derive(Debug)]
+pub struct Proxy {
+    pub port: u16,
     faults: watch::Sender<Faults>,
     /// The bytes that were forwarded to the server, and to clients.
     forwarded: Arc<[AtomicU64; 2]>,
@@ -30,12 +31,12 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    pub(crate) async fn to(server_port: u16) -> Self {
+    pub async fn to(server_port: u16) -> Self {
         Self::at("127.0.0.1", server_port).await
     }
 
     /// Listens on another loopback address, such as one that the server's certificate does not name.
-    pub(crate) async fn at(host: &str, server_port: u16) -> Self {
+    pub async fn at(host: &str, server_port: u16) -> Self {
         let port = free_port();
         let listener = TcpListener::bind((host, port)).await.unwrap();
         let (faults, watched) = watch::channel(Faults::default());
@@ -56,57 +57,57 @@ impl Proxy {
     }
 
     /// Closes the open connections, and discards the data that they hold. New ones are not affected.
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         self.faults.send_modify(|faults| faults.generation += 1);
     }
 
     /// Closes the open connections, and every new one until [`heal`](Self::heal).
-    pub(crate) fn reject(&self) {
+    pub fn reject(&self) {
         self.faults.send_modify(|faults| faults.rejects = true);
     }
 
     /// Keeps connections open but forwards nothing, like a network partition.
-    pub(crate) fn block(&self) {
+    pub fn block(&self) {
         self.faults.send_modify(|faults| faults.limits = [Some(0); 2]);
     }
 
     /// Forwards requests but no responses, so that the server acts and the client does not learn of it.
-    pub(crate) fn block_responses(&self) {
+    pub fn block_responses(&self) {
         self.block_responses_after(0);
     }
 
     /// Holds responses once [`response_bytes`](Self::response_bytes) has reached `total`.
-    pub(crate) fn block_responses_after(&self, total: u64) {
+    pub fn block_responses_after(&self, total: u64) {
         self.faults.send_modify(|faults| faults.limits[1] = Some(total));
     }
 
     /// Forwards `bytes` more of the responses, and holds the rest.
-    pub(crate) fn allow_responses(&self, bytes: u64) {
+    pub fn allow_responses(&self, bytes: u64) {
         self.block_responses_after(self.response_bytes() + bytes);
     }
 
     /// Whether the responses have reached their limit.
-    pub(crate) fn holds_responses(&self) -> bool {
+    pub fn holds_responses(&self) -> bool {
         self.faults.borrow().limits[1].is_some_and(|limit| self.response_bytes() >= limit)
     }
 
     /// Holds requests once [`request_bytes`](Self::request_bytes) has reached `total`.
-    pub(crate) fn block_requests_after(&self, total: u64) {
+    pub fn block_requests_after(&self, total: u64) {
         self.faults.send_modify(|faults| faults.limits[0] = Some(total));
     }
 
     /// Ends all faults. Blocked connections continue where they stopped.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.faults.send_modify(|faults| {
             *faults = Faults { generation: faults.generation, ..Faults::default() }
         });
     }
 
-    pub(crate) fn request_bytes(&self) -> u64 {
+    pub fn request_bytes(&self) -> u64 {
         self.forwarded[0].load(Ordering::Relaxed)
     }
 
-    pub(crate) fn response_bytes(&self) -> u64 {
+    pub fn response_bytes(&self) -> u64 {
         self.forwarded[1].load(Ordering::Relaxed)
     }
 }
