@@ -17,5 +17,5 @@ pub mod requests;
 pub use cluster::{ClusterBuilder, ClusterClient, TestCluster};
 pub use node::{NodeBuilder, TestNode};
 pub use polling::{poll, poll_until};
-pub use proxy::Proxy;
+pub use proxy::UnreliableProxy;
 pub use raw::{RawConnection, frame_of};

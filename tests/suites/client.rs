@@ -15,7 +15,7 @@ use odeon_client::{
 };
 use odeon_kernel::Rng;
 use odeon_model::{ErrorCode, TopicPartition};
-use odeon_tests::{Proxy, RawConnection};
+use odeon_tests::{RawConnection, UnreliableProxy};
 
 mod administration;
 mod groups;
@@ -33,7 +33,7 @@ struct Cluster {
     bootstrap: String,
     own: Option<Node>,
     /// The proxy through which clients connect.
-    proxy: Option<Proxy>,
+    proxy: Option<UnreliableProxy>,
 }
 
 impl Cluster {
@@ -45,12 +45,12 @@ impl Cluster {
             let node = Node::builder().start().await.unwrap();
             return Self { bootstrap: node.bootstrap(), own: Some(node), proxy: None };
         };
-        let proxy = Proxy::start(seed.parse().unwrap()).await;
-        let way = format!("PLAINTEXT://{}", proxy.address());
-        let node = Node::builder().set("advertised.listeners", way);
+        let proxy = UnreliableProxy::start(seed.parse().unwrap()).await;
+        let bootstrap = format!("127.0.0.1:{}", proxy.inner.port);
+        let node = Node::builder().set("advertised.listeners", format!("PLAINTEXT://{bootstrap}"));
         let node = node.start().await.unwrap();
-        proxy.lead_to(node.bootstrap().parse().unwrap());
-        Self { bootstrap: proxy.address().to_string(), own: Some(node), proxy: Some(proxy) }
+        proxy.inner.forward_to(node.bootstrap().parse::<std::net::SocketAddr>().unwrap().port());
+        Self { bootstrap, own: Some(node), proxy: Some(proxy) }
     }
 
     /// Whether the test started the cluster, and so may change cluster-wide state.

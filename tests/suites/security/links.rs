@@ -1,15 +1,13 @@
 //! Links between nodes: what crosses the wire, and who counts as a node.
 
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use odeon_client::{Client, NewTopic};
-use odeon_kernel::TaskGuard;
+use odeon_launcher::proxy::{Proxy, Tap};
 use odeon_tests::RawConnection;
 use odeon_tests::process::free_port_pairs;
 use odeon_tls::Usage;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 
 use super::pki::{Pki, round_trip, until};
 use super::process::{Process, start_all};
@@ -18,50 +16,29 @@ const BOTH: &str = "broker,controller";
 const SECRET: &str = "odeon.cluster.secret=a marked secret of the cluster";
 const RECORD: &str = "a marked record that is replicated";
 
-/// Forwards connections to a port, and keeps the bytes of each direction.
-struct Recorder {
-    port: u16,
-    streams: Arc<Mutex<Vec<Vec<u8>>>>,
-    _task: TaskGuard<()>,
-}
+/// The bytes of one direction of one connection.
+#[derive(Clone, Default)]
+struct Recording(Arc<Mutex<Vec<u8>>>);
 
-impl Recorder {
-    async fn start(target: u16) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, streams) = (listener.local_addr().unwrap().port(), Arc::<Mutex<_>>::default());
-        let recorded = streams.clone();
-        let _task = TaskGuard::spawn(async move {
-            while let Ok((near, _)) = listener.accept().await {
-                if let Ok(far) = TcpStream::connect(("127.0.0.1", target)).await {
-                    near.set_nodelay(true).and(far.set_nodelay(true)).unwrap();
-                    let ((near_read, near_write), (far_read, far_write)) =
-                        (near.into_split(), far.into_split());
-                    odeon_kernel::spawn(forward(near_read, far_write, recorded.clone()));
-                    odeon_kernel::spawn(forward(far_read, near_write, recorded.clone()));
-                }
-            }
-        });
-        Self { port, streams, _task }
+impl Tap for Recording {
+    fn on_read(&mut self, bytes: &[u8]) -> Option<Duration> {
+        self.0.lock().unwrap().extend(bytes);
+        None
     }
 }
 
-async fn forward(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    streams: Arc<Mutex<Vec<Vec<u8>>>>,
-) {
-    let index = {
-        let mut streams = streams.lock().unwrap();
-        streams.push(Vec::new());
-        streams.len() - 1
+type Recordings = Arc<Mutex<Vec<Recording>>>;
+
+/// Forwards connections to a port, and records them.
+async fn recorder(target: u16, recordings: Recordings) -> Proxy {
+    let taps = move || {
+        let both = <[Recording; 2]>::default();
+        recordings.lock().unwrap().extend_from_slice(&both);
+        both
     };
-    let mut buffer = vec![0; 64 << 10];
-    while let Ok(read @ 1..) = from.read(&mut buffer).await {
-        streams.lock().unwrap()[index].extend(&buffer[..read]);
-        if to.write_all(&buffer[..read]).await.is_err() {
-            return;
-        }
-    }
+    let proxy = Proxy::with_taps(taps).await;
+    proxy.forward_to(target);
+    proxy
 }
 
 struct Place {
@@ -69,27 +46,30 @@ struct Place {
     /// The listeners `CLIENT`, `INTERNAL` and `CONTROLLER`.
     ports: [u16; 3],
     /// Other nodes reach `INTERNAL` and `CONTROLLER` through these.
-    recorders: [Recorder; 2],
+    recorders: [Proxy; 2],
 }
 
 /// The plan of a cluster. Its clients use plaintext, so that only the links differ between tests.
 struct Plan {
     pki: Pki,
     places: Vec<Place>,
+    recordings: Recordings,
 }
 
 impl Plan {
     async fn new(roles: &[&'static str]) -> Self {
         let mut places = Vec::new();
+        let recordings = Recordings::default();
+        let record = |port| recorder(port, recordings.clone());
         for roles in roles {
             let [first, second] = free_port_pairs();
             places.push(Place {
                 roles,
                 ports: [first, first + 1, second],
-                recorders: [Recorder::start(first + 1).await, Recorder::start(second).await],
+                recorders: [record(first + 1).await, record(second).await],
             });
         }
-        Self { pki: Pki::new(), places }
+        Self { pki: Pki::new(), places, recordings }
     }
 
     /// The properties of node `id`, whose certificate has `CN=node-<id>`. `protocols` are those of `INTERNAL` and
@@ -149,9 +129,8 @@ impl Plan {
 
     /// Returns whether `text` crossed a link, after checking that the recorders saw enough bytes for the record.
     fn saw(&self, text: &str) -> bool {
-        let recorders = self.places.iter().flat_map(|place| &place.recorders);
-        let streams: Vec<Vec<u8>> =
-            recorders.flat_map(|one| one.streams.lock().unwrap().clone()).collect();
+        let recordings = self.recordings.lock().unwrap();
+        let streams = Vec::from_iter(recordings.iter().map(|one| one.0.lock().unwrap().clone()));
         assert!(streams.iter().any(|bytes| bytes.len() > RECORD.len() * 10_000));
         streams.iter().any(|bytes| String::from_utf8_lossy(bytes).contains(text))
     }
