@@ -19,9 +19,9 @@ use odeon_model::ErrorCode;
 use odeon_protocol::ApiKey;
 use odeon_tests::process::binary;
 
-/// Nodes that come and go in one process.
+/// The number of nodes that are started and stopped in one process.
 const NODES: usize = 200;
-/// What may stay of the second half of them, in KiB: less than a tenth of what one takes while it runs.
+/// The memory that the second half of them may leak, in KiB. Per node, it is under a tenth of a running node's memory.
 const LEFT_KIB: usize = 100 * NODES / 2;
 
 async fn write_and_read(bootstrap: &str, text: &str) {
@@ -36,7 +36,7 @@ async fn write_and_read_by(client: &Client, text: &str) {
     assert_eq!(read(client, "orders").await, text.as_bytes());
 }
 
-/// Reads in a group, and commits; the first value.
+/// Consumes in a group, commits, and returns the first value.
 async fn read(client: &Client, topic: &str) -> Vec<u8> {
     let mut consumer = client
         .consumer(ConsumerConfig { reset: OffsetReset::Earliest, ..ConsumerConfig::default() });
@@ -66,7 +66,7 @@ async fn a_client_in_the_nodes_process_needs_no_socket() {
     let metrics = &node.gateway().metrics;
     assert_eq!(metrics.connections_accepted.load(Ordering::Relaxed), 0);
     assert!(metrics.requests(ApiKey::Produce) > 0);
-    // It ends with the node.
+    // The client fails once the node has stopped.
     node.stop().await;
     assert!(client.admin().list_groups().await.is_err());
 }
@@ -82,7 +82,7 @@ impl Authorizer for ReadOnly {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_in_the_nodes_process_may_do_no_more_than_others() {
+async fn an_in_process_client_is_subject_to_authorization_and_size_limits() {
     let builder = Node::builder().authorizer(Arc::new(ReadOnly));
     let builder = builder.set("socket.request.max.bytes", "2000");
     let node = builder.start().await.unwrap();
@@ -97,7 +97,7 @@ async fn a_client_in_the_nodes_process_may_do_no_more_than_others() {
         let refused = producer.send(Record::to("orders").value("x")).await;
         let code = refused.unwrap_err().code();
         assert_eq!(code, Some(ErrorCode::TopicAuthorizationFailed));
-        // The connection is closed for it, each time.
+        // The node closes the connection at each attempt.
         let large = Record::to("orders").value(vec![b'x'; 2_000]);
         let refused = producer.send(large).await.unwrap_err();
         assert!(matches!(refused, ClientError::Expired { .. }), "{refused}");
@@ -106,7 +106,7 @@ async fn a_client_in_the_nodes_process_may_do_no_more_than_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_keeps_in_a_directory_what_it_was_given() {
+async fn a_node_with_a_data_directory_keeps_its_records_across_a_restart() {
     let home = tempfile::tempdir().unwrap();
     for round in ["first", "second"] {
         let node = Node::builder().data(home.path()).start().await.unwrap();
@@ -120,7 +120,7 @@ async fn a_node_keeps_in_a_directory_what_it_was_given() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_in_this_process_goes_on_without_one_of_its_nodes() {
+async fn an_in_process_cluster_continues_without_one_of_its_nodes() {
     let mut nodes = Node::builder().start_cluster(3).await.unwrap();
     let bootstrap: Vec<String> = nodes.iter().map(Node::bootstrap).collect();
     let client = Client::connect(&bootstrap.join(",")).await.unwrap();
@@ -139,10 +139,10 @@ async fn a_cluster_in_this_process_goes_on_without_one_of_its_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_which_a_node_cannot_start_says_so() {
+async fn starting_a_cluster_fails_if_one_node_cannot_start() {
     let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = taken.local_addr().unwrap();
-    // For the first of them.
+    // Only the first node can bind the freed port.
     drop(taken);
     let builder = Node::builder().set("listeners", format!("PLAINTEXT://{address}"));
     let failed = tokio::time::timeout(Duration::from_secs(30), builder.start_cluster(3));
@@ -151,7 +151,7 @@ async fn a_cluster_of_which_a_node_cannot_start_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_data_of_a_cluster_is_not_taken_for_that_of_a_lone_node() {
+async fn a_single_node_rejects_the_data_directory_of_a_cluster_member() {
     let folder = tempfile::tempdir().unwrap();
     let builder = || Node::builder().data(folder.path());
     for node in builder().start_cluster(3).await.unwrap() {
@@ -163,7 +163,7 @@ async fn the_data_of_a_cluster_is_not_taken_for_that_of_a_lone_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_room_for_records_goes_on_and_takes_them_again_once_there_is_some() {
+async fn a_node_with_full_storage_rejects_records_until_space_is_freed() {
     let builder = Node::builder().memory(64 << 20);
     let builder = builder.set("log.segment.delete.delay.ms", "0");
     let node = builder.start().await.unwrap();
@@ -173,7 +173,7 @@ async fn a_node_without_room_for_records_goes_on_and_takes_them_again_once_there
         ..Default::default()
     });
     let producer = producer.unwrap();
-    // The last gap is filled as well.
+    // The small records fill the space that the large ones leave.
     for size_bytes in [500_000, 1_000] {
         let refused = loop {
             let record = Record::to("large").value(vec![b'x'; size_bytes]);
@@ -183,7 +183,7 @@ async fn a_node_without_room_for_records_goes_on_and_takes_them_again_once_there
         };
         assert!(refused.contains("MB are free"), "{refused}");
     }
-    // Groups commit, topics come and go.
+    // Groups can still commit, and topics can be created and deleted.
     assert_eq!(read(&client, "large").await, [b'x'; 500_000]);
     let admin = client.admin();
     let created = admin.create_topics(&[NewTopic::named("small")], false).await;
@@ -211,7 +211,7 @@ fn held() -> (usize, usize, usize) {
     (count("/proc/self/fd"), count("/proc/self/task"), resident.parse().unwrap())
 }
 
-/// The other half of the next test, in a process where nothing else runs.
+/// The child process of the next test, in which nothing else runs.
 #[test]
 #[ignore = "started by the next one"]
 fn nodes_come_and_go() {
@@ -219,7 +219,7 @@ fn nodes_come_and_go() {
     let live = |number: usize| {
         runtime.block_on(async {
             let home = tempfile::tempdir().unwrap();
-            // On disk it is slower, so not each.
+            // Nodes on disk are slower, so only some use one.
             let builder = match number % 20 {
                 0 => Node::builder().data(home.path()),
                 _ => Node::builder(),
@@ -229,11 +229,11 @@ fn nodes_come_and_go() {
             node.stop().await;
         });
     };
-    // The first ones fill what is kept for the next.
+    // The first half warms up pools and caches.
     (0..NODES / 2).for_each(live);
     let (descriptors, threads, before_kib) = held();
     (NODES / 2..NODES).for_each(live);
-    // The last threads end by themselves.
+    // The last threads exit shortly after their node has stopped.
     let is_clean = |_: &usize| {
         std::thread::sleep(Duration::from_millis(10));
         let now = held();
@@ -249,7 +249,7 @@ fn nodes_come_and_go() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
-fn nodes_that_were_stopped_leave_nothing_behind() {
+fn stopped_nodes_leak_no_resources() {
     let inner = ["embedded::nodes_come_and_go", "--exact", "--ignored", "--nocapture"];
     let places = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let output = Command::new(std::env::current_exe().unwrap())
@@ -267,7 +267,7 @@ fn nodes_that_were_stopped_leave_nothing_behind() {
 }
 
 #[test]
-fn an_ephemeral_node_tells_where_it_is_and_ends_with_who_started_it() {
+fn an_ephemeral_node_prints_its_address_and_exits_with_its_parent() {
     let mut shell = Command::new("/bin/sh")
         .args(["-c", r#""$0" --ephemeral --console off & exec >&-; read -r end"#])
         .arg(binary())

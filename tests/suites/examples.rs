@@ -1,4 +1,4 @@
-//! Each example, run as a new user would, prints what its first lines promise.
+//! Each example, run as a new user would, prints the output that its header comment shows.
 
 // Processes of a test are started directly.
 #![allow(clippy::disallowed_methods)]
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use odeon_tests::process::example;
 
-/// What stands behind `$ COMMAND` in the first lines of an example.
+/// The output that follows `$ COMMAND` in an example's header comment.
 fn promised(example: &str, command: &str) -> String {
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples");
     let source = std::fs::read_to_string(format!("{examples}/{example}.rs")).unwrap();
@@ -32,57 +32,57 @@ fn check(name: &str) {
 }
 
 #[test]
-fn quickstart_prints_what_it_says() {
+fn quickstart_prints_its_documented_output() {
     check("quickstart");
 }
 
 #[test]
-fn three_nodes_prints_what_it_says() {
+fn three_nodes_prints_its_documented_output() {
     check("three_nodes");
 }
 
 #[test]
-fn typed_consumer_prints_what_it_says() {
+fn typed_consumer_prints_its_documented_output() {
     check("typed_consumer");
 }
 
 #[test]
-fn job_queue_prints_what_it_says() {
+fn job_queue_prints_its_documented_output() {
     check("job_queue");
 }
 
 #[test]
-fn actor_consumer_prints_what_it_says() {
+fn actor_consumer_prints_its_documented_output() {
     check("actor_consumer");
 }
 
 #[test]
-fn singleton_prints_what_it_says() {
+fn singleton_prints_its_documented_output() {
     check("singleton");
 }
 
 #[test]
-fn transactional_copy_prints_what_it_says() {
+fn transactional_copy_prints_its_documented_output() {
     check("transactional_copy");
 }
 
 #[test]
-fn custom_partitioner_prints_what_it_says() {
+fn custom_partitioner_prints_its_documented_output() {
     check("custom_partitioner");
 }
 
 #[test]
-fn embedded_in_a_test_prints_what_it_says() {
+fn embedded_in_a_test_prints_its_documented_output() {
     check("embedded_in_a_test");
 }
 
 #[test]
-fn custom_source_prints_what_it_says() {
+fn custom_source_prints_its_documented_output() {
     check("custom_source");
 }
 
 #[test]
-fn connector_actor_prints_what_it_says() {
+fn connector_actor_prints_its_documented_output() {
     check("connector_actor");
 }
 
@@ -117,7 +117,7 @@ fn serve(command: &mut Command) -> (Child, String) {
 }
 
 #[test]
-fn the_streams_service_counts_words_as_it_says() {
+fn the_streams_service_counts_words_as_documented() {
     let state = tempfile::tempdir().unwrap();
     let (mut service, address) =
         serve(Command::new(example("streams_service")).env("TMPDIR", state.path()));
@@ -135,13 +135,13 @@ fn the_streams_service_counts_words_as_it_says() {
 }
 
 #[test]
-fn the_web_service_answers_as_it_says() {
+fn the_web_service_responds_as_documented() {
     let (mut service, address) = serve(&mut Command::new(example("web_service")));
     let address = &address;
     let shown = "http://127.0.0.1:8080";
     let command = format!("curl -d apples {shown}/orders");
     assert_eq!(ask(address, "POST /orders", "apples"), promised("web_service", &command));
-    // The record comes back when it comes.
+    // The service consumes the record asynchronously.
     let expected = promised("web_service", &format!("curl {shown}/count"));
     while ask(address, "GET /count", "") != expected {
         std::thread::sleep(Duration::from_millis(20));

@@ -1,13 +1,12 @@
-//! How long a write waits when the node that leads its partition dies: from the kill to the next
-//! acknowledgement with acks=all.
+//! Measures the failover time: from the kill of a partition's leader to the next acknowledgement with `acks=all`.
 //!
-//! A round: a client that knows everything sends one record to a probe partition and one to each of
-//! many partitions, all led by the node that is killed at that moment. Then the node comes back,
-//! all replicas are in sync again, and the next round kills the next leader. Which node leads the
-//! metadata quorum is left to chance; rounds are told apart by whether it was the victim. A Java
-//! producer at its defaults may write beside it: how long it got no acknowledgement.
+//! In each round, a client with current metadata sends one record to a probe partition and one to each of many
+//! partitions, all led by the node that is killed at that moment. The node then restarts and rejoins all ISRs, and the
+//! next round kills the new leader. Rounds in which the victim also led the metadata quorum are reported separately.
+//! Optionally, a Java producer with default settings writes concurrently, and its longest gap between acknowledgements
+//! is reported.
 //!
-//! `cargo xtask failover` runs many rounds; it sets the variables below.
+//! `cargo xtask failover` runs many rounds, and sets the variables below.
 
 // Processes are real, and so is their time.
 #![allow(clippy::disallowed_methods)]
@@ -39,20 +38,19 @@ fn number(variable: &str, default: u32) -> u32 {
     text.and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 
-/// A client as users have it, but for the pause between its attempts.
+/// A client with default settings, except for its retry backoff and timeouts.
 async fn connect(nodes: &Nodes, request_timeout: Duration) -> Client {
     let mut config = ClientConfig::new(parse_addresses(&nodes.bootstrap()).expect("addresses"));
     config.retry_backoff = Duration::from_millis(20);
     config.retry_backoff_max = Duration::from_millis(20);
     config.request_timeout = request_timeout;
-    // As long as an answer may take: a node that is cut off does not refuse connections either.
+    // A connection attempt to an isolated node hangs like a request, so it gets the same timeout.
     config.connect_timeout = config.connect_timeout.min(request_timeout);
     Client::with_config(config).await.expect("a node answers")
 }
 
-/// Makes the topic, whose partitions are led in turn by the nodes other than `spare`. Of those that
-/// stand when a controller dies the lowest comes first: with 1 to spare it leads the quorum soon and
-/// for good.
+/// Creates the topic, whose partitions the nodes other than `spare` lead in turn. After a controller fails, the voter
+/// with the lowest id campaigns first. So if `spare` is 1, that node soon leads the quorum permanently.
 async fn create(client: &Client, partitions: i32, spare: i32) {
     let mut replicas: Vec<i32> = (1..=3).filter(|id| *id != spare).collect();
     replicas.push(spare);
@@ -63,13 +61,13 @@ async fn create(client: &Client, partitions: i32, spare: i32) {
     let created = client.admin().create_topics(&[new], false).await;
     for (name, result) in created.expect("an answer") {
         let why = result.err().map(|error| error.to_string());
-        // Made by an attempt whose answer came late.
+        // The client retried because the first response was late.
         let why = why.filter(|why| !why.contains("TOPIC_ALREADY_EXISTS"));
         assert_eq!(why, None, "{name}");
     }
 }
 
-/// The one leader of all partitions, once all replicas of all are in sync.
+/// Waits until all replicas are in sync and one node leads all partitions, and returns that node.
 async fn whole(client: &Client) -> i32 {
     let all = async {
         loop {
@@ -105,7 +103,7 @@ async fn controller(nodes: &Nodes) -> i32 {
     answer.topics[0].partitions[0].leader_id
 }
 
-/// Sends a record to each of these partitions; when each was acknowledged.
+/// Sends a record to each of these partitions, and returns the times of the acknowledgements.
 async fn send_all(producer: &Producer, partitions: std::ops::Range<i32>) -> Vec<Instant> {
     let mut waiting = JoinSet::new();
     for partition in partitions {
@@ -119,7 +117,7 @@ async fn send_all(producer: &Producer, partitions: std::ops::Range<i32>) -> Vec<
     waiting.join_all().await
 }
 
-/// What was measured.
+/// The failover times of the rounds.
 #[derive(Debug, Default)]
 struct Times {
     probe_ms: Vec<u128>,
@@ -137,7 +135,7 @@ impl Times {
         for (which, times) in rows {
             times.sort_unstable();
             if !times.is_empty() {
-                // The least time that so many of a hundred rounds do not exceed.
+                // The nearest-rank percentile.
                 let at = |percent: usize| times[(times.len() * percent).div_ceil(100) - 1];
                 eprintln!(
                     "| {what} | {which} | {} | {} | {} | {} |",
@@ -151,7 +149,7 @@ impl Times {
     }
 }
 
-/// A client and what it measures with.
+/// The cluster, its clients and the results.
 struct Bench {
     fault: Fault,
     partitions: i32,
@@ -213,8 +211,7 @@ impl Bench {
         self.nodes.mend(victim, self.fault);
     }
 
-    /// Waits until all replicas are in sync, and looks how a Java producer fared meanwhile. Who
-    /// leads all partitions.
+    /// Waits until all replicas are in sync, and records the Java producer's longest gap. Returns the leader.
     async fn whole(&mut self) -> i32 {
         let leader = whole(&self.client).await;
         if let (Some(java), Some((since, was_active))) = (&self.java, self.last.take())
@@ -236,14 +233,14 @@ impl Bench {
         self.both.report("leader and controller");
         let all = self.leader.last_ms.iter().chain(&self.both.last_ms);
         let worst = all.max().copied().unwrap_or_default();
-        // The time that is promised is measured on a quiet machine; this one is shared with others.
+        // The limit is loose because tests share the machine. The documented time is measured on an idle one.
         assert!(worst < 20_000, "{worst} ms");
         self.producer.close().await;
     }
 }
 
 #[test]
-fn writes_go_on_within_seconds_of_a_leaders_death() {
+fn writes_resume_within_seconds_of_a_leader_failure() {
     let rounds = number("ODEON_FAILOVER_ROUNDS", 2);
     let partitions = i32::try_from(number("ODEON_FAILOVER_PARTITIONS", 30)).expect("a count");
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

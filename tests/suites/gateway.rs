@@ -1,23 +1,23 @@
-//! The Kafka edge, over real sockets.
+//! The Kafka protocol, over real sockets.
 //!
-//! | module | what |
+//! | Module | Subject |
 //! |---|---|
-//! | [`samples`] | requests of every API in every version |
-//! | [`versions`] | each of them is answered in its version, with the right content |
-//! | [`authorization`] | who is asked what, and what a refusal looks like |
-//! | [`connections`] | framing, order, limits, closing |
-//! | [`controller_listener`] | what a controller listener serves |
-//! | [`hostile`] | ten thousand frames that want to do harm |
-//! | [`internal_topics`] | what may be done to the coordinators' topics |
-//! | [`amplification`] | no request costs much more than its size |
-//! | [`decompression`] | batches that decompress to much stall no other client |
-//! | [`large_batches`] | a large batch is read about once for each reader |
-//! | [`epochs`] | clients that know an old leader epoch or an old topic |
-//! | [`topics`], [`groups`] | the answers of Apache Kafka 4.4 to odd requests, line by line |
-//! | [`features`] | feature levels |
-//! | [`quotas`], [`telemetry`] | what clients may use, and what they measure |
-//! | [`compaction`] | topics of few keys stay small |
-//! | [`fetch`], [`produce`], [`transactions`] | what consumers and producers rely on |
+//! | [`samples`] | Requests of every API in every version |
+//! | [`versions`] | Each gets a response in its version, with the right content |
+//! | [`authorization`] | The permissions that each API checks, and its error codes |
+//! | [`connections`] | Framing, order, limits, closing |
+//! | [`controller_listener`] | The APIs of a controller listener |
+//! | [`hostile`] | Ten thousand malformed frames |
+//! | [`internal_topics`] | The operations that are allowed on the coordinators' topics |
+//! | [`amplification`] | No request costs much more than its size |
+//! | [`decompression`] | Highly compressed batches stall no other client |
+//! | [`large_batches`] | A large batch is read about once for each reader |
+//! | [`epochs`] | Clients with a stale leader epoch or topic id |
+//! | [`topics`], [`groups`] | Unusual requests get the same responses as from Apache Kafka 4.4 |
+//! | [`features`] | Feature levels |
+//! | [`quotas`], [`telemetry`] | Client quotas and client metrics |
+//! | [`compaction`] | Topics with few keys stay small |
+//! | [`fetch`], [`produce`], [`transactions`] | The behaviour that consumers and producers rely on |
 
 mod amplification;
 mod authorization;

@@ -1,16 +1,15 @@
-//! One whole node on simulated disk and time, in one thread: clients speak Kafka's protocol to it
-//! over streams in memory, the power goes at a disk operation that the seed chooses, and what is
-//! left must keep what was promised.
+//! One whole node on a simulated disk and clock, in one thread. Clients speak Kafka's protocol over in-memory streams.
+//! The power is cut at a disk operation that the seed chooses, and everything that was acknowledged must survive.
 //!
-//! | module | what |
+//! | Module | Job |
 //! |---|---|
-//! | `client`, `ask` | real frames, noted in the history |
-//! | `load`, `group` | what clients do while the node lives |
-//! | `end` | the disk operation at which it dies |
-//! | `known`, `check` | what was promised, and whether it was kept |
-//! | `history` | all that happened, for the comparison of two runs |
+//! | `client`, `ask` | Send real frames, and record them in the history |
+//! | `load`, `group` | The clients' workload |
+//! | `end` | Chooses the disk operation at which the node crashes |
+//! | `known`, `check` | The model of acknowledged state, and its comparison with the node |
+//! | `history` | All events, for comparing two runs |
 //!
-//! `cargo xtask powercut` runs the same with many seeds.
+//! `cargo xtask powercut` runs these tests with many seeds.
 
 // A history goes to a real file.
 #![allow(clippy::disallowed_methods)]
@@ -43,16 +42,16 @@ use known::{Counts, Known, Place};
 /// How often log starts and recovery points go to disk.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(800);
 
-/// What may be planted, so that the checks have something to find.
+/// A known bug that a test injects to show that the checks find it.
 #[derive(Clone)]
 enum Bug {
-    /// A sync that does nothing, from the second life on.
+    /// A sync that does nothing, from the second incarnation on.
     Sync(IgnoredSync, PathFilter),
     /// A client whose steps depend on the order of a hash map.
     HashOrder,
 }
 
-/// What clients share, and the disk and the clock that outlive the node. Clones are the same world.
+/// The clients' shared state, and the disk and the clock that outlive the node. Clones share all of it.
 #[derive(Clone)]
 struct World {
     clock: SimClock,
@@ -63,12 +62,12 @@ struct World {
     hash_order: bool,
 }
 
-/// How a life ends.
+/// How an incarnation of the node ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Death {
     PowerCut,
     Kill,
-    /// The node is stopped in order, and then the power goes.
+    /// A clean shutdown, followed by power loss.
     Stop,
 }
 
@@ -104,13 +103,13 @@ impl World {
         self.known.lock().unwrap()
     }
 
-    /// Lets up to `max_us` pass.
+    /// Sleeps for a random time below `max_us`.
     async fn pause(&self, max_us: u64) {
         let pause = Duration::from_micros(self.rng.below(max_us));
         self.clock.sleep(pause).await;
     }
 
-    /// A partition of a topic that is there.
+    /// A random partition of an existing topic.
     fn any_place(&self) -> Option<Place> {
         let there = self.known().there();
         let places = there
@@ -128,7 +127,7 @@ impl World {
         Some(places.swap_remove(self.rng.below(places.len() as u64) as usize))
     }
 
-    /// Starts the node on what is left, looks at everything, lets clients work.
+    /// Starts the node on the surviving data, checks that data, and runs the clients.
     async fn live(self, end: End, for_a_while: Duration) -> Done<()> {
         let seams = Seams {
             disk: Arc::new(self.disk.clone()),
@@ -171,7 +170,7 @@ impl World {
         Ok(())
     }
 
-    /// One life of the node, from start to death.
+    /// Runs one incarnation of the node.
     fn one_life(&self, death: Death) -> Result<(), String> {
         let operations = match (death, self.rng.below(4)) {
             (Death::Stop, _) => u64::MAX,
@@ -221,14 +220,14 @@ impl World {
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 struct Outcome {
     result: Result<(), String>,
     history: Vec<String>,
     counts: Counts,
 }
 
-/// A few lives of a node; the last ends in order, so that all was looked at once more before.
+/// Runs five incarnations of a node. The last one stops cleanly, so that its checks always complete.
 fn run(seed: u64, bug: Option<Bug>) -> Outcome {
     let world = World::new(seed, bug.as_ref());
     let mut result = Ok(());

@@ -1,8 +1,7 @@
-//! Who is asked what, and what a refusal looks like.
+//! The permissions that each API checks, and the error codes with which it denies a request.
 //!
-//! Every API passes [`Table::row`]: first an authorizer that denies everything, with names that exist and
-//! names that do not (the answers must be the same, and nothing may change), then one that allows
-//! everything and writes down what it was asked.
+//! Every API passes through [`Table::row`]. First the authorizer denies everything: existing and missing resources must
+//! get the same error, and nothing may change. Then it allows everything and records the checks.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,10 +23,10 @@ mod rows;
 mod share_groups;
 mod transactions;
 
-/// A question: what to do to what.
+/// One authorization check: the operation, the kind of resource and its name.
 type Question = (Operation, ResourceKind, String);
 
-/// Allows everything or nothing, and writes down what it is asked.
+/// Allows everything or nothing, and records the checks.
 #[derive(Debug, Default)]
 struct Recorder {
     denies: AtomicBool,
@@ -58,7 +57,7 @@ struct Names {
 const EXISTING: Names = Names { topic: TOPIC, group: GROUP };
 const ABSENT: Names = Names { topic: MISSING, group: "absent" };
 
-/// A thing that is asked about, with the names of the request to come.
+/// The kind of resource that is checked. Its name comes from [`Names`].
 #[derive(Debug, Clone, Copy)]
 enum On {
     Topic,
@@ -90,8 +89,8 @@ impl Table {
         Self { node, recorder, connection, covered: BTreeSet::new(), failures: Vec::new() }
     }
 
-    /// One API: denied, its answer has these codes; allowed, exactly these questions were asked.
-    /// What would change something is allowed for names that do not exist only.
+    /// Tests one API. A denied request must get the `expected` code, and an allowed one must cause exactly the given
+    /// checks. A request that changes state is allowed only with names that do not exist.
     async fn row<R: Request>(
         &mut self,
         (version, changes): (i16, bool),
@@ -135,7 +134,7 @@ fn question(operation: Operation, on: On, names: Names) -> Question {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_api_asks_the_authorizer_and_refuses_in_its_own_words() {
+async fn every_api_checks_its_permissions_and_denies_with_its_own_error_code() {
     let mut table = Table::start().await;
     let image = table.node.node.handle().image.clone();
     let topics =
@@ -156,7 +155,7 @@ async fn every_api_asks_the_authorizer_and_refuses_in_its_own_words() {
     let position_moved = image.get().position().index - position;
     assert!(position_moved <= 4, "{position_moved} changes of the metadata by refused requests");
 
-    // Last, because it is the one that is allowed to make something.
+    // This comes last, because it is the only row that creates a topic.
     rows::creation(&mut table).await;
     assert!(table.failures.is_empty(), "{}", table.failures.join("\n"));
 

@@ -43,14 +43,14 @@ fn fetch_of(topic: &str, max_wait_ms: i32) -> FetchRequest {
     FetchRequest { max_wait_ms, min_bytes: 1, topics: vec![topic], ..Default::default() }
 }
 
-/// Waits for something to become true that nothing announces.
+/// Polls for a state that no event announces.
 async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     let check = async || condition().await.then_some(()).ok_or(false);
     odeon_tests::poll(what, Duration::from_secs(20), check).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
+async fn an_unknown_version_of_api_versions_gets_a_response_in_version_0() {
     let node = TestNode::start().await;
     for version in [6, 99, i16::MAX, -1] {
         let mut connection = node.connect().await;
@@ -65,7 +65,7 @@ async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_means_another_node_is_sent_back_to_its_bootstrap() {
+async fn a_client_that_expects_another_node_must_rebootstrap() {
     let node = TestNode::start().await;
     let mut connection = node.connect().await;
     let known = connection.call(1, &DescribeClusterRequest::default()).await;
@@ -89,7 +89,7 @@ async fn a_client_that_means_another_node_is_sent_back_to_its_bootstrap() {
         let answer = connection.call(5, &request).await;
         let code = ErrorCode::from_code(answer.error_code);
         assert_eq!(code, expected, "{cluster_id:?} {node_id}");
-        // A refusal names no API; the connection stays.
+        // An error response lists no APIs, and the connection stays open.
         assert_eq!(answer.api_keys.is_empty(), code != ErrorCode::None);
     }
     let nameless = connection.call(5, &api_versions()).await.error_code;
@@ -106,7 +106,7 @@ fn queued_s(node: &TestNode, api: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_time_behind_an_earlier_request_is_counted_as_queueing() {
+async fn waiting_for_an_earlier_request_counts_as_queue_time() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
@@ -122,7 +122,7 @@ async fn the_time_behind_an_earlier_request_is_counted_as_queueing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_understood_closes_its_connection_only() {
+async fn a_malformed_request_closes_only_its_own_connection() {
     let node = NodeBuilder::default().set("socket.request.max.bytes", "100000").start().await;
     let mut bystander = node.connect().await;
     let cases: [(&str, Vec<u8>); 10] = [
@@ -190,7 +190,7 @@ async fn a_waiting_fetch_blocks_its_own_connection_only() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_goes_frees_its_waiting_fetch() {
+async fn a_disconnect_ends_a_waiting_fetch() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let open = || node.node.gateway().metrics.connections_open.load(Ordering::Relaxed);
@@ -209,7 +209,7 @@ async fn a_client_that_goes_frees_its_waiting_fetch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_behind_a_waiting_fetch_does_not_keep_its_connection_for_ever() {
+async fn a_request_queued_after_a_waiting_fetch_does_not_keep_its_connection_open() {
     let node = NodeBuilder::default().set("connections.max.idle.ms", "400").start().await;
     node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
@@ -220,7 +220,7 @@ async fn a_request_behind_a_waiting_fetch_does_not_keep_its_connection_for_ever(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_produce_without_acknowledgement_has_no_answer() {
+async fn a_produce_with_acks_0_has_no_response() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
@@ -228,7 +228,7 @@ async fn a_produce_without_acknowledgement_has_no_answer() {
     request.acks = 0;
     connection.send(9, &request).await;
     connection.send(9, &request).await;
-    // The first thing to come is the answer to this.
+    // The first response on the connection is to this request.
     assert_eq!(connection.call(0, &api_versions()).await.error_code, 0);
     let next = node.produce("t", 0, batch(1, &["loud"])).await;
     assert_eq!(next.base_offset, 2, "both were written");
@@ -241,7 +241,7 @@ async fn a_produce_without_acknowledgement_has_no_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_connection_is_closed_and_a_waiting_one_is_not() {
+async fn an_idle_connection_is_closed_unless_a_fetch_is_waiting() {
     let node = NodeBuilder::default().set("connections.max.idle.ms", "400").start().await;
     node.create_topic("t", 1, &[]).await;
     let mut silent = node.connect().await;
@@ -298,7 +298,7 @@ async fn each_listener_advertises_its_own_address() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_does_not_read_stalls_nobody_else_and_is_given_up() {
+async fn a_client_that_does_not_read_stalls_no_other_and_is_disconnected() {
     let node = NodeBuilder::default().set("connections.max.idle.ms", "1500").start().await;
     node.create_topic("t", 1, &[("max.message.bytes", "2000000")]).await;
     let big = "x".repeat(900_000);
@@ -315,7 +315,7 @@ async fn a_client_that_does_not_read_stalls_nobody_else_and_is_given_up() {
     }
     let open = || node.node.gateway().metrics.connections_open.load(Ordering::Relaxed);
     until("both the slow one and then the silent one are closed", async || open() == 0).await;
-    // What was on its way still comes, then the end: less than was asked for.
+    // The bytes in flight still arrive, but the stream ends before all responses.
     let mut stream = slow.into_stream();
     let mut rest = Vec::new();
     let read = tokio::time::timeout(ANSWER_LIMIT, stream.read_to_end(&mut rest)).await;

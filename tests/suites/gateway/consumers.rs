@@ -15,7 +15,7 @@ use super::samples::join_consumers;
 
 const GROUP: &str = "g";
 
-/// A member, as far as its last answer tells.
+/// A member's state, from its last heartbeat response.
 struct Member {
     connection: RawConnection,
     id: &'static str,
@@ -40,7 +40,7 @@ impl Member {
         }
     }
 
-    /// Says what it works on.
+    /// Sends a heartbeat with the partitions that the member owns.
     async fn beat(&mut self, topic_id: Uuid) {
         let partitions =
             TopicPartitions { topic_id, partitions: self.works.clone(), ..Default::default() };
@@ -105,7 +105,7 @@ async fn two_consumers_share_a_topic_commit_in_their_epochs_and_are_described() 
     let mut one = Member::join(&node, "a").await;
     assert_eq!(one.works.len(), 4);
     let mut other = Member::join(&node, "b").await;
-    // Each heartbeat takes them a step on; targets are made a second apart.
+    // Each heartbeat advances the reconciliation by a step. Target assignments are computed a second apart.
     while (one.works.len(), other.works.len()) != (2, 2) {
         one.beat(topic_id).await;
         other.beat(topic_id).await;

@@ -13,7 +13,7 @@ use odeon_protocol::messages::{
 use odeon_tests::records::batch;
 use odeon_tests::{RawConnection, TestNode};
 
-/// Sets a key for all brokers; what came of it.
+/// Sets a config for all brokers, and returns the error code.
 async fn set(connection: &mut RawConnection, name: &str, value: &str) -> ErrorCode {
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
@@ -34,7 +34,7 @@ async fn set(connection: &mut RawConnection, name: &str, value: &str) -> ErrorCo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connection_limits_hold_for_whoever_comes_after_they_changed() {
+async fn changed_connection_limits_apply_to_new_connections() {
     let node = TestNode::start().await;
     let mut first = node.connect().await;
     let code = set(&mut first, "max.connections.per.ip", "1").await;
@@ -56,7 +56,7 @@ async fn connection_limits_hold_for_whoever_comes_after_they_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_come_too_fast_wait_and_are_served() {
+async fn connections_above_the_creation_rate_are_delayed_and_then_served() {
     let node = TestNode::start().await;
     let mut first = node.connect().await;
     let code = set(&mut first, "max.connection.creation.rate", "2").await;
@@ -73,7 +73,7 @@ async fn connections_that_come_too_fast_wait_and_are_served() {
 
 /// Kafka 4.4 reads these once, at the start (`DynamicBrokerConfig`).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_kafka_reads_only_at_the_start_is_refused_while_it_runs() {
+async fn configs_that_are_static_in_kafka_are_rejected_at_run_time() {
     let node = TestNode::start().await;
     let mut connection = node.connect().await;
     for name in [
@@ -155,7 +155,7 @@ async fn the_values_in_force_are_described() {
     }
 }
 
-/// Up to where a topic's only partition is on disk.
+/// The recovery point of a topic's only partition.
 fn on_disk(node: &TestNode, topic: &str) -> i64 {
     let partition = TopicPartition::new(topic, 0);
     let log = node.node.handle().logs.get(&partition).unwrap();
@@ -163,7 +163,7 @@ fn on_disk(node: &TestNode, topic: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_page_cache_is_flushed_after_so_many_records_or_so_much_time() {
+async fn flush_messages_and_flush_ms_sync_a_page_cache_topic() {
     let node = TestNode::start().await;
     let cached = ("odeon.acks.durability", "page-cache");
     let messages = [cached, ("flush.messages", "3")];

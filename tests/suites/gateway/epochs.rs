@@ -1,4 +1,4 @@
-//! Clients that know a leader epoch or a topic that is no more.
+//! Clients with a stale leader epoch or topic id.
 
 use odeon_model::{ErrorCode, Uuid};
 use odeon_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -70,7 +70,7 @@ async fn end_of(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_fences_those_who_know_the_epoch_before_it() {
+async fn a_restart_fences_requests_with_the_previous_leader_epoch() {
     let node = TestNode::start().await;
     let id = node.create_topic("t", 1, &[]).await;
     assert_eq!(node.produce("t", 0, batch(1, &["a", "b"])).await.error_code, 0);
@@ -109,7 +109,7 @@ async fn a_restart_fences_those_who_know_the_epoch_before_it() {
         );
     }
 
-    // A reader whose last record of the old epoch lies behind that epoch's end has to go back.
+    // A consumer whose position in the old epoch is after that epoch's end has diverged.
     let diverged = fetch(&mut connection, id, wanted(3, new, old)).await;
     assert_eq!(diverged.error_code, 0);
     let end = &diverged.diverging_epoch;
@@ -118,7 +118,7 @@ async fn a_restart_fences_those_who_know_the_epoch_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn those_who_know_the_topic_of_the_same_name_before_do_not_reach_the_new_one() {
+async fn a_deleted_topics_id_does_not_reach_a_new_topic_of_the_same_name() {
     let node = TestNode::start().await;
     let old = node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;

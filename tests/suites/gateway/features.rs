@@ -1,4 +1,4 @@
-//! UpdateFeatures, and what ApiVersions then says.
+//! UpdateFeatures, and the levels that ApiVersions then reports.
 
 use odeon_model::ErrorCode;
 use odeon_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -32,7 +32,7 @@ async fn level(c: &mut RawConnection, feature: &str) -> Option<i16> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_feature_goes_down_and_up_again_when_asked_for_in_the_right_way() {
+async fn a_feature_is_downgraded_only_explicitly_and_can_be_upgraded_again() {
     let node = TestNode::start().await;
     let mut c = node.connect().await;
     assert_eq!(level(&mut c, ELIGIBLE).await, Some(1));
@@ -58,7 +58,7 @@ async fn a_feature_goes_down_and_up_again_when_asked_for_in_the_right_way() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_level_that_is_not_served_is_refused_with_a_reason() {
+async fn an_unsupported_level_is_rejected_with_a_reason() {
     let node = TestNode::start().await;
     let mut c = node.connect().await;
     for (feature, wanted) in [("no.such", 1), (ELIGIBLE, 2), ("metadata.version", 99)] {

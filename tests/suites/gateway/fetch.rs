@@ -1,4 +1,4 @@
-//! What consumers rely on.
+//! The behaviour of Fetch that consumers rely on.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn values(data: &PartitionData) -> Vec<(i64, String)> {
     read(&records).into_iter().map(|(offset, _, value)| (offset, value)).collect()
 }
 
-/// The partitions that an answer mentions.
+/// The partitions in a response.
 fn mentioned(answer: &FetchResponse) -> Vec<i32> {
     let topics = answer.responses.iter();
     topics.flat_map(|topic| topic.partitions.iter().map(|p| p.partition_index)).collect()
@@ -54,11 +54,11 @@ async fn node_with(partitions: i32, batches: &[(i32, &[&str])]) -> (TestNode, Uu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_inside_and_outside_the_log_get_what_kafka_gives() {
+async fn offsets_inside_and_outside_the_log_are_fetched_as_in_kafka() {
     let (node, id) = node_with(1, &[(0, &["a", "b", "c"]), (0, &["d", "e"])]).await;
     let mut connection = node.connect().await;
 
-    // Whole batches only: the client drops what it did not ask for.
+    // The broker returns whole batches, and the client drops the records before its offset.
     let inside = connection.call(17, &by_id(id, &[(0, 1)])).await;
     let offsets: Vec<i64> = values(only(&inside)).into_iter().map(|(offset, _)| offset).collect();
     assert_eq!(offsets, [0, 1, 2, 3, 4]);
@@ -83,7 +83,7 @@ async fn offsets_inside_and_outside_the_log_get_what_kafka_gives() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn limits_hold_but_never_below_one_batch() {
+async fn byte_limits_apply_but_allow_at_least_one_batch() {
     let two: &[&str] = &["one", "two"];
     let (node, id) = node_with(3, &[(0, two), (0, two), (1, two), (2, two)]).await;
     let mut connection = node.connect().await;
@@ -111,7 +111,7 @@ async fn limits_hold_but_never_below_one_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fetch_waits_for_its_bytes_or_its_time() {
+async fn a_fetch_waits_for_min_bytes_or_max_wait() {
     let (node, id) = node_with(2, &[]).await;
     let mut connection = node.connect().await;
 
@@ -134,7 +134,7 @@ async fn a_fetch_waits_for_its_bytes_or_its_time() {
     let found: usize = answer.responses[0].partitions.iter().map(|p| values(p).len()).sum();
     assert_eq!(found, 2);
 
-    // An error does not wait.
+    // An error is returned immediately.
     let mut wrong = by_id(Uuid([9; 16]), &[(0, 0)]);
     (wrong.min_bytes, wrong.max_wait_ms) = (1, 600_000);
     let refused = connection.call(17, &wrong).await;
@@ -152,7 +152,7 @@ async fn delete(connection: &mut RawConnection, name: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_made_again_is_another_topic() {
+async fn a_recreated_topic_has_a_new_id_and_no_records() {
     let (node, old) = node_with(1, &[(0, &["old"])]).await;
     let mut connection = node.connect().await;
     let mut parked = by_id(old, &[(0, 1)]);
@@ -174,7 +174,7 @@ async fn a_topic_made_again_is_another_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_tells_only_what_changed() {
+async fn a_fetch_session_returns_only_changed_partitions() {
     let (node, id) = node_with(3, &[(0, &["a"])]).await;
     let mut connection = node.connect().await;
     let mut full = by_id(id, &[(0, 0), (1, 0), (2, 0)]);
@@ -207,14 +207,14 @@ async fn a_session_tells_only_what_changed() {
     assert_eq!(refusal(connection.call(17, &unknown).await), ErrorCode::FetchSessionIdNotFound);
     let by_name = connection.call(12, &at(4)).await;
     assert_eq!(refusal(by_name), ErrorCode::FetchSessionTopicIdError);
-    // The last epoch ends the session.
+    // The epoch -1 closes the session.
     assert_eq!(refusal(connection.call(17, &at(-1)).await), ErrorCode::None);
     assert_eq!(refusal(connection.call(17, &at(4)).await), ErrorCode::FetchSessionIdNotFound);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_large_records_of_several_partitions_come_whole_and_in_order() {
+async fn large_records_of_several_partitions_arrive_complete_and_in_order() {
     let node = TestNode::start().await;
     let topic_id = node.create_topic("t", 3, &[]).await;
     let value = |partition: i32, number: i64| format!("{partition}-{number}-{}", "x".repeat(9_000));
@@ -251,13 +251,13 @@ async fn many_large_records_of_several_partitions_come_whole_and_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fetch_that_wants_many_bytes_does_not_wait_for_what_cannot_come() {
+async fn a_fetch_does_not_wait_for_min_bytes_that_cannot_fit() {
     let large = "x".repeat(10_000);
     let value = [&*large];
     let batches = vec![(0, &value[..]); 30];
     let (node, id) = node_with(1, &batches).await;
     let mut connection = node.connect().await;
-    // Whole batches are a little less than what it asks for, and more than that never fits.
+    // Nine batches are slightly less than `min_bytes`, and a tenth would exceed the partition's limit.
     let mut request = by_id(id, &[(0, 0)]);
     request.topics[0].partitions[0].partition_max_bytes = 100_000;
     (request.min_bytes, request.max_wait_ms) = (100_000, 600_000);
@@ -266,7 +266,7 @@ async fn a_fetch_that_wants_many_bytes_does_not_wait_for_what_cannot_come() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fetch_that_waits_for_many_bytes_gets_them_together_and_late_ones_in_time() {
+async fn a_waiting_fetch_returns_all_records_that_arrived_meanwhile() {
     let value = "x".repeat(10_000);
     let (node, id) = node_with(2, &[(0, &[&*value])]).await;
     let mut connection = node.connect().await;
@@ -284,7 +284,7 @@ async fn a_fetch_that_waits_for_many_bytes_gets_them_together_and_late_ones_in_t
     let (_, answer) = connection.answer::<FetchRequest>(17).await;
     assert_eq!(count(&answer), 5);
 
-    // What came too late to be enough is there when the time is over.
+    // Records that do not reach `min_bytes` are returned after `max_wait_ms`.
     (request.min_bytes, request.max_wait_ms) = (500_000, 1_000);
     let clock = SystemClock::new();
     let begin = clock.monotonic();

@@ -1,4 +1,4 @@
-//! Groups: what Apache Kafka 4.4 answers to odd requests, and we do.
+//! Unusual group requests get the same responses as from Apache Kafka 4.4.
 
 use odeon_model::ErrorCode;
 use odeon_protocol::messages as m;
@@ -32,7 +32,7 @@ struct Commit<'a> {
     metadata_bytes: usize,
 }
 
-/// From outside of any membership.
+/// A commit by a client that is not a group member.
 const SIMPLE: Commit<'_> = Commit {
     version: 9,
     group: "simple",
@@ -67,7 +67,7 @@ async fn commit(connection: &mut RawConnection, commit: Commit<'_>) -> ErrorCode
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_are_taken_from_where_kafka_takes_them() {
+async fn commits_are_accepted_or_rejected_as_in_kafka() {
     let (node, mut connection) = node().await;
     let of = |generation, member| Commit { generation, member, ..SIMPLE };
     let unknown = Commit { group: "unknown", ..of(3, "who") };
@@ -111,7 +111,7 @@ async fn join(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn joins_syncs_and_heartbeats_are_refused_as_kafka_does() {
+async fn joins_syncs_and_heartbeats_are_rejected_as_in_kafka() {
     let (node, mut connection) = node().await;
     let consumer: (&str, &[&str]) = ("consumer", &["range", "other"]);
     let joins = [
@@ -218,7 +218,7 @@ async fn delete_offset(
 async fn groups_are_listed_described_and_deleted_as_kafka_does() {
     let (node, mut connection) = node().await;
     assert_eq!(commit(&mut connection, SIMPLE).await, E::None);
-    // It waits for its member's second request.
+    // This group stays in CompletingRebalance, because its member sends no SyncGroup.
     let consumer: (&str, &[&str]) = ("consumer", &["range"]);
     let answer = join(&mut connection, ("joining", 10_000), "", consumer).await;
     let id = answer.member_id;

@@ -1,8 +1,7 @@
-//! Ten thousand frames that want to do harm, from a seed.
+//! Sends ten thousand malformed frames, generated from a seed.
 //!
-//! The node runs in a process of its own (this test binary once more, see [`the_node`]), so that its
-//! memory can be measured and its log read. The bound on memory: after all frames, at most
-//! [`GROWTH_LIMIT_MIB`] more than after the first hundreds.
+//! The node runs in a child process of this test binary (see [`the_node`]), so that the test can measure its memory and
+//! read its log. After a warm-up, its memory may grow by at most [`GROWTH_LIMIT_MIB`].
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -22,13 +21,13 @@ use super::samples::{self, Sample, World};
 
 mod mutate;
 
-/// How much memory the node may hold on to, in MiB.
+/// The limit for the growth of the node's memory, in MiB.
 const GROWTH_LIMIT_MIB: u64 = 96;
-/// Frames in all.
+/// The total number of frames.
 const FRAMES: usize = 10_000;
-/// Connections at once.
+/// The number of concurrent connections.
 const CLIENTS: usize = 8;
-/// The seed of everything; a failure is repeated with it.
+/// The seed of all frames, fixed so that a failure can be reproduced.
 const SEED: u64 = 0x0DE0_2026;
 
 /// Groups whose description makes the node under test panic or leak, to prove that it is noticed.
@@ -36,7 +35,7 @@ const PLANTED_PANIC: &str = "planted-panic";
 const PLANTED_LEAK: &str = "planted-leak";
 const MARK: &str = "hostile-node-address ";
 
-/// Allows everything, and plants faults.
+/// Allows everything, and injects the panic and the leak.
 #[derive(Debug)]
 struct Planted;
 
@@ -131,8 +130,8 @@ fn may_unregister_the_node(frame: &[u8]) -> bool {
     frame.get(4..6) == Some(&key) && after_correlation_id.any(|id| id == 1_i32.to_be_bytes())
 }
 
-/// Sends frames one after the other, with a new connection whenever the old one was closed or has
-/// something to wait for.
+/// Sends frames in sequence, and reconnects when the node closes the connection or does not respond. Returns the number
+/// of responses.
 async fn attack(address: SocketAddr, samples: Arc<Vec<Sample>>, seed: u64, frames: usize) -> usize {
     let mut rng = Rng::from_seed(seed);
     let mut connection = RawConnection::open(address).await;
@@ -147,7 +146,7 @@ async fn attack(address: SocketAddr, samples: Arc<Vec<Sample>>, seed: u64, frame
             Reply::Frame(_) => answers += 1,
             Reply::Closed => connection = RawConnection::open(address).await,
             Reply::Silence => {
-                // A frame that promised more than it brought, or a request that waits.
+                // Either the frame is shorter than its declared length, or the request is waiting.
                 if rng.below(2) == 0 {
                     connection.finish_sending().await;
                 }
@@ -188,7 +187,7 @@ async fn hostile_frames_do_no_harm() {
     let mut target = tokio::task::block_in_place(Target::start);
     let samples = Arc::new(samples::all(&target.world));
     assert!(samples.iter().any(|sample| sample.key == ApiKey::Produce));
-    // Enough for every pool and cache of a node at work.
+    // This warms up the node's pools and caches.
     attack_together(&target, &samples, 0, FRAMES / 20).await;
     let before_mib = target.resident_mib();
     let answers = attack_together(&target, &samples, 1, FRAMES).await;
@@ -196,7 +195,7 @@ async fn hostile_frames_do_no_harm() {
     assert!(problems.is_empty(), "after {FRAMES} frames:\n{}", problems.join("\n"));
     assert!(answers > FRAMES / 20, "only {answers} frames came as far as a handler");
 
-    // The judge is not blind: one leak and one panic, and it says so.
+    // The checks must detect an injected leak and an injected panic.
     describe(&target, PLANTED_LEAK).await;
     let leak = target.verdict(before_mib).await;
     assert!(leak.iter().any(|problem| problem.contains("it grew")), "{leak:?}");

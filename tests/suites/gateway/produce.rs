@@ -1,4 +1,4 @@
-//! What producers rely on.
+//! The behaviour of Produce that producers rely on.
 
 use bytes::Bytes;
 use odeon_model::ErrorCode;
@@ -74,14 +74,14 @@ async fn an_idempotent_producer_writes_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_bad_batch_is_refused_with_its_reason() {
+async fn an_invalid_batch_is_rejected_with_its_reason() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[("max.message.bytes", "1000")]).await;
     node.create_topic("compacted", 1, &[("cleanup.policy", "compact")]).await;
 
     let big = "x".repeat(2_000);
     assert_eq!(code(&node, "t", batch(1, &[&big])).await, ErrorCode::MessageTooLarge);
-    // What counts is the size as it is sent.
+    // The limit applies to the compressed size.
     let squeezed = batch_from(BatchBuilder::new().codec(Compression::Gzip), 1, &[&big]);
     assert!(squeezed.len() < 1_000);
     assert_eq!(code(&node, "t", squeezed).await, ErrorCode::None);
@@ -151,7 +151,7 @@ async fn one_bad_partition_does_not_fail_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_may_stamp_and_recompress_what_it_takes() {
+async fn a_topic_can_set_log_append_time_and_recompress_batches() {
     let node = TestNode::start().await;
     node.create_topic("stamped", 1, &[("message.timestamp.type", "LogAppendTime")]).await;
     node.create_topic("gzip", 1, &[("compression.type", "gzip")]).await;
@@ -181,7 +181,7 @@ async fn a_topic_may_stamp_and_recompress_what_it_takes() {
     let sent = [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
     assert_eq!(codecs, sent, "kept as they came");
 
-    // Kafka 4 converts nothing and refuses nobody: an old consumer gets zstd as it is.
+    // Kafka 4 neither converts nor rejects here: an old consumer gets the zstd batches unchanged.
     let all = headers(&fetched(&node, "plain").await).len();
     let old = node.connect().await.call(9, &fetch_of("plain")).await;
     let set = old.responses[0].partitions[0].records.clone();
@@ -191,7 +191,7 @@ async fn a_topic_may_stamp_and_recompress_what_it_takes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_end_is_behind_what_was_just_written_also_where_no_disk_was_waited_for() {
+async fn the_latest_offset_includes_a_write_just_acknowledged_with_acks_1() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;
@@ -207,7 +207,7 @@ async fn the_end_is_behind_what_was_just_written_also_where_no_disk_was_waited_f
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_clients_time_out_is_for_replicas_and_not_for_the_leader() {
+async fn the_request_timeout_does_not_apply_to_acks_1() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let mut connection = node.connect().await;

@@ -1,4 +1,4 @@
-//! Client quotas: kept, described, and held against who uses too much.
+//! Storing, describing and enforcing client quotas.
 
 use odeon_client::TypedRequest;
 use odeon_model::ErrorCode;
@@ -14,7 +14,7 @@ use odeon_tests::requests::fetch_request;
 use odeon_tests::{RawConnection, TestNode};
 use tokio::sync::oneshot;
 
-/// A user or client id; the default without a name.
+/// An entity type and name. `None` is the default entity.
 type Part<'a> = (&'a str, Option<&'a str>);
 
 /// Sets a quota, or removes it.
@@ -41,7 +41,7 @@ async fn alter(
     ErrorCode::from_code(answer.entries[0].error_code)
 }
 
-/// The values of all entities that have a kind and no other: `strict`.
+/// The quota values of the entities that match strictly, which means that they have no other component.
 async fn described(c: &mut RawConnection, kind: &str, name: Option<&str>) -> Vec<f64> {
     let component = ComponentData {
         entity_type: kind.to_owned(),
@@ -99,7 +99,7 @@ async fn quotas_are_described_until_they_are_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_goes_beyond_a_byte_rate_is_told_to_wait_and_not_heard_meanwhile() {
+async fn a_client_above_its_byte_rate_is_throttled_and_muted() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let mut admin = node.connect().await;
@@ -135,7 +135,7 @@ async fn who_goes_beyond_a_byte_rate_is_told_to_wait_and_not_heard_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_in_the_nodes_process_is_told_to_wait_as_well() {
+async fn an_in_process_client_is_throttled_too() {
     let node = TestNode::start().await;
     node.create_topic("t", 1, &[]).await;
     let mut admin = node.connect().await;

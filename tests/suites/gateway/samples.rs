@@ -1,5 +1,5 @@
-//! Requests of every API in every version: sensible ones about things that exist, empty ones, and
-//! ones about things that do not exist or may not be done.
+//! Requests of every API in every version: valid ones for existing resources, empty ones, and ones that are invalid or
+//! name missing resources.
 
 use bytes::Bytes;
 use odeon_gateway::dispatch::versions_of;
@@ -20,7 +20,7 @@ pub mod share_records;
 pub mod streams;
 mod transactions;
 
-/// What exists on the node that samples are sent to.
+/// The resources on the node that receives the samples.
 #[derive(Debug, Clone)]
 pub struct World {
     /// The id of [`TOPIC`], two partitions, records in the first.
@@ -54,20 +54,20 @@ impl World {
     }
 }
 
-/// A request on its way to the node.
+/// An encoded request.
 #[derive(Clone)]
 pub struct Sample {
     /// Its API.
     pub key: ApiKey,
     /// Its version.
     pub version: i16,
-    /// What is special about it.
+    /// The kind of sample, for failure messages.
     pub label: &'static str,
     /// Its bytes, length included.
     pub frame: Vec<u8>,
-    /// Reads its answer to the end.
+    /// Decodes its whole response.
     pub decode: fn(Bytes, i16) -> Result<String, String>,
-    /// Reads a request of its API to the end, from a frame without its length.
+    /// Decodes a whole request of its API, from a frame without the length.
     pub parse: fn(Bytes) -> Result<(), DecodeError>,
 }
 
@@ -148,7 +148,7 @@ pub fn all(world: &World) -> Vec<Sample> {
     samples.list
 }
 
-/// A topic's name or id, whichever the version has room for.
+/// A topic's name or id, whichever the version uses.
 fn name_and_id(world: &World, by_id: bool, label: &str) -> (String, Uuid) {
     match (by_id, label == "wrong") {
         (false, false) => (TOPIC.to_owned(), Uuid::ZERO),
@@ -168,22 +168,22 @@ pub fn join(version: i16, group: &str) -> m::JoinGroupRequest {
     groups::join(version, group, "")
 }
 
-/// What moves a replica of a topic's first partition to another directory.
+/// A request that moves a replica of a topic's first partition to another directory.
 pub fn move_to(path: &str, topic: &str) -> m::AlterReplicaLogDirsRequest {
     admin::move_to(path, topic)
 }
 
-/// What moves a topic's first partition to where it is.
+/// A request that reassigns a topic's first partition to its current replica.
 pub fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
     admin::reassign(topic)
 }
 
-/// What asks for the metadata quorum.
+/// A request that describes the metadata quorum.
 pub fn quorum() -> m::DescribeQuorumRequest {
     admin::describe_quorum("")
 }
 
-/// A client that says who it is.
+/// An ApiVersions request with the client's software name and version.
 pub fn api_versions() -> m::ApiVersionsRequest {
     m::ApiVersionsRequest {
         client_software_name: "odeon-tests".to_owned(),

@@ -1,4 +1,4 @@
-//! Topics and offsets: what Apache Kafka 4.4 answers to odd requests, and we do.
+//! Unusual topic and offset requests get the same responses as from Apache Kafka 4.4.
 
 use odeon_model::ErrorCode;
 use odeon_protocol::messages as m;
@@ -98,7 +98,7 @@ async fn found(connection: &mut RawConnection, version: i16, name: &str, time: i
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_are_found_by_time_inside_a_batch_and_by_every_name() {
+async fn offsets_are_found_by_time_inside_a_batch_and_by_every_special_timestamp() {
     let node = TestNode::start().await;
     filled(&node, "t", &[]).await;
     let mut connection = node.connect().await;
@@ -118,7 +118,7 @@ async fn offsets_are_found_by_time_inside_a_batch_and_by_every_name() {
         (11, 2_003, (none, 3_000, 6, 0)),
         (11, 3_002, (none, 3_002, 8, 0)),
         (11, 3_003, (none, -1, -1, -1)),
-        // Names that a version does not know.
+        // Special timestamps that the version does not support.
         (6, -3, (ErrorCode::UnsupportedVersion, -1, -1, -1)),
         (7, -4, (ErrorCode::UnsupportedVersion, -1, -1, -1)),
         (8, -5, (ErrorCode::UnsupportedVersion, -1, -1, -1)),
@@ -130,7 +130,7 @@ async fn offsets_are_found_by_time_inside_a_batch_and_by_every_name() {
         let found = found(&mut connection, version, "t", time).await;
         assert_eq!(found, expected, "v{version} {time}");
     }
-    // A partition that is named twice is answered once, and not found.
+    // A partition that is named twice gets one error.
     let answer = connection.call(11, &list("t", &[(0, -1), (0, -2)])).await;
     let partitions = &answer.topics[0].partitions;
     assert_eq!(partitions.len(), 1);
@@ -161,7 +161,7 @@ async fn create(connection: &mut RawConnection, topics: &[CreatableTopic]) -> Ve
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_are_created_or_refused_as_kafka_does() {
+async fn topics_are_created_or_rejected_as_in_kafka() {
     use ErrorCode as E;
     let node = TestNode::start().await;
     let mut connection = node.connect().await;
@@ -283,7 +283,7 @@ async fn topics_are_described_by_pages_of_at_most_the_brokers_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_of_many_names_takes_time_and_memory_by_its_size() {
+async fn a_request_with_many_names_takes_linear_time_and_memory() {
     let node = TestNode::start().await;
     let mut connection = node.connect().await;
     // Every name twice: each has to be found among all others.

@@ -136,7 +136,7 @@ async fn a_reader_of_committed_records_waits_for_the_marker() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_aborted_is_known_after_a_restart() {
+async fn aborted_transactions_survive_a_restart() {
     let mut bed = Bed::new().await;
     bed.write(7, 0, "a").await;
     bed.end(7, false).await;
@@ -151,7 +151,7 @@ async fn what_was_aborted_is_known_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_transaction_begins_with_a_guard_that_no_marker_came_behind() {
+async fn a_transactions_first_batch_needs_a_verification_guard_newer_than_the_last_marker() {
     let bed = Bed::new().await;
     let first = transactional((7, 0, 0), "a");
     let refused = bed.append(first.clone(), Origin::Client).await;

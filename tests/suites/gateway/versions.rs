@@ -12,7 +12,7 @@ use super::samples::{self, World};
 mod content;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_request_in_every_version_is_answered_in_that_version() {
+async fn every_request_gets_a_response_in_its_own_version() {
     let node = TestNode::start().await;
     let world = World::make(&node).await;
     let mut failures = Vec::new();
@@ -35,7 +35,7 @@ async fn every_request_in_every_version_is_answered_in_that_version() {
     let advertised = connection.call(0, &ApiVersionsRequest::default()).await;
     for api in advertised.api_keys {
         let key = ApiKey::from_code(api.api_key).expect("a known key");
-        // Versions 0 to 2 of Produce are advertised for librdkafka's sake and refused.
+        // Versions 0 to 2 of Produce are rejected. They are advertised only because librdkafka needs that.
         let first = if key == ApiKey::Produce { 3 } else { api.min_version };
         let expected: BTreeSet<i16> = (first..=api.max_version).collect();
         assert_eq!(sent.get(&key), Some(&expected), "{} is sampled in other versions", key.name());

@@ -1,4 +1,4 @@
-//! The rows of what is about the cluster as a whole.
+//! The rows of the cluster-wide APIs.
 
 use odeon_gateway::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs};
 use odeon_model::ErrorCode::{
@@ -10,7 +10,7 @@ use odeon_protocol::messages::{alter_client_quotas_request, elect_leaders_reques
 use super::rows::{CHANGES, READS};
 use super::{Names, On, Table};
 
-/// What takes the right to alter the cluster, and what it takes to see that.
+/// The APIs that need Alter or Describe on the cluster.
 pub(super) async fn rows(t: &mut Table) {
     let (failed, alter) = (ClusterAuthorizationFailed, [(Alter, On::Cluster)]);
     let make = |n: Names| m::ElectLeadersRequest {
@@ -75,7 +75,7 @@ async fn acls(t: &mut Table) {
     t.row((3, CHANGES), |n| delete(n.topic), codes, failed, &alter).await;
 }
 
-/// What an anonymous client may not do, whatever the authorizer would say.
+/// The APIs that an anonymous client may not use, regardless of the authorizer.
 async fn logins(t: &mut Table) {
     let make = |_: Names| m::SaslHandshakeRequest::default();
     t.row((1, READS), make, |a| vec![a.error_code], IllegalSaslState, &[]).await;
@@ -92,7 +92,7 @@ async fn logins(t: &mut Table) {
     t.row((3, READS), make, |a| vec![a.error_code], failed, &[]).await;
 }
 
-/// What takes the rights to the cluster's settings.
+/// The APIs that need DescribeConfigs or AlterConfigs on the cluster.
 async fn configured(t: &mut Table) {
     let (failed, describe) = (ClusterAuthorizationFailed, [(DescribeConfigs, On::Cluster)]);
     let make = |_: Names| m::DescribeClientQuotasRequest::default();

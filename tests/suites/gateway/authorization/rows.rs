@@ -1,4 +1,4 @@
-//! The rows of the table, one an API.
+//! The rows of the table, one for each API.
 
 use odeon_gateway::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
@@ -20,7 +20,7 @@ use odeon_tests::records::batch;
 use super::{Names, On, Table, cluster};
 use crate::gateway::samples::TOPIC;
 
-/// Read only, or allowed for absent names only.
+/// Whether a request changes state. If so, it is allowed only with names that do not exist.
 pub(super) const READS: bool = false;
 pub(super) const CHANGES: bool = true;
 
@@ -177,7 +177,7 @@ pub(super) async fn groups(t: &mut Table) {
     };
     let codes = |a: &m::DescribeGroupsResponse| vec![a.groups[0].error_code];
     t.row((6, READS), make, codes, failed, &[(Describe, On::Group)]).await;
-    // A list of groups leaves out what may not be seen.
+    // ListGroups omits the groups that the client may not describe.
     let make = |_: Names| m::ListGroupsRequest::default();
     let codes = |a: &m::ListGroupsResponse| vec![a.error_code, a.groups.len() as i16];
     t.row((5, READS), make, codes, ErrorCode::None, &[(Describe, On::Cluster)]).await;
@@ -247,7 +247,7 @@ pub(super) async fn admin(t: &mut Table) {
     };
     let codes =
         |a: &m::DescribeTopicPartitionsResponse| a.topics.iter().map(|t| t.error_code).collect();
-    // Its answer always says what else may be done; with an absent name there is nothing to say.
+    // The response includes an existing topic's authorized operations. A missing topic avoids those checks.
     let asked = [(Describe, On::Topic)];
     t.row((0, CHANGES), make, codes, TopicAuthorizationFailed, &asked).await;
 }

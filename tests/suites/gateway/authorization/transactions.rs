@@ -15,7 +15,7 @@ use odeon_protocol::messages::write_txn_markers_request::{
 
 use super::{Names, On, Table};
 
-/// Read only, or allowed for absent names only.
+/// Whether a request changes state. If so, it is allowed only with names that do not exist.
 const READS: bool = false;
 const CHANGES: bool = true;
 
@@ -33,7 +33,7 @@ pub(super) async fn rows(t: &mut Table) {
 
     let make = |n: Names| m::InitProducerIdRequest {
         transactional_id: Some(n.group.to_owned()),
-        // Refused after the authorizer was asked.
+        // This is rejected, but only after the authorization check.
         transaction_timeout_ms: 0,
         ..Default::default()
     };
@@ -111,7 +111,7 @@ pub(super) async fn rows(t: &mut Table) {
     };
     let codes = |a: &m::DescribeTransactionsResponse| vec![a.transaction_states[0].error_code];
     t.row((0, READS), make, codes, failed, &describe).await;
-    // A list leaves out what may not be seen.
+    // ListTransactions omits the ids that the client may not describe.
     let make = |_: Names| m::ListTransactionsRequest::default();
     let codes =
         |a: &m::ListTransactionsResponse| vec![a.error_code, a.transaction_states.len() as i16];

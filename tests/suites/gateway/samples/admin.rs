@@ -1,4 +1,4 @@
-//! What is about topics, settings and the cluster.
+//! Sample requests for topics, configs and the cluster.
 
 use bytes::Bytes;
 use odeon_model::Uuid;
@@ -99,7 +99,7 @@ pub(super) fn move_to(path: &str, topic: &str) -> m::AlterReplicaLogDirsRequest 
     }
 }
 
-/// Moves a partition to where it is.
+/// Reassigns a partition to its current replica.
 pub(super) fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
     use alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     let partition = ReassignablePartition { replicas: Some(vec![1]), ..Default::default() };
@@ -113,7 +113,7 @@ pub(super) fn reassign(topic: &str) -> m::AlterPartitionReassignmentsRequest {
     }
 }
 
-/// Nothing here names what is there: the node shall go on.
+/// These requests name no existing node or feature, so that the node keeps running.
 fn members(samples: &mut Samples) {
     samples.add(|_, _| m::UnregisterBrokerRequest { broker_id: 99, ..Default::default() });
     samples.add(|_, label| m::UpdateFeaturesRequest {
@@ -139,7 +139,7 @@ fn members(samples: &mut Samples) {
     });
 }
 
-/// The quorum of a topic; the metadata's for an empty name.
+/// Describes a topic's quorum. An empty name means the metadata topic.
 pub(super) fn describe_quorum(topic: &str) -> m::DescribeQuorumRequest {
     let topic_name = if topic.is_empty() { "__cluster_metadata" } else { topic }.to_owned();
     let partitions = vec![describe_quorum_request::PartitionData::default()];
@@ -211,7 +211,7 @@ fn resources(label: &str) -> &'static [(i8, &'static str)] {
     if label == "wrong" { &WRONG_RESOURCES } else { &RESOURCES }
 }
 
-/// Only validated, and of a kind that bounds nobody: the node shall go on as fast.
+/// The quotas are only validated and match no client, so that later samples are not throttled.
 fn quotas(samples: &mut Samples) {
     use m::{alter_client_quotas_request as alter, describe_client_quotas_request as describe};
     samples.add(|_, label| m::DescribeClientQuotasRequest {

@@ -1,4 +1,4 @@
-//! Produce, Fetch and what else is about records.
+//! Sample requests for Produce, Fetch and the other record APIs.
 
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::delete_records_request::{
@@ -19,7 +19,7 @@ pub(super) fn add(samples: &mut Samples, world: &World) {
     produce(samples, world);
     samples.add(|version, label| fetch(world, version, label));
     for version in 9..=18 {
-        // An epoch that nobody had: the answer names the leader where it has room for that.
+        // With an unknown epoch, the response names the leader in the versions that have that field.
         let mut fenced = fetch(world, version, "sensible");
         fenced.topics[0].partitions[0].current_leader_epoch = i32::MAX;
         samples.push(version, "an unknown epoch", &fenced);
@@ -112,9 +112,9 @@ fn fetch(world: &World, version: i16, label: &str) -> m::FetchRequest {
     }
 }
 
-/// Offsets of partition 0, one request partition for each timestamp (partitions count on).
+/// A ListOffsets request with one partition for each timestamp, numbered from 0.
 fn list_offsets(version: i16, label: &str, timestamps: &[i64]) -> m::ListOffsetsRequest {
-    // One topic entry each, because a partition may be asked once.
+    // A request may name each partition only once.
     let partitions = timestamps.iter().enumerate().map(|(index, timestamp)| ListOffsetsPartition {
         partition_index: index as i32,
         current_leader_epoch: if version >= 4 && index < 2 { 0 } else { -1 },
@@ -169,12 +169,12 @@ pub fn list_one_offset(version: i16, timestamp: i64) -> m::ListOffsetsRequest {
     list_offsets(version, "sensible", &[timestamp])
 }
 
-/// The metadata of the topic with records, with everything the version can be asked for.
+/// A Metadata request for the topic with records, with all optional fields that the version has.
 pub fn metadata_of(version: i16) -> m::MetadataRequest {
     let topic = MetadataRequestTopic { name: Some(name("sensible")), ..Default::default() };
     m::MetadataRequest {
         topics: Some(vec![topic]),
-        // Versions before 4 cannot say no.
+        // Versions before 4 always allow it.
         allow_auto_topic_creation: version < 4,
         include_cluster_authorized_operations: (8..=10).contains(&version),
         include_topic_authorized_operations: version >= 8,

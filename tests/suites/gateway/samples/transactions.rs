@@ -1,4 +1,4 @@
-//! What is about transactions.
+//! Sample requests for transactions.
 
 use odeon_protocol::messages as m;
 use odeon_protocol::messages::add_partitions_to_txn_request::{
@@ -13,7 +13,7 @@ use odeon_protocol::messages::write_txn_markers_request::{
 
 use super::{GROUP, Samples, World, name, name_and_id};
 
-/// The transactional id of the samples; nobody has it.
+/// The transactional id of the samples, which no producer uses.
 const ID: &str = "unused";
 
 pub(super) fn add(samples: &mut Samples, world: &World) {

@@ -1,4 +1,4 @@
-//! What is in the answers, in every version.
+//! The content of responses, in every version.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ async fn start() -> (TestNode, World, RawConnection) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_go_in_and_come_out_in_every_version() {
+async fn records_round_trip_in_every_version() {
     let (node, world, mut c) = start().await;
     for version in versions::<m::ProduceRequest>() {
         let mut request = produce_request(TOPIC, 1, batch(1, &["v"]));
@@ -116,7 +116,7 @@ async fn metadata_describes_the_cluster_in_every_version() {
         let all = c.call(version, &nothing).await.topics.len();
         assert_eq!(all > 0, version == 0, "an empty list means all in version 0 only");
     }
-    // Once more with a topic that is not there: made on the way, then led.
+    // A missing topic is created only if the request allows it, and then gets a leader.
     let mut wanted = samples::metadata(12);
     wanted.topics.as_mut().unwrap()[0].name = Some("made-on-the-way".to_owned());
     let refused = c.call(12, &wanted).await.topics[0].error_code;
@@ -128,7 +128,7 @@ async fn metadata_describes_the_cluster_in_every_version() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn committed_offsets_come_back_in_every_version() {
+async fn committed_offsets_round_trip_in_every_version() {
     let (node, world, mut c) = start().await;
     for version in versions::<m::OffsetCommitRequest>() {
         let mut request = samples::commit(&world, version);

@@ -11,7 +11,7 @@ use odeon_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn topics_are_made_and_deleted_in_every_version() {
+async fn topics_are_created_and_deleted_in_every_version() {
     let (node, _, mut c) = start().await;
     for version in versions::<m::CreateTopicsRequest>() {
         let name = format!("made-{version}");
@@ -66,7 +66,7 @@ async fn topics_are_made_and_deleted_in_every_version() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_only_grow_and_records_go_by_offset() {
+async fn partition_counts_only_grow_and_records_are_deleted_by_offset() {
     let (node, _, mut c) = start().await;
     for (version, count) in versions::<m::CreatePartitionsRequest>().zip(3..) {
         let mut request = m::CreatePartitionsRequest {
@@ -108,7 +108,7 @@ async fn partitions_only_grow_and_records_go_by_offset() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_topic_of_more_partitions_than_anybody_can_bear_is_refused() {
+async fn a_topic_with_too_many_partitions_is_rejected() {
     let (node, _, mut c) = start().await;
     for (num_partitions, replication_factor) in
         [(i32::MAX, 1), (1_000_000, 1), (0, 1), (-2, 1), (1, i16::MAX)]
@@ -213,7 +213,7 @@ async fn the_cluster_describes_itself_in_every_version() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_name_as_long_as_the_protocol_allows_is_refused_in_an_answer() {
+async fn a_name_of_the_protocols_maximum_length_gets_an_error_response() {
     use odeon_protocol::messages::incremental_alter_configs_request::{
         AlterConfigsResource, AlterableConfig,
     };
