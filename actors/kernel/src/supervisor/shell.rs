@@ -10,14 +10,14 @@ use tokio::task::JoinHandle;
 use super::activity::{ChildCounter, MessageCounter};
 use super::actor::{Added, Msg, SupervisorMsg};
 use super::handle::{AddChildError, RootExit};
-use super::options::{SupervisorOptions, count};
+use super::options::{StopOrder, SupervisorOptions, count};
 use super::spec::{Child, ChildSpec, Shutdown, StartError, StartFn};
 use super::state::{Effect, Exit, Key, Machine};
-use crate::stalls::Stall;
-use crate::task::TaskGuard;
-
-mod effects;
-mod picture;
+use super::stop::{StopJob, await_end, kill_tree};
+use super::tree::{ActorSnapshot, ChildInfo, ChildState};
+use crate::clock::{Clock, timeout};
+use crate::stalls::{Stall, StallKind};
+use crate::task::{TaskGuard, catch_panic};
 
 /// The most exits that are buffered for children whose start has not been handled yet. Beyond this limit an exit is
 /// still detected, but its reason is lost.
@@ -335,4 +335,287 @@ impl Shell {
         self.machine.delay_over(key, token);
         self.perform_all();
     }
+}
+
+// Performs the state machine's effects: starts, stops, backoff timers and escalation.
+
+static RESTARTS: StallKind = StallKind {
+    symptom: "cannot keep an actor running",
+    remedy: "Repair the cause, and the actor recovers by itself. If it panics, report a bug with the node's log.",
+};
+
+impl Shell {
+    fn perform_all(&mut self) {
+        let effects = self.machine.effects();
+        self.perform(effects);
+    }
+
+    fn perform(&mut self, effects: Vec<Effect>) {
+        for effect in effects {
+            match effect {
+                Effect::Start(key) => self.begin_start(key),
+                Effect::Stop(key) => self.begin_stop(key),
+                Effect::Delay(key, token, delay) => self.begin_pause(key, token, delay.delay(1)),
+                Effect::Forget(key) => self.forget(key),
+                Effect::Escalate(why) => {
+                    count(&self.options.counters.escalations);
+                    let supervisor = &*self.options.name;
+                    tracing::error!(
+                        supervisor,
+                        why,
+                        "supervisor cannot recover its actors and is stopping"
+                    );
+                    drop(self.exit.set(RootExit::Failed(why)));
+                    self.myself.stop(Some("too many restarts".to_owned()));
+                }
+            }
+        }
+    }
+
+    /// Builds the future for a child's next start. It borrows nothing.
+    fn prepare_start(
+        &mut self,
+        key: Key,
+    ) -> Option<impl Future<Output = Result<Child, String>> + Send + 'static + use<>> {
+        let name = Arc::clone(&self.machine.child(key)?.name);
+        let entry = self.entries.get_mut(&key)?;
+        entry.attempt += 1;
+        let (predecessor, limit) = (entry.task.take(), entry.start_timeout);
+        let start = entry.start.next(self.myself.get_cell());
+        let counter = entry.counter.0.clone();
+        let clock = Arc::clone(&self.options.clock);
+        Some(async move {
+            if let Some(predecessor) = predecessor {
+                await_end(clock.as_ref(), &name, predecessor).await;
+            }
+            let start = start.ok_or("the actor cannot be restarted")?;
+            let start = catch_panic(counter.scope(start));
+            let result = match limit {
+                None => start.await,
+                Some(limit) => timeout(clock.as_ref(), limit, start)
+                    .await
+                    .unwrap_or_else(|_| Err(format!("the start took longer than {limit:?}"))),
+            };
+            match result {
+                Ok(Ok(child)) => Ok(child),
+                Ok(Err(error)) => Err(error.to_string()),
+                Err(panic) => Err(panic),
+            }
+        })
+    }
+
+    fn begin_start(&mut self, key: Key) {
+        let Some(start) = self.prepare_start(key) else {
+            return;
+        };
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
+        let (myself, attempt) = (self.myself.clone(), entry.attempt);
+        entry.pause = None;
+        entry.starting = Some(TaskGuard::spawn(async move {
+            let result = start.await;
+            drop(myself.cast(SupervisorMsg(Msg::StartDone { key, attempt })));
+            result
+        }));
+        self.starts_under_way += 1;
+    }
+
+    fn begin_stop(&mut self, key: Key) {
+        let Some(job) = self.stop_job(key) else {
+            return;
+        };
+        let myself = self.myself.clone();
+        let stopping = TaskGuard::spawn(async move {
+            job.run().await;
+            drop(myself.cast(SupervisorMsg(Msg::Stopped { key })));
+        });
+        if let Some(entry) = self.entries.get_mut(&key) {
+            entry.stopping = Some(stopping);
+        }
+    }
+
+    fn stop_job(&mut self, key: Key) -> Option<StopJob> {
+        let name = Arc::clone(&self.machine.child(key)?.name);
+        let entry = self.entries.get_mut(&key)?;
+        let starting = entry.starting.take();
+        let task = entry.task.take();
+        let job = StopJob {
+            name,
+            starting,
+            running: entry.cell.clone().map(|cell| Child { cell, task }),
+            shutdown: entry.shutdown,
+            clock: Arc::clone(&self.options.clock),
+            counters: Arc::clone(&self.options.counters),
+        };
+        if job.starting.is_some() {
+            self.start_over();
+        }
+        Some(job)
+    }
+
+    fn begin_pause(&mut self, key: Key, token: u64, delay: Duration) {
+        let Some(entry) = self.entries.get_mut(&key) else {
+            return;
+        };
+        if let (Some(stalls), Some(child)) = (&self.options.stalls, self.machine.child(key)) {
+            let stall = entry.stall.get_or_insert_with(|| Box::new(stalls.track(&RESTARTS)));
+            let path = format_args!("{}/{}", self.options.name, child.name);
+            stall.fail(path, child.last_exit.as_deref().unwrap_or("ended"));
+        }
+        let (myself, clock) = (self.myself.clone(), Arc::clone(&self.options.clock));
+        entry.pause = Some(TaskGuard::spawn(async move {
+            clock.sleep(delay).await;
+            drop(myself.cast(SupervisorMsg(Msg::DelayOver { key, token })));
+        }));
+    }
+
+    fn forget(&mut self, key: Key) {
+        let Some(entry) = self.entries.remove(&key) else {
+            return;
+        };
+        if let Some(cell) = entry.cell {
+            self.by_actor.remove(&cell.get_id());
+        }
+        entry.removed.into_iter().for_each(|reply| drop(reply.send(true)));
+        if let Some(added) = entry.added {
+            let reason = "the actor was removed before it started".to_owned();
+            drop(added.send(Err(AddChildError::StartFailed { reason, retrying: false })));
+        }
+    }
+
+    /// Stops all children in the configured order, and waits until they have ended.
+    pub(crate) async fn stop_all(&mut self) {
+        let keys: Vec<Key> = self.machine.children().map(|(key, _)| key).rev().collect();
+        let mut jobs = Vec::new();
+        for key in keys {
+            let under_way = self.entries.get_mut(&key).and_then(|entry| entry.stopping.take());
+            let Some(job) = self.stop_job(key) else {
+                continue;
+            };
+            let job = async move {
+                match under_way {
+                    Some(mut under_way) => drop(under_way.join().await),
+                    None => job.run().await,
+                }
+            };
+            match self.options.stop_order {
+                StopOrder::Reverse => Box::pin(job).await,
+                StopOrder::Concurrent => jobs.push(TaskGuard::spawn(job)),
+            }
+        }
+        for mut job in jobs {
+            job.join().await;
+        }
+        self.entries.clear();
+    }
+}
+
+// Lists a supervisor's children, and kills one on request.
+
+impl Shell {
+    pub(crate) fn children(&self, limit: usize) -> (Vec<ChildInfo>, usize) {
+        let infos = self.machine.children().take(limit).map(|(key, _)| self.info(key));
+        (infos.flatten().collect(), self.machine.len())
+    }
+
+    fn info(&self, key: Key) -> Option<ChildInfo> {
+        let record = self.machine.child(key)?;
+        let cell = self.entries.get(&key).and_then(|entry| entry.cell.as_ref());
+        Some(ChildInfo {
+            name: Arc::clone(&record.name),
+            restart: record.restart,
+            state: record.state(),
+            actor_id: cell.map(ActorCell::get_id),
+            restarts: record.restarts,
+            last_exit: record.last_exit.clone(),
+        })
+    }
+
+    /// Kills a child, or forwards the request to the nested supervisor that the path names.
+    pub(crate) fn kill(&self, mut path: Vec<Arc<str>>, reply: RpcReplyPort<bool>) {
+        let name = (!path.is_empty()).then(|| path.remove(0));
+        let mut children = self.machine.children();
+        let child = children.find(|(_, record)| Some(&record.name) == name.as_ref());
+        let entry = child.and_then(|(key, _)| self.entries.get(&key));
+        let Some(cell) = entry.and_then(|entry| entry.cell.clone()) else {
+            drop(reply.send(false));
+            return;
+        };
+        if path.is_empty() {
+            tracing::warn!(
+                supervisor = &*self.options.name,
+                child = name.as_deref(),
+                "killing an actor on request"
+            );
+            kill_tree(&cell);
+            drop(reply.send(true));
+        } else if let Some(nested) = supervisor(cell) {
+            drop(nested.cast(SupervisorMsg(Msg::Kill { path, reply })));
+        } else {
+            drop(reply.send(false));
+        }
+    }
+
+    /// Replies with a snapshot of the tree. Nested supervisors are queried in the background.
+    pub(crate) fn tree(&self, limit: usize, reply: RpcReplyPort<ActorSnapshot>) {
+        let (infos, all) = self.children(limit);
+        let mut nodes = Vec::with_capacity(infos.len());
+        for (info, (key, _)) in infos.into_iter().zip(self.machine.children()) {
+            let entry = self.entries.get(&key);
+            let cell = entry.and_then(|entry| entry.cell.clone());
+            let mut node = ActorSnapshot::new(info.name, info.actor_id, info.state);
+            (node.restarts, node.last_exit) = (info.restarts, info.last_exit);
+            if let Some(entry) = entry {
+                entry.counter.0.describe(&mut node);
+            }
+            nodes.push((node, cell.and_then(supervisor)));
+        }
+        // `assemble` adds the messages of the children that are listed.
+        let omitted = self.machine.children().skip(nodes.len());
+        let omitted = omitted.filter_map(|(key, _)| self.entries.get(&key));
+        let omitted_messages: u64 = omitted.map(|entry| entry.counter.0.messages()).sum();
+        let (name, id) = (Arc::clone(&self.options.name), self.myself.get_id());
+        let root = ActorSnapshot {
+            restarts_below: self.counter.restarts_below(),
+            messages: self.counter.messages() + omitted_messages,
+            omitted: all - nodes.len(),
+            ..ActorSnapshot::new(name, Some(id), ChildState::Running)
+        };
+        let clock = Arc::clone(&self.options.clock);
+        crate::spawn(async move {
+            drop(reply.send(assemble(root, nodes, limit, clock.as_ref()).await));
+        });
+    }
+}
+
+/// The actor, if it is a supervisor.
+fn supervisor(cell: ActorCell) -> Option<ActorRef<SupervisorMsg>> {
+    let is_one = cell.is_message_type_of::<SupervisorMsg>() == Some(true);
+    is_one.then(|| cell.into())
+}
+
+async fn assemble(
+    mut root: ActorSnapshot,
+    nodes: Vec<(ActorSnapshot, Option<ActorRef<SupervisorMsg>>)>,
+    limit: usize,
+    clock: &dyn Clock,
+) -> ActorSnapshot {
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    for (mut node, nested) in nodes {
+        if let Some(nested) = nested {
+            let (port, answer) = tokio::sync::oneshot::channel();
+            drop(nested.cast(SupervisorMsg(Msg::Tree { limit, reply: port.into() })));
+            match timeout(clock, TIMEOUT, answer).await {
+                Ok(Ok(below)) => {
+                    (node.children, node.omitted) = (below.children, below.omitted);
+                    node.messages = below.messages;
+                }
+                _ => node.omitted = 1,
+            }
+        }
+        root.messages += node.messages;
+        root.children.push(node);
+    }
+    root
 }

@@ -10,14 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::options::{Intensity, Strategy};
+use super::tree::ChildState;
 use super::{Backoff, Restart};
 
-mod child;
 #[cfg(test)]
 mod tests;
-
-pub(crate) use child::ChildRecord;
-use child::{Status, Then};
 
 /// A child's sequence number in start order.
 pub(crate) type Key = u64;
@@ -374,5 +371,70 @@ impl Machine {
             self.names.remove(&child.name);
             self.effects.push(Effect::Forget(key));
         }
+    }
+}
+
+// The state machine's record of one child.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Then {
+    /// Stays stopped until the group is restarted.
+    Wait,
+    Remove,
+    Start,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Status {
+    Down,
+    Starting,
+    Up,
+    Stopping(Then),
+    /// Stopped until its backoff has elapsed.
+    Pausing,
+    /// Ended normally, not to be restarted.
+    Done,
+    /// Not restarted, after a fatal error.
+    Failed,
+}
+
+/// The state machine's record of one child.
+#[derive(Debug)]
+pub(crate) struct ChildRecord {
+    pub(crate) name: Arc<str>,
+    pub(crate) restart: Restart,
+    pub(crate) restarts: u64,
+    pub(crate) last_exit: Option<Arc<str>>,
+    backoff: Option<Backoff>,
+    /// Whether it was added at run time. Such a child is removed when it is done, or if it has no backoff and its first
+    /// start fails.
+    dynamic: bool,
+    status: Status,
+    was_up: bool,
+    up_since: Duration,
+    restarts_in_row: u32,
+    delay_token: u64,
+}
+
+impl ChildRecord {
+    pub(crate) fn state(&self) -> ChildState {
+        match self.status {
+            Status::Down => ChildState::Down,
+            Status::Starting => ChildState::Starting,
+            Status::Up => ChildState::Running,
+            Status::Stopping(_) => ChildState::Stopping,
+            Status::Pausing => ChildState::BackingOff,
+            Status::Done => ChildState::Done,
+            Status::Failed => ChildState::Failed,
+        }
+    }
+
+    pub(crate) fn has_backoff(&self) -> bool {
+        self.backoff.is_some()
+    }
+
+    fn note_exit(&mut self, why: &str) {
+        const MAX_CHARS: usize = 300;
+        self.last_exit = Some(why.chars().take(MAX_CHARS).collect::<String>().into());
     }
 }
