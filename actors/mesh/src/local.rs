@@ -5,21 +5,19 @@
 //! reverse link. Data calls use a second pair of links, which has the same faults but its own budget and size limit.
 //! As between processes, the data call after a failed one uses the first pair.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use odeon_kernel::locks;
-use odeon_kernel::{ByteBudget, Rng, SharedClock, watch};
+use odeon_kernel::{ByteBudget, Rng, SharedClock, locks, watch};
 use odeon_model::NodeId;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::services::Services;
-use crate::{Incarnation, LinkEvent, MAX_MESSAGE_BYTES};
+use crate::{Incarnation, LinkEvent, LinkEvents, MAX_MESSAGE_BYTES};
 
-mod links;
 mod node;
 #[cfg(test)]
 mod tests;
@@ -93,7 +91,7 @@ struct State {
     nodes: HashMap<NodeId, Arc<Node>>,
     links: HashMap<(NodeId, NodeId, Path), Arc<Link>>,
     last_incarnation: Incarnation,
-    sights: links::Sights,
+    sights: Sights,
 }
 
 /// One incarnation of a node.
@@ -356,5 +354,94 @@ impl Link {
         async move {
             let _ = breaks.changed().await;
         }
+    }
+}
+
+// The link events of a local network. It reports immediately what a real network discovers by redialling.
+
+/// For each observer and peer: the peer's last known incarnation, and whether the link to it was up.
+type Sights = BTreeMap<(NodeId, NodeId), (Incarnation, bool)>;
+
+impl Inner {
+    /// Sends every node the link events for the changes that it can observe.
+    fn look_around(&self) {
+        let mut state = self.lock();
+        let mut ids: Vec<NodeId> = state.nodes.keys().copied().collect();
+        ids.extend(state.sights.keys().map(|(_, peer)| *peer));
+        ids.sort_unstable();
+        ids.dedup();
+        for &observer in &ids {
+            for &peer in ids.iter().filter(|peer| **peer != observer) {
+                look(&mut state, observer, peer);
+            }
+        }
+    }
+
+    /// Subscribes to a node's link events, beginning with an `Up` for each link that is up.
+    fn listen(&self, node: &Node) -> LinkEvents {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let state = self.lock();
+        let own = state.sights.range((node.id, NodeId::MIN)..=(node.id, NodeId::MAX));
+        for ((_, peer), (incarnation, _)) in own.filter(|(_, (_, up))| *up) {
+            let _ = sender.send(LinkEvent::Up(*peer, *incarnation));
+        }
+        let mut listeners = locks::lock(&node.listeners);
+        listeners.retain(|listener| !listener.is_closed());
+        listeners.push(sender);
+        receiver
+    }
+}
+
+fn look(state: &mut State, observer: NodeId, peer: NodeId) {
+    let Some(node) = state.nodes.get(&observer).cloned() else {
+        state.sights.remove(&(observer, peer));
+        return;
+    };
+    let seen = state.sights.get(&(observer, peer)).copied();
+    match worst_cut(state, observer, peer) {
+        Some(Cut::Silent) => return,
+        Some(Cut::Known) => {
+            if let Some((life, true)) = seen {
+                state.sights.insert((observer, peer), (life, false));
+                node.tell(LinkEvent::Down(peer, life));
+            }
+            return;
+        }
+        None => {}
+    }
+    let lives = state.nodes.get(&peer).map(|peer| peer.incarnation);
+    if let Some((life, up)) = seen
+        && lives != Some(life)
+    {
+        state.sights.remove(&(observer, peer));
+        if up {
+            node.tell(LinkEvent::Down(peer, life));
+        }
+        node.tell(LinkEvent::Dead(peer, life));
+    }
+    if let Some(life) = lives
+        && seen != Some((life, true))
+    {
+        state.sights.insert((observer, peer), (life, true));
+        node.tell(LinkEvent::Up(peer, life));
+    }
+}
+
+fn worst_cut(state: &State, a: NodeId, b: NodeId) -> Option<Cut> {
+    let cut = |from, to| {
+        let link = state.links.get(&(from, to, Path::Control))?;
+        locks::lock(&link.fault).cut
+    };
+    match (cut(a, b), cut(b, a)) {
+        (None, None) => None,
+        (Some(Cut::Known), _) | (_, Some(Cut::Known)) => Some(Cut::Known),
+        _ => Some(Cut::Silent),
+    }
+}
+
+impl Node {
+    fn tell(&self, event: LinkEvent) {
+        let mut listeners = locks::lock(&self.listeners);
+        listeners.retain(|listener| listener.send(event).is_ok());
     }
 }

@@ -21,7 +21,6 @@ mod config;
 mod delta;
 mod partition;
 mod quota;
-mod reassignment;
 mod records;
 mod removals;
 mod topic;
@@ -32,9 +31,8 @@ pub use apply::Effect;
 pub use broker::{BrokerImage, ControllerImage, Endpoint, FeatureRange};
 pub use config::{ConfigResource, ConfigResourceType, Configs};
 pub use delta::{MetadataDelta, TopicDelta};
-pub use partition::{LeaderRecoveryState, NO_LEADER, PartitionImage, directory};
+pub use partition::{LeaderRecoveryState, NO_LEADER, PartitionImage, ReplicaChanges, directory};
 pub use quota::{ClientQuota, QUOTA_KINDS, QuotaEntity, QuotaFilter, QuotaMatch};
-pub use reassignment::ReplicaChanges;
 pub use removals::Removal;
 pub use topic::TopicImage;
 
