@@ -5,22 +5,26 @@
 //! due, and [`LogManager::shutdown`] once.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, RwLock};
 
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::disk::{GatheringDisk, SharedDisk, SpaceReserve};
-use odeon_kernel::locks::{lock, read};
+use odeon_kernel::locks::{lock, read, write};
 use odeon_kernel::rng::Rng;
 use odeon_kernel::{Limit, Signal};
 use odeon_model::{NodeId, TopicPartition, Uuid};
 
 use crate::config::LogConfig;
-use crate::error::{LogError, Result};
+use crate::error::{At, LogError, Result};
 use crate::file_io::dir::DirState;
 use crate::file_io::files::{FileCache, Folder, SparingDisk};
+use crate::file_io::topic_id::write_topic_id;
+use crate::format::checkpoint::{self, LOST_RECORDS, PARTITION_METADATA, topic_id_text};
 use crate::format::meta::MetaProperties;
+use crate::format::names::{dir_name, is_legal_topic};
+use crate::partition::compaction::{Cleaning, CleaningLimits, Dirt};
 use crate::partition::log::Log;
 use crate::partition::recent_producers::RecentProducers;
 use crate::partition::recovery::Recovered;
@@ -28,13 +32,8 @@ use crate::partition::segment::Place;
 use crate::partition::shared::Home;
 
 mod adopting;
-mod bookmarks;
-mod cleaning;
 mod closing;
-mod creating;
 mod dir;
-mod failed;
-mod homes;
 mod journals;
 mod loading;
 mod losses;
@@ -43,10 +42,8 @@ mod producer_ages;
 mod retiring;
 
 pub use adopting::{Adopted, Adoption};
-pub use bookmarks::Bookmark;
 use dir::{Dir, open_dir};
 pub use dir::{claim, join};
-use homes::Homes;
 pub use loading::LoadSummary;
 use moving::Future;
 pub use moving::{Move, MoveStep};
@@ -323,5 +320,243 @@ impl LogManager {
                 dir.reserve.fill();
             }
         }
+    }
+}
+
+// Creates logs. A new log inherits nothing from an earlier one of its name, except that the replacement of a missing
+// partition directory starts with a lost tail.
+
+impl LogManager {
+    /// Returns a partition's log. A new one is created in the requested directory, or else in the online one with the
+    /// fewest partitions, and becomes durable with its first sync.
+    ///
+    /// # Errors
+    /// `WrongTopicId` if the log belongs to another topic of the same name; `BadName`; `NoDirectory`; `Corrupt` if the
+    /// log failed to load; `Io`, which takes the directory offline.
+    pub fn create(
+        &self,
+        partition: &TopicPartition,
+        topic_id: Uuid,
+        config: LogConfig,
+    ) -> Result<Log> {
+        if !is_legal_topic(&partition.topic) || partition.partition < 0 {
+            return Err(LogError::BadName { partition: partition.clone() });
+        }
+        let _one_at_a_time = lock(&self.changes);
+        if let Some(log) = self.get(partition) {
+            return self.confirm(log, topic_id, config);
+        }
+        if let Some(log) = self.settle_failed(partition, topic_id)? {
+            return self.confirm(log, topic_id, config);
+        }
+        let missing_from = self.missing_from(partition, topic_id);
+        let dir = match missing_from.or_else(|| self.preferred_dir(partition)) {
+            Some(dir) => dir,
+            None => self.emptiest()?,
+        };
+        let path = dir.state.path().join(dir_name(partition));
+        self.check_letter_case(dir, &path)?;
+        self.make_way(dir, partition)?;
+        dir.state.checkpoints.lower(partition, 0)?;
+        let mut recovered = self.make_folder(dir, &path, topic_id)?;
+        recovered.losses.tail = dir.state.checkpoints.get(LOST_RECORDS, partition).into();
+        lock(&dir.missing).remove(partition);
+        let place = self.place(path);
+        let log = self.assemble(partition, topic_id, place, dir, config, recovered);
+        write(&self.logs).insert(partition.clone(), log.clone());
+        self.note_home(&log);
+        Ok(log)
+    }
+
+    /// Checks that an existing log belongs to the topic, and gives it the id if it has none.
+    fn confirm(&self, log: Log, topic_id: Uuid, config: LogConfig) -> Result<Log> {
+        let found = log.topic_id();
+        if found.is_zero() {
+            let path = log.folder().join(PARTITION_METADATA);
+            let text = topic_id_text(topic_id);
+            let written = self.disk.write_atomic(&path, text.as_bytes());
+            log.shared.judge(written.at("writing", &path))?;
+            *write(&log.shared.topic_id) = topic_id;
+        } else if found != topic_id {
+            let path = log.folder();
+            return Err(LogError::WrongTopicId { path, found, wanted: topic_id });
+        }
+        log.set_config(config);
+        Ok(log)
+    }
+
+    /// Returns whether a partition is loaded from `dir`, failed to load from it, or is missing from it.
+    fn belongs_to(&self, dir: &Dir, partition: &TopicPartition) -> bool {
+        self.journaled_log(&dir.state, partition).is_some()
+            || lock(&dir.failed).contains_key(partition)
+            || lock(&dir.missing).contains_key(partition)
+    }
+
+    /// Forgets what the checkpoints and the journal know of an earlier log of that name.
+    fn make_way(&self, dir: &Dir, partition: &TopicPartition) -> Result<()> {
+        let is_there = |known: &_| self.belongs_to(dir, known);
+        let fenced = dir.state.journal.fence_with(partition, |known| !is_there(known));
+        let result = fenced.and_then(|()| dir.state.checkpoints.make_way(partition, is_there));
+        if let Err(error) = &result {
+            dir.state.judge(error);
+        }
+        result
+    }
+
+    /// Rejects a path that leads to a directory of another name, as it can on macOS. Two logs would share its files.
+    fn check_letter_case(&self, dir: &Dir, path: &Path) -> Result<()> {
+        if !self.disk.exists(path) {
+            return Ok(());
+        }
+        let parent = dir.state.path();
+        let entries = self.disk.read_dir(parent).at("listing", parent)?;
+        if entries.iter().any(|entry| path.ends_with(&entry.name)) {
+            return Ok(());
+        }
+        Err(LogError::Corrupt {
+            path: path.to_owned(),
+            detail: "this file system ignores letter case, and another topic's name differs only in case".to_owned(),
+        })
+    }
+
+    /// Creates a partition directory, which becomes durable with the log's first sync.
+    fn make_folder(&self, dir: &Dir, path: &Path, topic_id: Uuid) -> Result<Recovered> {
+        let held = match self.disk.read_dir(path) {
+            Err(_) if !self.disk.exists(path) => Vec::new(),
+            held => held.at("listing", path).inspect_err(|error| dir.state.judge(error))?,
+        };
+        if !held.iter().all(loading::is_of_a_beginning) {
+            let (path, detail) =
+                (path.to_owned(), "the directory of a new partition is not empty".to_owned());
+            return Err(LogError::Corrupt { path, detail });
+        }
+        let made = self.disk.create_dir_all(path).at("creating", path);
+        let made = made.and_then(|()| write_topic_id(&self.disk, path, topic_id));
+        if let Err(error) = &made {
+            dir.state.judge(error);
+        }
+        made.map(|_| Recovered { made: true, ..Recovered::default() })
+    }
+
+    fn emptiest(&self) -> Result<&Dir> {
+        let online = self.dirs.iter().filter(|dir| !dir.state.is_offline());
+        online.min_by_key(|dir| dir.state.logs()).ok_or(LogError::NoDirectory)
+    }
+}
+
+// Which logs got another directory, so that others can be told.
+
+/// The news, until somebody has passed them on.
+#[derive(Debug, Default)]
+struct Homes {
+    news: Mutex<BTreeMap<TopicPartition, Uuid>>,
+    changed: Signal,
+}
+
+impl LogManager {
+    /// Notes where a log is. The only directory may be another than before as well: a new disk.
+    pub fn note_home(&self, log: &Log) {
+        let (partition, dir) = (log.partition().clone(), log.directory().id());
+        lock(&self.homes.news).insert(partition, dir);
+        self.homes.changed.notify();
+    }
+
+    /// The logs that were loaded, made or moved and not [told of](LogManager::homes_told) since, and the
+    /// ids of their directories.
+    pub fn new_homes(&self) -> Vec<(TopicPartition, Uuid)> {
+        let news = lock(&self.homes.news);
+        let each = news.iter().map(|(partition, dir)| (partition.clone(), *dir));
+        each.collect()
+    }
+
+    /// These need not be told again, unless they have moved on.
+    pub fn homes_told(&self, told: &[(TopicPartition, Uuid)]) {
+        let mut news = lock(&self.homes.news);
+        for (partition, dir) in told {
+            if news.get(partition) == Some(dir) {
+                news.remove(partition);
+            }
+        }
+    }
+
+    /// Rings when there are new homes.
+    pub fn homes_change(&self) -> &Signal {
+        &self.homes.changed
+    }
+}
+
+// Finds the logs that may need compaction, and starts passes. Only segments below the checkpointed recovery point are
+// compacted, so that recovery never scans a compacted segment.
+
+impl LogManager {
+    /// Returns the compacted logs that have closed a segment or received settings since the last call.
+    pub fn take_grown(&self) -> BTreeSet<TopicPartition> {
+        let grown = self.directories().map(|dir| dir.take_grown());
+        grown.flatten().collect()
+    }
+
+    /// Writes the checkpoints now if that makes a closed segment of one of these logs eligible for compaction. It would
+    /// otherwise wait for the next periodic checkpoint.
+    pub fn checkpoint_closed(&self, partitions: &[TopicPartition]) {
+        let mut logs = partitions.iter().filter_map(|partition| self.get(partition));
+        if logs.any(|log| log.config().compact && log.is_ahead_of_checkpoint()) {
+            self.checkpoint();
+        }
+    }
+
+    /// Starts a compaction pass over the offsets that [`Log::dirt`] found.
+    ///
+    /// # Errors
+    /// `Closed`, `Offline`.
+    pub fn begin_cleaning(
+        &self,
+        log: &Log,
+        dirt: &Dirt,
+        limits: CleaningLimits,
+    ) -> Result<Cleaning> {
+        let (rng, clock) = (self.rng.clone(), self.clock.clone());
+        Cleaning::begin(log.clone(), dirt.offsets.clone(), limits, rng, clock)
+    }
+}
+
+// Files of one line in which other components keep their position in a log directory across restarts.
+
+/// A position that a log directory stores. Losing it loses no data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bookmark {
+    /// How far the scrubber has come in its round.
+    Scrubbing,
+    /// The metadata entry up to which removed replicas were deleted from the directory.
+    Removals,
+}
+
+impl Bookmark {
+    fn file_name(self) -> &'static str {
+        match self {
+            Self::Scrubbing => "odeon-scrub-position",
+            Self::Removals => "odeon-removals-position",
+        }
+    }
+}
+
+impl LogManager {
+    /// Reads a bookmark. Returns `None` if it is missing, corrupt or unreadable. Blocks.
+    pub fn bookmark(&self, dir: &DirState, bookmark: Bookmark) -> Option<String> {
+        dir.check().ok()?;
+        let path = dir.path().join(bookmark.file_name());
+        let lines: Result<Vec<String>> =
+            checkpoint::read_lines(&self.disk, &path, |line| Some(line.to_owned()));
+        lines.ok()?.pop()
+    }
+
+    /// Durably replaces a bookmark. Blocks.
+    ///
+    /// # Errors
+    /// `Offline`; `Io`, which takes the directory offline unless its disk is full.
+    pub fn set_bookmark(&self, dir: &DirState, bookmark: Bookmark, line: &str) -> Result<()> {
+        dir.check()?;
+        let path = dir.path().join(bookmark.file_name());
+        let written = checkpoint::write_lines(&self.disk, &path, std::iter::once(line.to_owned()));
+        written.inspect_err(|error| dir.judge(error))
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! A [`Cleaning`] is one pass over a log. It runs in steps, concurrently with the writer and the readers. It changes
 //! no offset, and nothing after the bound: records that are not on disk or not replicated, open transactions and the
-//! active segment. It keeps the tombstones and markers that another copy of the log lacks (`hold`).
+//! active segment. It keeps the tombstones and markers that another copy of the log lacks.
 //!
 //! Unlike in Kafka, a segment that loses nothing is not rewritten, and the last batch of a rewritten segment keeps at
 //! least its header, so that there is no gap between segments.
@@ -19,23 +19,24 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use odeon_kernel::Rng;
 use odeon_kernel::clock::SharedClock;
 use odeon_kernel::locks::lock;
 use odeon_model::{Offset, TopicPartition};
-use odeon_records::{BatchHeader, RecordsError};
+use odeon_records::{BatchHeader, HEADER_BYTES, RecordsError, check_crc, split_batches};
 
 use crate::error::{At, LogError, Result};
+use crate::file_io::buffers::Buffer;
 use crate::format::checkpoint::{CLEANED_TO, RECOVERY_POINT};
+use crate::format::provenance::Hold;
 use crate::partition::log::Log;
 use crate::partition::retention::drop_snapshots;
 use crate::partition::segment::Segment;
 
 mod filter;
-mod hold;
 mod keys;
 mod plan;
-mod reading;
 mod target;
 mod txns;
 
@@ -200,7 +201,7 @@ impl Cleaning {
         filter.limit = log.config().compaction_limit(log.partition().partition);
         let at = sources.partition_point(|source| source.end <= dirty.start);
         Ok(Self {
-            waits_for_copies: hold::waits_for_copies(&log, clock.now_ms(), limits.copy_lag_max_ms),
+            waits_for_copies: waits_for_copies(&log, clock.now_ms(), limits.copy_lag_max_ms),
             log,
             clock,
             rng,
@@ -426,5 +427,115 @@ impl Cleaning {
             path: source.segment.log.path(),
             detail: format!("batch at offset {offset}: {error}"),
         }
+    }
+}
+
+// Reads the batches and aborted transactions for a compaction pass. Every batch is verified first, so that a rewrite
+// never gives corrupt data a valid checksum.
+
+impl Cleaning {
+    /// Passes the aborted transactions of a source, from offset `from` on, to the filter.
+    fn enter(&mut self, source: &Source, from: Offset) -> Result<()> {
+        let log_start = self.log.view().log_start();
+        let from = source.segment.base_offset.max(from).max(log_start);
+        let aborted = match from < source.end {
+            true => self.log.reader().aborted(from..source.end)?,
+            false => Vec::new(),
+        };
+        self.filter.txns.enter(aborted);
+        Ok(())
+    }
+
+    /// Reads the next batches of a source: at least one, unless it is at its end. A corrupt one marks the log as
+    /// damaged.
+    fn read(&self, source: &Source) -> Result<Vec<(BatchHeader, Bytes)>> {
+        let left = usize::try_from(source.size - self.position).unwrap_or(usize::MAX);
+        let (file, path) = (source.segment.log.get()?, source.segment.log.path());
+        let mut wanted = self.buffer_bytes.max(HEADER_BYTES).min(left);
+        let mut found = Vec::new();
+        while found.is_empty() && left > 0 {
+            let mut buffer = Buffer::of(wanted);
+            let read = file.read_at(buffer.as_mut(), self.position);
+            buffer.truncate(read.at("reading", &path)?);
+            for batch in split_batches(buffer.freeze()) {
+                let checked = batch.and_then(|(header, batch)| {
+                    check_crc(&batch)?;
+                    Ok((header, batch))
+                });
+                match checked {
+                    Ok(batch) => found.push(batch),
+                    Err(RecordsError::Truncated { needed, .. })
+                        if !found.is_empty() || (wanted < needed && needed <= left) =>
+                    {
+                        wanted = needed;
+                    }
+                    Err(error) => {
+                        let next = found.last().map(|(header, _)| header.next_offset());
+                        let damaged = next.unwrap_or(source.segment.base_offset);
+                        self.log.reader().note_damage(damaged);
+                        let detail = format!("after byte {}: {error}", self.position);
+                        return Err(LogError::Corrupt { path, detail });
+                    }
+                }
+            }
+        }
+        let headers = found.iter().map(|(header, _)| header);
+        self.log.reader().check_order(&source.segment, self.position, headers)?;
+        Ok(found)
+    }
+}
+
+// Limits how long compaction keeps expired tombstones and markers for a copy that lacks them.
+//
+// The time counts from the first pass that kept one, across restarts and leader changes. After the limit, one pass
+// ignores the copies and the count starts again, so a copy that is being rebuilt has the whole limit to catch up.
+
+/// Returns the hold of an earlier pass, unless every copy has passed it since.
+fn pending_hold(log: &Log) -> Option<Hold> {
+    Some(log.shared.copies().hold).filter(|hold| hold.to > log.removable_to())
+}
+
+/// Returns whether a pass that starts now keeps what a copy lacks.
+fn waits_for_copies(log: &Log, now_ms: i64, limit_ms: i64) -> bool {
+    let expired = pending_hold(log).filter(|hold| now_ms.saturating_sub(hold.since_ms) >= limit_ms);
+    if let Some(hold) = expired {
+        tracing::warn!(
+            partition = %log.partition(),
+            offset = hold.to,
+            "a copy has not reached the offset within odeon.log.cleaner.copy.lag.max.ms; \
+             compaction stops waiting for it, and it will be rebuilt"
+        );
+    }
+    expired.is_none() && limit_ms > 0
+}
+
+impl Log {
+    /// Ends a hold that every copy has passed, so that its time does not count against a copy that falls behind later.
+    pub(crate) fn release_hold(&self) -> Result<()> {
+        if self.shared.copies().hold.to == 0 || pending_hold(self).is_some() {
+            return Ok(());
+        }
+        let _core = lock(&self.shared.core);
+        self.shared.check_usable()?;
+        let provenance = self.shared.copies().provenance;
+        self.shared.judge(self.shared.save_provenance(provenance, Hold::default()))
+    }
+}
+
+impl Cleaning {
+    /// Records what the finished pass has kept. It precedes the cleaner's checkpoint, because a log with a checkpoint
+    /// and no provenance file counts as compacted by an older release.
+    fn save_hold(&self) -> Result<()> {
+        let shared = &self.log.shared;
+        let _core = lock(&shared.core);
+        if !self.is_steady() {
+            return Ok(());
+        }
+        let since_ms = self.clock.now_ms();
+        let hold = match self.filter.held_to {
+            0 => Hold::default(),
+            to => pending_hold(&self.log).unwrap_or(Hold { to, since_ms }),
+        };
+        shared.save_provenance(shared.copies().provenance, hold)
     }
 }

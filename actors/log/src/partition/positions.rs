@@ -6,33 +6,7 @@ use std::sync::Mutex;
 use odeon_kernel::locks::lock;
 use odeon_model::Offset;
 
-use crate::partition::reader::LogReader;
-
 const PLACES: usize = 16;
-
-/// Where a batch begins.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LogPlace {
-    base_offset: Offset,
-    position: u64,
-}
-
-impl LogPlace {
-    /// Bytes of batches from here to a later place, if both are in one segment.
-    pub fn bytes_to(self, later: Self) -> Option<u64> {
-        let is_same = self.base_offset == later.base_offset;
-        is_same.then(|| later.position.saturating_sub(self.position))
-    }
-}
-
-impl LogReader {
-    /// Where the batch begins, or will, that begins at `offset`. Only the places of the last writes and
-    /// reads are known.
-    pub fn place(&self, offset: Offset) -> Option<LogPlace> {
-        let (base_offset, position) = self.shared.positions.get(offset)?;
-        Some(LogPlace { base_offset, position })
-    }
-}
 
 #[derive(Debug, Clone, Copy)]
 struct Place {

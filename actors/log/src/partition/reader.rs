@@ -3,19 +3,23 @@
 //! A read uses a snapshot of the list of segments. Segments that retention removes stay readable through open files. A
 //! read that overlaps a truncation is repeated, and fails with `Changing` if every attempt overlaps one.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use odeon_kernel::Blocking;
-use odeon_kernel::locks::{lock, read};
+use odeon_kernel::locks::{lock, read, write};
+use odeon_kernel::sim::{Bug, is_planted};
 use odeon_model::{LeaderEpoch, Offset, TopicPartition};
-use odeon_records::{BatchHeader, HEADER_BYTES};
+use odeon_records::{BatchHeader, HEADER_BYTES, check_crc};
 
-use crate::error::{At, LogError, Result};
+use crate::error::{At, LogError, Result, UnlessCorrupt};
 use crate::file_io::buffers::Buffer;
 use crate::format::epoch_cache::EpochEntry;
 use crate::format::producer_state::ProducerStates;
+use crate::format::salvage::is_displaced;
+use crate::format::txn_index::AbortedTxn;
 use crate::partition::log::LogView;
 use crate::partition::segment::Segment;
 use crate::partition::shared::Shared;
@@ -354,4 +358,348 @@ pub(super) enum Source {
     Disk,
     /// As `Disk`, and the batches that this process wrote are verified too.
     Scrub,
+}
+
+// Reads a single batch, whole or in pieces. A short read is reported as corruption.
+
+/// A range of the bytes of one batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BatchPiece {
+    /// The bytes.
+    pub bytes: Bytes,
+    /// Whether the batch continues after them.
+    pub has_more: bool,
+}
+
+impl LogReader {
+    /// Reads at most `max_bytes` of the first batch that contains `offset` or a later one, after skipping `skip_bytes`
+    /// of it. Returns `None` if no such batch ends before `upper_bound`.
+    ///
+    /// Compaction can rewrite the batch between two calls, so check the CRC of the assembled pieces.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub fn read_piece(
+        &self,
+        offset: Offset,
+        skip_bytes: usize,
+        max_bytes: usize,
+        upper_bound: Offset,
+    ) -> Result<Option<BatchPiece>> {
+        let piece = self.steadily(Some(offset), |_| {
+            let segments = self.shared.segments();
+            let first = segments.partition_point(|segment| segment.base_offset <= offset);
+            for segment in segments.iter().skip(first.saturating_sub(1)) {
+                let Some((position, header)) = segment.find(offset)? else {
+                    continue;
+                };
+                if header.last_offset() >= upper_bound.min(self.view().log_end()) {
+                    break;
+                }
+                if skip_bytes == 0 && self.must_verify(segment, position) {
+                    self.read(offset, 1, upper_bound, true)?;
+                }
+                let start = skip_bytes.min(header.size_bytes());
+                let left = header.size_bytes() - start;
+                return Ok(Some(BatchPiece {
+                    bytes: read_exactly(segment, position + start as u64, left.min(max_bytes))?,
+                    has_more: left > max_bytes,
+                }));
+            }
+            Ok(None)
+        });
+        if let Err(LogError::Corrupt { .. }) = &piece {
+            self.note_damage(offset);
+        }
+        piece
+    }
+}
+
+/// Reads a whole batch from the published part of a segment.
+pub(crate) fn read_batch(segment: &Segment, position: u64, header: &BatchHeader) -> Result<Bytes> {
+    read_exactly(segment, position, header.size_bytes())
+}
+
+fn read_exactly(segment: &Segment, position: u64, bytes: usize) -> Result<Bytes> {
+    let (path, mut buffer) = (segment.log.path(), Buffer::of(bytes));
+    let read = segment.log.get()?.read_at(buffer.as_mut(), position);
+    if read.at("reading", &path)? < bytes {
+        let detail = format!("at byte {position}: a batch extends past the end of the file");
+        return Err(LogError::Corrupt { path, detail });
+    }
+    Ok(buffer.freeze())
+}
+
+// Looks up the aborted transactions that a `read_committed` consumer must skip. It fails instead of returning a list
+// that may be incomplete.
+
+impl LogReader {
+    /// Returns the aborted transactions with records in `range`, in the order of their markers. `range.end` must not
+    /// exceed the last stable offset.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub fn aborted(&self, range: Range<Offset>) -> Result<Vec<AbortedTxn>> {
+        self.aborted_from(&range, Source::Disk).map(Option::unwrap_or_default)
+    }
+
+    /// As [`LogReader::aborted`], but uses the blocking pool unless the entries are in memory. Cancel safe.
+    ///
+    /// # Errors
+    /// As [`LogReader::read`].
+    pub async fn aborted_aside(
+        &self,
+        blocking: Blocking,
+        range: Range<Offset>,
+    ) -> Result<Vec<AbortedTxn>> {
+        if let Some(aborted) = self.aborted_from(&range, Source::Memory)? {
+            return Ok(aborted);
+        }
+        let reader = self.clone();
+        blocking.run(move || reader.aborted(range)).await
+    }
+
+    fn aborted_from(&self, range: &Range<Offset>, from: Source) -> Result<Option<Vec<AbortedTxn>>> {
+        self.steadily(Some(range.start), |generation| {
+            let segments = self.shared.segments();
+            let first =
+                segments.partition_point(|s| s.base_offset <= range.start).saturating_sub(1);
+            let mut found = Vec::new();
+            for segment in segments.iter().skip(first) {
+                // An odd generation means that the indexes are being rebuilt.
+                if (segment.is_damaged() || !generation.is_multiple_of(2))
+                    && self.shared.damage().is_some()
+                {
+                    return Err(segment
+                        .corrupt(0, "the aborted transactions of a damaged segment are unknown"));
+                }
+                let is_before = |txn: &AbortedTxn| txn.last_offset < range.start;
+                let visit = |txn: &AbortedTxn| {
+                    // A transaction that ended before the range would hide its producer's later commits.
+                    if !is_before(txn) && txn.first_offset < range.end {
+                        found.push(*txn);
+                    }
+                    // Transactions that end later start at that offset or after it.
+                    txn.last_stable_offset >= range.end
+                };
+                let in_memory = from == Source::Memory;
+                match segment.txn_index.scan(in_memory, is_before, visit)? {
+                    None => return Ok(None),
+                    Some(true) => break,
+                    Some(false) => {}
+                }
+            }
+            Ok(Some(found))
+        })
+    }
+}
+
+// Verifies batches as they are read: always those that an earlier process wrote, and all of them for the scrubber.
+//
+// A batch is intact if its CRC holds, it overlaps no neighbour, and it has the leader epoch of its offset. A read
+// returns the intact batches before a corrupt one. The next read fails and sets [`Log::damage`](crate::Log::damage).
+
+/// The result of [`LogReader::verify`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Verified {
+    /// The offset after the last intact batch, or the local start once the end is reached.
+    pub next: Offset,
+    /// The number of bytes that were verified.
+    pub bytes: usize,
+    /// The first corrupt offset, if this call found one.
+    pub damage: Option<Offset>,
+}
+
+impl LogReader {
+    /// Verifies about `max_bytes` of batches from `offset` on, and at least one batch. Blocks on the disk.
+    ///
+    /// # Errors
+    /// `OffsetOutOfRange`, `Tiered`, `Io`, `Closed`, `Offline`. Corruption is reported in the result instead.
+    pub fn verify(&self, offset: Offset, max_bytes: usize) -> Result<Verified> {
+        let mut found = Verified { next: offset, bytes: 0, damage: None };
+        // A read stops before a corrupt batch, so only the next one reports it.
+        while found.bytes < max_bytes.max(1) {
+            let wanted = Wanted {
+                offset: found.next,
+                max_bytes: max_bytes - found.bytes,
+                upper: self.view().flushed(),
+                min_one_batch: found.bytes == 0,
+            };
+            match self.read_from(wanted, Source::Scrub).unless_corrupt()?.flatten() {
+                None => {
+                    return Ok(Verified { damage: Some(found.next), ..found });
+                }
+                Some(read) if read.records.is_empty() => break,
+                Some(read) => {
+                    (found.next, found.bytes) = (read.next_offset, found.bytes + read.records.len())
+                }
+            }
+        }
+        if found.bytes == 0 {
+            found.next = self.view().local_start();
+        }
+        Ok(found)
+    }
+
+    pub(super) fn must_verify(&self, segment: &Segment, position: u64) -> bool {
+        (segment.is_inherited(position) || self.shared.damage().is_some())
+            && !is_planted(Bug::UnreportedLoss)
+    }
+
+    /// Returns whether offsets before a segment, which no other segment has, are lost.
+    pub(super) fn is_missing(&self, gap: Range<Offset>) -> bool {
+        self.shared.damage().is_some() && !self.shared.losses.gaps.allow(gap.start, gap.end)
+    }
+
+    /// Verifies the first `len` of the `bytes` that were read at `position` for `offset`. Returns the size of the
+    /// leading intact batches and the offset after them, or `None` if that needs a read that `from` does not allow.
+    ///
+    /// # Errors
+    /// `Corrupt` if the first batch is not intact.
+    pub(super) fn intact_prefix(
+        &self,
+        segment: &Segment,
+        (position, offset): (u64, Offset),
+        bytes: &[u8],
+        len: usize,
+        from: Source,
+    ) -> Result<Option<(usize, Offset)>> {
+        let (mut size, mut next) = (0, offset);
+        // Only a search returns a batch that starts before the offset, and it has checked the previous batch.
+        let is_boundary =
+            self.shared.positions.get(offset) == Some((segment.base_offset, position));
+        while let Ok(header) = BatchHeader::parse(&bytes[size..len]) {
+            let end = size + header.size_bytes();
+            let epoch = read(&self.shared.epochs).epoch_at(header.last_offset());
+            if check_crc(&bytes[size..end]).is_err()
+                || epoch.is_some_and(|epoch| ![epoch, -1].contains(&header.partition_leader_epoch))
+                || (is_boundary && header.base_offset < offset)
+            {
+                break;
+            }
+            if header.base_offset != next || (size == 0 && !is_boundary) {
+                let next_base = match BatchHeader::parse(&bytes[end..]) {
+                    Ok(following) => following.base_offset,
+                    Err(_) if from == Source::Memory => {
+                        return Ok((size > 0).then_some((size, next)));
+                    }
+                    Err(_) => self.offset_at(segment, position + end as u64)?,
+                };
+                let is_wrong = match size > 0 || is_boundary {
+                    true => is_displaced(&header, next, next_base),
+                    false => {
+                        next_base < header.next_offset()
+                            && is_displaced(&header, segment.offset_before(position)?, next_base)
+                    }
+                };
+                if is_wrong {
+                    break;
+                }
+            }
+            (size, next) = (end, header.next_offset());
+        }
+        match size {
+            0 => {
+                Err(segment
+                    .corrupt(position, "the batch's checksum, offset or leader epoch is wrong"))
+            }
+            _ => Ok(Some((size, next))),
+        }
+    }
+
+    /// Checks that the consecutive batches at `position` overlap neither each other nor the next one.
+    pub(super) fn check_order<'a>(
+        &self,
+        segment: &Segment,
+        mut position: u64,
+        headers: impl Iterator<Item = &'a BatchHeader>,
+    ) -> Result<()> {
+        let (mut next, mut is_ordered) = (segment.base_offset, true);
+        for header in headers {
+            is_ordered &= header.base_offset >= next;
+            (next, position) = (header.next_offset(), position + header.size_bytes() as u64);
+        }
+        if is_ordered && next <= self.offset_at(segment, position)? {
+            return Ok(());
+        }
+        self.note_damage(segment.base_offset);
+        Err(segment.corrupt(position, "an earlier batch has a wrong base offset"))
+    }
+
+    /// Notes damage if only the last batch has an epoch above the partition's `current` one, and an earlier process
+    /// wrote it. Recovery has nothing to compare that epoch with.
+    pub(super) fn check_last_epoch(&self, current: LeaderEpoch) -> Result<()> {
+        let latest = self.latest_epoch().filter(|latest| latest.epoch > current);
+        if let Some(start) = latest.map(|latest| latest.start_offset)
+            && self.epoch_at(start - 1) <= Some(current)
+            && let Some(segment) =
+                self.shared.segments().iter().rfind(|segment| segment.base_offset <= start)
+            && let Some((position, header)) = segment.find(start)?
+            && segment.is_inherited(position)
+            && header.next_offset() == self.view().log_end()
+        {
+            write(&self.shared.epochs).truncate_end(start);
+            self.note_damage(start);
+        }
+        Ok(())
+    }
+
+    /// Returns the base offset of the batch at `position`, or else that of the next segment.
+    fn offset_at(&self, segment: &Segment, position: u64) -> Result<Offset> {
+        let batch = segment.walk(&*segment.log.get()?, position).next().unless_corrupt()?.flatten();
+        let segments = self.shared.segments();
+        let after = segments.partition_point(|other| other.base_offset <= segment.base_offset);
+        let end = segments.get(after).map_or(Offset::MAX, |next| next.base_offset);
+        Ok(batch.map_or(end, |(_, header)| header.base_offset))
+    }
+
+    /// Notes damage at `offset` if a read found corruption, unless the log was truncated or compacted meanwhile.
+    pub(super) fn report<T>(
+        &self,
+        result: Result<T>,
+        offset: Offset,
+        generation: u64,
+    ) -> Result<T> {
+        if let Err(LogError::Corrupt { .. }) = &result
+            && generation.is_multiple_of(2)
+            && self.shared.generation.load(Ordering::Acquire) == generation
+        {
+            self.note_damage(offset);
+        }
+        result
+    }
+
+    /// Notes that the log is corrupt at `from`.
+    pub(crate) fn note_damage(&self, from: Offset) {
+        let earlier = self.shared.damaged_from.fetch_min(from, Ordering::AcqRel);
+        if from < earlier {
+            let partition = self.partition();
+            tracing::error!(%partition, from, "found corrupt records in a partition's log");
+            self.shared.dir().damage_found().notify();
+        }
+    }
+}
+
+/// Where a batch begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogPlace {
+    base_offset: Offset,
+    position: u64,
+}
+
+impl LogPlace {
+    /// Bytes of batches from here to a later place, if both are in one segment.
+    pub fn bytes_to(self, later: Self) -> Option<u64> {
+        let is_same = self.base_offset == later.base_offset;
+        is_same.then(|| later.position.saturating_sub(self.position))
+    }
+}
+
+impl LogReader {
+    /// Where the batch begins, or will, that begins at `offset`. Only the places of the last writes and
+    /// reads are known.
+    pub fn place(&self, offset: Offset) -> Option<LogPlace> {
+        let (base_offset, position) = self.shared.positions.get(offset)?;
+        Some(LogPlace { base_offset, position })
+    }
 }

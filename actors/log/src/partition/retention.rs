@@ -18,6 +18,7 @@ use crate::format::producer_snapshot;
 use crate::partition::reader::LogReader;
 use crate::partition::segment::Segment;
 use crate::partition::shared::{Core, Shared};
+use crate::partition::sync::sync_all;
 use crate::partition::writer::LogWriter;
 
 /// A removed segment whose files wait for `file.delete.delay.ms`.
@@ -362,4 +363,35 @@ pub(crate) fn drop_snapshots(shared: &Shared, which: impl Fn(Offset) -> bool) ->
         }
     }
     Ok(())
+}
+
+// Making a log's start offset durable, so that deleted records do not return after a crash.
+
+impl LogWriter {
+    /// Saves the current log start offset and publishes it as
+    /// [`LogView::durable_log_start`](crate::LogView::durable_log_start). Nothing is published if the log was
+    /// truncated, compacted or moved in the meantime; call it again then. Blocks, while appends continue.
+    ///
+    /// # Errors
+    /// `Fenced`, `Io`, `Closed`, `Offline`.
+    pub fn save_log_start(&self) -> Result<()> {
+        let (shared, view) = (&*self.shared, &self.shared.view);
+        let core = self.core()?;
+        let (start, dir) = (view.log_start(), shared.dir());
+        let generation = shared.generation.load(Ordering::Acquire);
+        dir.checkpoints.note_start(&shared.partition, start);
+        // A page-cache log must not end before its start after a power loss, or lose its directory.
+        let work = (view.recovery_point() < start).then(|| core.all_unsynced());
+        drop(core);
+        if let Some(work) = work {
+            sync_all(shared, &dir, &work)?;
+        }
+        let saved = dir.checkpoints.save_start(&shared.partition, start);
+        saved.inspect_err(|error| dir.judge(error))?;
+        let _core = self.core()?;
+        if shared.generation.load(Ordering::Acquire) == generation {
+            view.durable_log_start.fetch_max(start, Ordering::AcqRel);
+        }
+        Ok(())
+    }
 }

@@ -13,7 +13,7 @@ use odeon_model::Offset;
 use odeon_records::BatchHeader;
 
 use crate::error::{At, Result, UnlessCorrupt};
-use crate::file_io::files::{FileCache, FileSlot, Folder, keep_modified, overwrite};
+use crate::file_io::files::{FileCache, FileSlot, Folder, empty, keep_modified, overwrite};
 use crate::file_io::index::IndexFile;
 use crate::format::checkpoint::PARTITION_METADATA;
 use crate::format::index_entry::OffsetEntry;
@@ -21,9 +21,9 @@ use crate::format::names::{DELETED, INDEX, LOG, SNAPSHOT, TIME_INDEX, TXN_INDEX,
 use crate::format::scan::HeaderWalk;
 use crate::format::time_index::TimeEntry;
 use crate::format::txn_index::AbortedTxn;
+use crate::partition::preallocation::{Claim, Spare};
 
 mod age;
-mod creating;
 mod integrity;
 
 pub(crate) use integrity::layout_checksum;
@@ -381,4 +381,35 @@ impl Segment {
 pub(crate) fn relative(offset: Offset, base: Offset) -> Option<u32> {
     let relative = u32::try_from(offset.checked_sub(base)?).ok()?;
     (relative <= i32::MAX as u32).then_some(relative)
+}
+
+// New, empty segments.
+
+impl Segment {
+    /// A new, empty segment; files of its name are emptied.
+    pub(crate) fn create(place: &Place, base_offset: Offset) -> Result<Arc<Self>> {
+        Ok(Self::create_in(place, base_offset, "", None)?.0)
+    }
+
+    /// The same with `more` behind the files' names, and with its batches in the `spare` file if that can be done:
+    /// then with the blocks of that.
+    pub(crate) fn create_in(
+        place: &Place,
+        base_offset: Offset,
+        more: &str,
+        spare: Option<Spare>,
+    ) -> Result<(Arc<Self>, Option<Claim>)> {
+        let segment = Self::named(place, base_offset, 0, more);
+        segment.index.create()?;
+        segment.time_index.create()?;
+        segment.txn_index.create()?;
+        // Last: with it this is a segment, and without it the others are nobody's.
+        let claim = spare.and_then(|spare| spare.name(&segment.log.path()));
+        let made = segment.log.create();
+        let emptied = made.and_then(|file| empty(&*file, &segment.log.path()));
+        if emptied.is_err() {
+            let _ = segment.log.remove();
+        }
+        emptied.map(|_| (segment, claim))
+    }
 }

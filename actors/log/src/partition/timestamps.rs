@@ -6,8 +6,7 @@ use odeon_records::{BatchHeader, Limits, check_crc, records};
 
 use crate::error::Result;
 use crate::format::time_index::TimeEntry;
-use crate::partition::one_batch::read_batch;
-use crate::partition::reader::LogReader;
+use crate::partition::reader::{LogReader, read_batch};
 use crate::partition::segment::Segment;
 
 /// A record found by its timestamp.

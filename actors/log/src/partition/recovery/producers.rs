@@ -17,7 +17,7 @@ use crate::format::producer_snapshot;
 use crate::format::producer_state::ProducerStates;
 use crate::format::txn_index::TxnStep;
 use crate::partition::last_stable_offset::Undecided;
-use crate::partition::one_batch::read_batch;
+use crate::partition::reader::read_batch;
 use crate::partition::segment::{Place, Segment};
 use crate::partition::writer::{apply_to_producers, read_control};
 

@@ -19,7 +19,7 @@ use crate::format::index_entry::Entry;
 use crate::format::salvage::{Intact, Salvage};
 use crate::format::scan::HeaderWalk;
 use crate::format::time_index::TimeEntry;
-use crate::partition::one_batch::read_batch;
+use crate::partition::reader::read_batch;
 
 /// What is known about the state of a segment's files.
 #[derive(Debug, Default)]
