@@ -36,7 +36,7 @@ pub use quota::{ClientQuota, QUOTA_KINDS, QuotaEntity, QuotaFilter, QuotaMatch};
 pub use removals::Removal;
 pub use topic::TopicImage;
 
-/// A place in the metadata log.
+/// A position in the metadata log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Position {
     /// The index of the last applied entry; 0 before the first.
@@ -93,7 +93,7 @@ impl MetadataImage {
         self.position
     }
 
-    /// Says that everything up to `position` was applied.
+    /// Records that everything up to `position` was applied.
     pub fn set_position(&mut self, position: Position) {
         self.position = position;
     }
@@ -103,7 +103,7 @@ impl MetadataImage {
         self.features.is_empty() && self.topics.is_empty() && self.brokers.is_empty()
     }
 
-    /// Whether a bracket of records is open: its begin was applied, its end was not yet.
+    /// Whether a metadata transaction has begun and not yet ended.
     pub fn has_open_transaction(&self) -> bool {
         self.open_transaction.is_some()
     }
@@ -228,7 +228,7 @@ impl MetadataImage {
         self.features.iter().map(|(name, level)| (name, *level))
     }
 
-    /// The first producer id that no block was given for.
+    /// The first producer id that has not been allocated.
     pub fn next_producer_id(&self) -> ProducerId {
         self.next_producer_id
     }

@@ -28,7 +28,7 @@ const FRAME_VERSION: u32 = 1;
 
 /// Why bytes are not a metadata record that this software knows.
 ///
-/// All of these stop the node: going on would mean to run on metadata that it does not understand.
+/// Each of these stops the node, which would otherwise run on metadata that it does not understand.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
@@ -62,7 +62,7 @@ pub enum RecordError {
         /// The newest version known.
         newest: i16,
     },
-    /// The bytes are damaged.
+    /// The bytes are corrupt.
     #[error("the metadata log has a corrupt record: {0}")]
     Damaged(#[from] DecodeError),
 }
@@ -119,9 +119,9 @@ macro_rules! metadata_records {
 }
 
 metadata_records! {
-    /// A broker introduces itself, fenced.
+    /// A broker registers, and starts fenced.
     RegisterBroker(RegisterBrokerRecord);
-    /// A broker is gone for good.
+    /// A broker is removed permanently.
     UnregisterBroker(UnregisterBrokerRecord);
     /// A topic exists from now on; its partitions follow.
     Topic(TopicRecord);
@@ -145,7 +145,7 @@ metadata_records! {
     FeatureLevel(FeatureLevelRecord);
     /// A client quota is set or removed.
     ClientQuota(ClientQuotaRecord);
-    /// A block of producer ids is given away.
+    /// A block of producer ids is allocated.
     ProducerIds(ProducerIdsRecord);
     /// A broker's fencing, shutdown or directories changed.
     BrokerRegistrationChange(BrokerRegistrationChangeRecord);
@@ -159,19 +159,19 @@ metadata_records! {
     ZkMigrationState(ZkMigrationStateRecord);
     /// A user's SCRAM credential is gone.
     RemoveUserScramCredential(RemoveUserScramCredentialRecord);
-    /// The records from here to the matching end count together or not at all.
+    /// Begins a transaction, whose records take effect atomically.
     BeginTransaction(BeginTransactionRecord);
-    /// The records since the matching begin count.
+    /// Commits the open transaction.
     EndTransaction(EndTransactionRecord);
-    /// The records since the matching begin do not count.
+    /// Aborts the open transaction.
     AbortTransaction(AbortTransactionRecord);
     /// A delegation token is gone.
     RemoveDelegationToken(RemoveDelegationTokenRecord);
-    /// A controller introduces itself.
+    /// A controller registers.
     RegisterController(RegisterControllerRecord);
     /// The eligible leader replicas of a topic, or of all, are forgotten.
     ClearElr(ClearElrRecord);
-    /// A controller is gone for good.
+    /// A controller is removed permanently.
     UnregisterController(UnregisterControllerRecord);
 }
 

@@ -1,4 +1,4 @@
-//! An image as bytes: what a snapshot of the Raft log holds.
+//! The encoding of an image in a snapshot of the Raft log.
 //!
 //! ```text
 //! u8                format, 1
@@ -11,7 +11,7 @@
 //! ...               the frame (see [`MetadataRecord`](crate::MetadataRecord))
 //! ```
 //!
-//! Integers are big-endian. Whoever stores the bytes guards them with a checksum.
+//! Integers are big-endian. The caller protects the stored bytes with a checksum.
 
 use bytes::Bytes;
 use odeon_schema::{Decoder, EncodeError, Encoder};
@@ -30,7 +30,7 @@ pub enum SnapshotError {
         "the metadata snapshot has format {0}, but this release reads format {FORMAT}. Run a newer release"
     )]
     UnknownFormat(u8),
-    /// The head is damaged.
+    /// The header is corrupt.
     #[error("the metadata snapshot is corrupt: {0}")]
     Damaged(String),
     /// A record cannot be read.

@@ -127,8 +127,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// Whatever happens: the sum of what is held fits, or one holds it alone; admission is in
-    /// order; and all comes back.
+    /// The permits fit the budget unless there is only one, requests are admitted in order, and no bytes leak.
     #[test]
     fn a_budget_is_never_exceeded_and_never_leaks(steps in prop::collection::vec(step(), 1..60)) {
         let budget = ByteBudget::new(10);
@@ -142,7 +141,7 @@ proptest! {
                 Step::Release(_) => {}
                 Step::Try(bytes) => held.extend(budget.try_acquire(bytes)),
             }
-            // Poll in order, as woken tasks would be: nobody is admitted behind one that waits.
+            // Poll in order, as woken tasks would be. No request may overtake one that is waiting.
             let mut blocked = false;
             let mut still = VecDeque::new();
             for mut one in waiting.drain(..) {

@@ -26,7 +26,7 @@ enum Do {
 
 impl ractor::Message for Do {}
 
-/// Writes its life into the log, and does as it is told.
+/// An actor that logs its lifecycle events and follows the test's commands.
 struct Puppet {
     name: &'static str,
     log: Log,
@@ -128,7 +128,7 @@ impl Stage {
         self.slot(name).cast(what).unwrap();
     }
 
-    /// Waits until incarnation number `wanted` (from 0) answers.
+    /// Waits until incarnation number `wanted` (from 0) replies.
     async fn incarnation(&self, name: &'static str, wanted: u32) {
         let slot = self.slot(name);
         loop {

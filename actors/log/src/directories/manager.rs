@@ -444,9 +444,9 @@ impl LogManager {
     }
 }
 
-// Which logs got another directory, so that others can be told.
+// Tracks the logs whose directory must be reported to the controller.
 
-/// The news, until somebody has passed them on.
+/// The directory assignments that have not been reported yet.
 #[derive(Debug, Default)]
 struct Homes {
     news: Mutex<BTreeMap<TopicPartition, Uuid>>,
@@ -454,14 +454,14 @@ struct Homes {
 }
 
 impl LogManager {
-    /// Notes where a log is. The only directory may be another than before as well: a new disk.
+    /// Records a log's directory. Even a node's only directory can change, if its disk is replaced.
     pub fn note_home(&self, log: &Log) {
         let (partition, dir) = (log.partition().clone(), log.directory().id());
         lock(&self.homes.news).insert(partition, dir);
         self.homes.changed.notify();
     }
 
-    /// The logs that were loaded, made or moved and not [told of](LogManager::homes_told) since, and the
+    /// Returns the logs that were loaded, created or moved and not [reported](LogManager::homes_told) since, with the
     /// ids of their directories.
     pub fn new_homes(&self) -> Vec<(TopicPartition, Uuid)> {
         let news = lock(&self.homes.news);
@@ -469,7 +469,7 @@ impl LogManager {
         each.collect()
     }
 
-    /// These need not be told again, unless they have moved on.
+    /// Marks these assignments as reported, except for logs that have moved again.
     pub fn homes_told(&self, told: &[(TopicPartition, Uuid)]) {
         let mut news = lock(&self.homes.news);
         for (partition, dir) in told {
@@ -479,7 +479,7 @@ impl LogManager {
         }
     }
 
-    /// Rings when there are new homes.
+    /// The signal that is notified when there is an assignment to report.
     pub fn homes_change(&self) -> &Signal {
         &self.homes.changed
     }

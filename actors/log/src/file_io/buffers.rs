@@ -1,16 +1,16 @@
-//! Buffers of large reads from files and sockets, used again: neither cleared nor given back to the allocator
-//! in between, which would give their pages back to the kernel and fault them in again.
+//! A pool of buffers for large reads from files and sockets. They are reused without being cleared. The allocator would
+//! return their pages to the kernel, and every read would fault them in again.
 
 use std::sync::Mutex;
 
 use bytes::Bytes;
 use odeon_kernel::locks::lock;
 
-/// A smaller read is cheaper in a buffer of its own.
+/// Smaller buffers are cheaper to allocate than to pool.
 const SMALLEST_BYTES: usize = 32 << 10;
-/// A larger one is rare.
+/// Larger buffers are too rare to pool.
 const LARGEST_BYTES: usize = 1 << 20;
-/// Kept for reads to come, in all.
+/// The maximum total size of the pooled buffers.
 const IDLE_BYTES: usize = 8 << 20;
 
 static IDLE: Mutex<Idle> = Mutex::new(Idle { buffers: Vec::new(), bytes: 0 });
@@ -21,16 +21,16 @@ struct Idle {
     bytes: usize,
 }
 
-/// Bytes to read into. It may hold what an earlier read left there.
+/// A buffer to read into. It may contain the bytes of an earlier read.
 #[derive(Debug)]
 pub struct Buffer {
     bytes: Vec<u8>,
-    /// How much of it is asked for.
+    /// The length that is in use.
     len: usize,
 }
 
 impl Buffer {
-    /// Of this length.
+    /// Returns a buffer of `len` bytes.
     pub fn of(len: usize) -> Self {
         if !(SMALLEST_BYTES..=LARGEST_BYTES).contains(&len) {
             return Self { bytes: vec![0; len], len };
@@ -40,20 +40,20 @@ impl Buffer {
         Self { bytes, len }
     }
 
-    /// Leaves one of this length for another thread to take. The allocator keeps megabytes for each thread that
-    /// has made one, and blocking work goes round dozens of threads.
+    /// Puts a buffer of this length into the pool for another thread. The allocator keeps megabytes for each thread
+    /// that has allocated one, and the blocking pool has dozens of threads.
     pub(crate) fn provide(len: usize) {
         if (SMALLEST_BYTES..=LARGEST_BYTES).contains(&len) {
             drop(Self::of(len));
         }
     }
 
-    /// Forgets all behind `len`.
+    /// Shortens the buffer to at most `len` bytes.
     pub(crate) fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);
     }
 
-    /// What is in it, for others; the buffer comes back when the last of them is done.
+    /// Shares the content. The buffer returns to the pool when the last reference is dropped.
     pub fn freeze(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -99,7 +99,7 @@ impl Idle {
         Some(buffer)
     }
 
-    /// The oldest make room: their size may not be asked for any more.
+    /// Adds a buffer. Evicts the oldest ones first, because their size may no longer be in demand.
     fn put(&mut self, buffer: Vec<u8>) {
         self.bytes += buffer.len();
         self.buffers.push(buffer);

@@ -1,18 +1,18 @@
-//! Room on a disk that producers' records never take, and compaction only in part: votes, metadata and
-//! consumers' offsets are still written when a topic has filled it, so that the node goes on and somebody can
-//! delete something. Internal topics leave the last eighth of it to metadata, checkpoints and retention.
+//! Disk space that producers may never use, and compaction only in part. When a topic has filled the disk, the node can
+//! still write Raft votes, metadata and committed offsets, so an operator can delete data. Internal topics leave the
+//! last eighth of the headroom to metadata, checkpoints and retention.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What stays free of a large disk,
+/// The headroom of a large disk.
 const KEPT_BYTES: u64 = 64 << 20;
-/// and of a small one: this part.
+/// A small disk's headroom is its size divided by this.
 const KEPT_PART: u64 = 20;
-/// So much is written before the disk is asked again.
+/// The most bytes that are written between two queries of the free space.
 const KNOWN_BYTES: u64 = 16 << 20;
 
-/// What records may still take, as far as it is known.
+/// The bytes that records may use before the free space is queried again.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     known_bytes: AtomicU64,
@@ -25,10 +25,10 @@ impl Room {
         Self { is_internal: true, ..Self::default() }
     }
 
-    /// Takes `bytes` for records; `space` asks for the bytes free and in all.
+    /// Takes `bytes` for records. `space` queries the disk's free and total bytes.
     ///
     /// # Errors
-    /// `StorageFull`: they would leave too little. What the disk does not tell is not judged.
+    /// `StorageFull` if the write would use the headroom. It is allowed if the query fails.
     pub(crate) fn take(
         &self,
         bytes: u64,
@@ -44,7 +44,7 @@ impl Room {
         };
         let kept = KEPT_BYTES.min(total / KEPT_PART);
         let left = left(bytes, free, if self.is_internal { kept / 8 } else { kept })?;
-        // Others may ask at the same time, so nobody counts on all of it.
+        // Other writers use the same free space, so count on only a part of it.
         let known = KNOWN_BYTES.min(left / 4);
         // Records use up the space that internal topics have counted on, so these check again before the headroom ends.
         let known = if self.is_internal { known.min(kept / 4) } else { known };
@@ -53,8 +53,8 @@ impl Room {
     }
 }
 
-/// Whether a cleaning may write `bytes`: it makes room in the end, and may use most of what is kept. `space` are the
-/// bytes free and in all.
+/// Checks that compaction may write `bytes`. It may use most of the headroom, because it frees space in the end.
+/// `space` has the free and total bytes.
 ///
 /// # Errors
 /// As [`Room::take`].
@@ -65,12 +65,12 @@ pub(crate) fn borrow(bytes: u64, space: io::Result<(u64, u64)>) -> io::Result<()
     left(bytes, free, KEPT_BYTES.min(total / KEPT_PART) / 4).map(drop)
 }
 
-/// Returns whether less than twice the headroom is free. `space` are the bytes free and in all.
+/// Returns whether less than twice the headroom is free. `space` has the free and total bytes.
 pub(crate) fn is_low(space: io::Result<(u64, u64)>) -> bool {
     space.is_ok_and(|(free, total)| free < 2 * KEPT_BYTES.min(total / KEPT_PART))
 }
 
-/// What is left of the free bytes that are not kept.
+/// Returns the free bytes that remain above `kept` after a write of `bytes`.
 fn left(bytes: u64, free: u64, kept: u64) -> io::Result<u64> {
     free.saturating_sub(kept).checked_sub(bytes).ok_or_else(|| {
         let message = format!(

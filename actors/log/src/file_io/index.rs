@@ -14,20 +14,20 @@ use crate::error::{At, LogError, Result, later_if_full};
 use crate::file_io::files::{FileSlot, empty, overwrite};
 use crate::format::index_entry::Entry;
 
-/// Entries gathered in memory before they are written.
+/// The number of entries that are buffered before they are written.
 const GROUP: usize = 256;
-/// Entries read at once at the end of a search.
+/// The number of entries in one read of a scan, or in the last read of a binary search.
 const BLOCK: u64 = 256;
 
 #[derive(Debug)]
 struct State<E> {
-    /// Entries in the file; `None` until somebody looked.
+    /// The number of entries in the file; `None` until they are counted.
     stored: Option<u64>,
-    /// Entries behind those.
+    /// The later entries, which are only in memory.
     pending: Vec<E>,
-    /// Nothing may reach the file yet.
+    /// Whether a rebuild is in progress, during which the file is not written.
     rebuilding: bool,
-    /// The file holds what was not synced.
+    /// Whether the file has unsynced changes.
     dirty: bool,
 }
 
@@ -36,7 +36,7 @@ struct State<E> {
 pub(crate) struct IndexFile<E> {
     slot: Arc<FileSlot>,
     state: RwLock<State<E>>,
-    /// Without entries there is no file.
+    /// Whether the file is created only with the first entry.
     is_optional: bool,
 }
 
@@ -81,7 +81,7 @@ impl<E: Entry> IndexFile<E> {
         Ok(())
     }
 
-    /// Entries, on disk and in memory.
+    /// The number of entries, on disk and in memory.
     pub(crate) fn len(&self) -> Result<u64> {
         let stored = self.stored()?;
         Ok(stored + read(&self.state).pending.len() as u64)
@@ -105,7 +105,7 @@ impl<E: Entry> IndexFile<E> {
             state.pending.len() >= GROUP && !state.rebuilding
         };
         match full {
-            // They stay in memory, and are written with the next ones.
+            // On a full disk, the entries stay in memory and are written with the next ones.
             true => later_if_full(self.flush()),
             false => Ok(()),
         }
@@ -134,11 +134,10 @@ impl<E: Entry> IndexFile<E> {
         Ok(())
     }
 
-    /// Writes everything and cuts the file to its exact size, then syncs it if asked to and if it
-    /// changed since it was synced.
+    /// Writes the pending entries and truncates the file to its exact size. With `sync`, also syncs any changes.
     pub(crate) fn seal(&self, sync: bool) -> Result<()> {
         self.flush()?;
-        // Most that are sealed get no more entries.
+        // A sealed index rarely gets more entries.
         write(&self.state).pending.shrink_to_fit();
         let stored = self.stored()?;
         if stored == 0 && self.is_absent() {
@@ -150,7 +149,7 @@ impl<E: Entry> IndexFile<E> {
             file.set_len(len).at("trimming", &path)?;
             write(&self.state).dirty = true;
         }
-        // What is written meanwhile is dirty again.
+        // The flag is cleared first, so that a write during the sync sets it again.
         if sync && std::mem::take(&mut write(&self.state).dirty) {
             let synced = file.sync_data().at("syncing", &path);
             if synced.is_err() {
@@ -167,7 +166,7 @@ impl<E: Entry> IndexFile<E> {
         if count == 0 { Ok(None) } else { self.get(count - 1) }
     }
 
-    /// Drops all entries behind the prefix for which `keep` is true.
+    /// Drops all entries after the prefix for which `keep` is true.
     pub(crate) fn truncate(&self, keep: impl Fn(&E) -> bool) -> Result<()> {
         let count = self.count_where(&keep)?;
         let stored = self.stored()?;
@@ -177,12 +176,12 @@ impl<E: Entry> IndexFile<E> {
             state.pending.truncate(in_memory);
             state.stored = Some(stored.min(count));
         }
-        // What is in memory counts; without room it is written later.
+        // Lookups use the state in memory, so on a full disk the file can be written later.
         later_if_full(self.seal(false))
     }
 
-    /// Shows the entries behind the prefix for which `is_before` is true, until `visit` has enough: then
-    /// true. In memory only, `None` if some of them are in the file.
+    /// Visits the entries after the prefix for which `is_before` is true, until `visit` returns true. Returns whether
+    /// it did. With `in_memory`, returns `None` unless the file is known to be empty.
     pub(crate) fn scan(
         &self,
         in_memory: bool,
@@ -205,7 +204,7 @@ impl<E: Entry> IndexFile<E> {
         }
     }
 
-    /// Some entries from `at` on, none at the end.
+    /// Returns the next entries from index `at` on, or none at the end.
     fn block_at(&self, at: u64) -> Result<Vec<E>> {
         self.stored()?;
         let stored = {
@@ -220,7 +219,7 @@ impl<E: Entry> IndexFile<E> {
         self.read_block(&*self.slot.get()?, at, stored.min(at + BLOCK))
     }
 
-    /// Whether the file's length and end make sense for a segment of `size_bytes`.
+    /// Checks that the file consists of whole entries, and that the last one satisfies `makes_sense`.
     pub(crate) fn check_end(&self, makes_sense: impl Fn(&E) -> bool) -> Result<()> {
         if self.is_absent() {
             return Ok(());
@@ -242,7 +241,7 @@ impl<E: Entry> IndexFile<E> {
     fn get(&self, index: u64) -> Result<Option<E>> {
         self.stored()?;
         {
-            // Both at once: a flush moves what is pending to the file.
+            // Read both fields under one lock, because a flush moves pending entries to the file.
             let state = read(&self.state);
             if let Some(at) = index.checked_sub(state.stored.unwrap_or(0)) {
                 let at = usize::try_from(at).unwrap_or(usize::MAX);
@@ -256,7 +255,7 @@ impl<E: Entry> IndexFile<E> {
     fn count_where(&self, holds: impl Fn(&E) -> bool) -> Result<u64> {
         self.stored()?;
         let stored = {
-            // Both at once: a flush moves what is pending to the file.
+            // Read both fields under one lock, because a flush moves pending entries to the file.
             let state = read(&self.state);
             let stored = state.stored.unwrap_or(0);
             if state.pending.first().is_some_and(&holds) {
@@ -328,10 +327,10 @@ impl<E: Entry> IndexFile<E> {
     }
 }
 
-// Making an index anew from its segment.
+// Rebuilds an index from its segment.
 
 impl<E: Entry> IndexFile<E> {
-    /// Starts anew in memory; the file keeps its content until [`IndexFile::finish_rebuild`].
+    /// Starts an empty index in memory. The file keeps its content until [`IndexFile::finish_rebuild`].
     pub(crate) fn begin_rebuild(&self) {
         *write(&self.state) =
             State { stored: Some(0), pending: Vec::new(), rebuilding: true, dirty: true };

@@ -1,17 +1,17 @@
-//! Writes to the page cache that had to wait for the disk after all. Pure.
+//! Detects writes to the page cache that had to wait for the disk. Pure.
 //!
-//! Whoever writes has other partitions and connections to serve. Behind a slow write, a directory's writes go to
-//! threads of their own for four times as long as it took: so a disk that keeps stalling holds the others up once,
-//! and one that stalls now and then for a fifth of the time at most.
+//! The writing thread also serves other partitions and connections. After a slow write, the directory's writes go to
+//! the blocking pool for four times its duration. A disk that keeps stalling thus blocks the thread once, and one that
+//! stalls periodically blocks it for at most a fifth of the time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// No copy into the page cache takes so long.
+/// A write that takes longer has done more than copy into the page cache.
 const SLOW: Duration = Duration::from_millis(5);
 const TIMES_AS_LONG: u32 = 4;
 
-/// Of one log directory. Times are monotonic.
+/// The slow writes of one log directory. Times are monotonic.
 #[derive(Debug, Default)]
 pub struct Stalls {
     count: AtomicU64,
@@ -19,7 +19,7 @@ pub struct Stalls {
 }
 
 impl Stalls {
-    /// A write lasted from `began` until `ended`.
+    /// Records a write that lasted from `began` until `ended`.
     pub fn note(&self, began: Duration, ended: Duration) {
         let took = ended.saturating_sub(began);
         if took > SLOW {
@@ -30,12 +30,12 @@ impl Stalls {
         }
     }
 
-    /// Whether a write that begins now should be done aside.
+    /// Whether a write that begins now is likely to stall, and should use the blocking pool.
     pub fn is_likely(&self, now: Duration) -> bool {
         now < Duration::from_micros(self.until_us.load(Ordering::Relaxed))
     }
 
-    /// Writes that took more than 5 ms, since the start.
+    /// The number of writes that took more than 5 ms.
     pub fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }

@@ -11,7 +11,7 @@ use crate::error::{At, Result};
 use crate::file_io::files::empty;
 use crate::format::checkpoint::{PARTITION_METADATA, topic_id_text};
 
-/// Writes the topic id of a partition's folder; durable once the file and the folder are synced.
+/// Writes a partition directory's topic id. It is durable once the file and the directory are synced.
 pub(crate) fn write_topic_id(
     disk: &SharedDisk,
     folder: &Path,

@@ -12,12 +12,12 @@ use std::fmt::Debug;
 
 /// An entry's form on disk.
 pub(crate) trait Entry: Copy + Debug + Send + Sync {
-    /// Bytes an entry.
+    /// The size of an entry in bytes.
     const SIZE: usize;
     fn encode(&self, out: &mut Vec<u8>);
     /// `bytes` are `SIZE` long.
     fn decode(bytes: &[u8]) -> Self;
-    /// Whether this is a preallocated, unused place.
+    /// Whether this is preallocated space instead of an entry.
     fn is_padding(&self) -> bool;
 }
 

@@ -1,4 +1,4 @@
-//! The names of files and folders.
+//! The names of files and partition directories.
 //!
 //! ```text
 //! TOPIC-PARTITION/                       a partition
@@ -37,13 +37,13 @@ pub(crate) fn parse_offset(name: &str, suffix: &str) -> Option<Offset> {
     if plain { digits.parse().ok() } else { None }
 }
 
-/// The folder of a partition.
+/// The name of a partition's directory.
 pub(crate) fn dir_name(partition: &TopicPartition) -> String {
     format!("{}-{}", partition.topic, partition.partition)
 }
 
-/// The folder of a partition that is not served any more, [`DELETE_DIR`] or [`STRAY_DIR`], or not
-/// yet, [`FUTURE_DIR`]; names longer than 255 bytes lose the end of the topic.
+/// The name of a partition directory that is no longer served ([`DELETE_DIR`], [`STRAY_DIR`]) or not yet
+/// ([`FUTURE_DIR`]). The topic is shortened if the name would exceed 255 bytes.
 pub(crate) fn retired_dir_name(partition: &TopicPartition, id: [u8; 16], suffix: &str) -> String {
     let hex: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
     let tail = format!("-{}.{hex}{suffix}", partition.partition);
@@ -52,7 +52,7 @@ pub(crate) fn retired_dir_name(partition: &TopicPartition, id: [u8; 16], suffix:
     topic + &tail
 }
 
-/// The partition whose folder this is; `None` for folders of other kinds.
+/// Parses the name of a partition directory. Returns `None` for any other name.
 pub(crate) fn parse_dir_name(name: &str) -> Option<TopicPartition> {
     let (topic, partition) = name.rsplit_once('-')?;
     let plain = !partition.is_empty() && partition.bytes().all(|b| b.is_ascii_digit());
@@ -62,7 +62,7 @@ pub(crate) fn parse_dir_name(name: &str) -> Option<TopicPartition> {
     Some(TopicPartition::new(topic, partition.parse().ok()?))
 }
 
-/// The partition whose folder became this one when it went astray.
+/// Parses the name of a stray partition directory.
 pub(crate) fn parse_stray_dir_name(name: &str) -> Option<TopicPartition> {
     parse_retired_dir_name(name, STRAY_DIR)
 }

@@ -1,4 +1,4 @@
-//! The producer state in a file, named by the offset up to which it counts.
+//! A snapshot of the producer state, named by the offset up to which it covers the log.
 //!
 //! ```text
 //! %020d.snapshot   version i16 = 1, CRC-32C u32 of all that follows, entry count i32, entries
@@ -7,9 +7,9 @@
 //!                  first offset of the open transaction i64 (-1: none)
 //! ```
 //!
-//! Apache Kafka writes one entry a producer: its last batch. We write its last five, oldest first:
-//! Kafka keeps the last of equal ids, so both read both, and a retry after our restart is still
-//! recognised where Kafka would call it out of order.
+//! Apache Kafka writes one entry per producer, for its last batch. Odeon writes the last five, oldest first, so that it
+//! recognises a retry of any of them after a restart. Kafka keeps the last entry of each producer id, so each reads the
+//! other's files.
 
 use odeon_model::Offset;
 

@@ -1,4 +1,4 @@
-//! Walking along the batches of a segment file.
+//! Iterates over the batches of a segment file.
 
 use std::path::PathBuf;
 
@@ -8,9 +8,9 @@ use odeon_records::{BatchHeader, HEADER_BYTES, check_crc};
 
 use crate::error::{At, LogError, Result};
 
-/// Read at once when only headers are wanted: with small batches one read covers an index interval.
+/// The size of a read for headers only. With small batches, it covers an index interval.
 const WALK_BYTES: usize = 4096;
-/// Read at once when everything is wanted.
+/// The size of a read for whole batches.
 const SCAN_BYTES: usize = 1 << 20;
 
 /// Visits batch headers of a part of a file that is known to be whole.
@@ -82,8 +82,8 @@ pub(crate) struct Scan {
     pub(crate) fault: Option<String>,
 }
 
-/// Reads a file's batches from `position` on, checks everything about them, and stops at the first
-/// that is not right. Offsets must ascend and lie within `offsets`.
+/// Reads and validates a file's batches from `position` on, and stops at the first invalid one. Offsets must ascend and
+/// be within `offsets`.
 ///
 /// # Errors
 /// Only those of the disk and of `visit`.
@@ -134,9 +134,9 @@ pub(crate) fn scan(
 }
 
 enum Unfit {
-    /// More bytes are needed to judge.
+    /// The check needs more bytes.
     Needs(usize),
-    /// Not a batch that belongs here.
+    /// The batch is invalid, for this reason.
     Bad(String),
 }
 

@@ -1,4 +1,4 @@
-//! The time index: how far the timestamps of a segment reached, and where.
+//! The time index, which maps a segment's timestamps to offsets.
 //!
 //! An entry `(timestamp, relative offset)` says that no record up to that offset is later than the
 //! timestamp. Entries ascend in both; the last one of a closed segment is its largest timestamp.

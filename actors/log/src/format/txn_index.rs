@@ -5,9 +5,9 @@
 //!                                  last offset i64 (the marker's), last stable offset i64
 //! ```
 //!
-//! An entry is written when the abort's marker is, and lies beside the segment that holds the marker;
-//! entries ascend by it. The last stable offset is that of this moment, without regard to the high
-//! watermark: whatever is aborted later began there or behind. There is no file before the first entry.
+//! Each abort marker adds an entry to the index of its segment, so entries ascend by last offset. The last stable
+//! offset is the one at that moment, ignoring the high watermark: a transaction that is aborted later starts at or
+//! after it. The file is created with the first entry.
 
 use odeon_model::{Offset, ProducerId};
 
@@ -16,13 +16,13 @@ use crate::format::index_entry::{Entry, be_i64};
 /// A transaction that was aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTxn {
-    /// Whose.
+    /// The transaction's producer.
     pub producer_id: ProducerId,
     /// The offset of its first record.
     pub first_offset: Offset,
     /// The offset of its marker.
     pub last_offset: Offset,
-    /// The first offset that was undecided when the marker was written; one past the marker if none was.
+    /// The first offset of any other open transaction when the marker was written, or else the offset after the marker.
     pub last_stable_offset: Offset,
 }
 
@@ -52,11 +52,11 @@ impl Entry for AbortedTxn {
     }
 }
 
-/// What a batch means to its producer's transaction.
+/// A batch's effect on its producer's transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TxnStep {
-    /// It is the first one, at this offset.
+    /// The batch begins the transaction at this offset.
     Began(Offset),
-    /// It is the marker.
+    /// The batch is the transaction's marker.
     Ended { first_offset: Offset, last_offset: Offset, aborted: Option<AbortedTxn> },
 }

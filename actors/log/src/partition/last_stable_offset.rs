@@ -1,7 +1,7 @@
-//! Up to where the transactions of a log are decided, for readers that want committed records only.
+//! Tracks the last stable offset (LSO), up to which `read_committed` consumers may read.
 //!
-//! A transaction counts as undecided until its marker lies below the high watermark: another leader might
-//! not have the marker.
+//! A transaction is *undecided* until its marker is below the high watermark, because the next leader might not have
+//! the marker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -12,11 +12,11 @@ use odeon_model::Offset;
 
 use crate::format::txn_index::TxnStep;
 
-/// The transactions that are not decided, by their first offsets.
+/// The undecided transactions, by their first offsets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Undecided {
     open: BTreeSet<Offset>,
-    /// And the offsets of their markers, which are not below the high watermark.
+    /// The transactions whose markers are not below the high watermark, with the markers' offsets.
     unreplicated: BTreeMap<Offset, Offset>,
 }
 
@@ -45,7 +45,7 @@ impl Undecided {
     }
 }
 
-/// The same, for everyone. One writer at a time changes it.
+/// Publishes the first undecided offset to readers. One writer at a time changes it.
 #[derive(Debug)]
 pub(crate) struct Unstable {
     undecided: Mutex<Undecided>,
@@ -72,20 +72,20 @@ impl Unstable {
         self.first.store(first, Ordering::Release);
     }
 
-    /// A batch is in the log, and nobody can read it yet.
+    /// Applies a batch that has been written but is not yet visible to readers.
     pub(crate) fn apply(&self, step: TxnStep) {
         self.change(|undecided| undecided.apply(step));
     }
 
-    /// Markers below `high_watermark` count.
+    /// Completes the transactions whose markers are below `high_watermark`.
     pub(crate) fn replicated(&self, high_watermark: Offset) {
         if self.first_offset() != i64::MAX {
             self.change(|undecided| undecided.replicated(high_watermark));
         }
     }
 
-    /// The log was loaded, or cut at `end`, and its batches say so. They may not know any more which of the
-    /// ended transactions are not replicated.
+    /// Replaces the state with the one that was rebuilt after loading, or after a truncation at `end`. Keeps the
+    /// unreplicated transactions before `end`, because the rebuilt state may lack them.
     pub(crate) fn reset(&self, mut found: Undecided, end: Offset) {
         self.change(|old| {
             let ended = std::mem::take(&mut old.unreplicated);
@@ -95,7 +95,7 @@ impl Unstable {
         });
     }
 
-    /// Nothing is decided until the next reset.
+    /// Treats all offsets as unstable until the next reset.
     pub(crate) fn doubt(&self) {
         self.first.store(0, Ordering::Release);
     }

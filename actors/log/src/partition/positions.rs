@@ -1,5 +1,4 @@
-//! Remembers where a few offsets lie, so that a consumer that reads on, or reads what was just
-//! written, needs no index.
+//! Caches the file positions of a few offsets, so that sequential reads and reads of the latest appends need no index.
 
 use std::sync::Mutex;
 
@@ -18,12 +17,12 @@ struct Place {
 #[derive(Debug, Default)]
 struct State {
     generation: u64,
-    /// Grows with use: most of many logs are idle.
+    /// Allocated on demand, because most logs of a large node are idle.
     places: Vec<Place>,
     next: usize,
 }
 
-/// A ring of known places; positions of batches' beginnings.
+/// A ring of the start positions of recently used batches.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
     state: Mutex<State>,
@@ -37,7 +36,7 @@ impl Positions {
         known.filter(|place| place.offset == offset).map(|p| (p.base_offset, p.position)).next()
     }
 
-    /// Remembers a place seen in `generation`; ignored if the log was truncated since.
+    /// Caches a position that was seen in `generation`, unless segments were truncated or replaced since.
     pub(crate) fn put(&self, generation: u64, offset: Offset, base_offset: Offset, position: u64) {
         let mut state = lock(&self.state);
         if state.generation != generation {
@@ -55,7 +54,7 @@ impl Positions {
         state.next = (next + 1) % PLACES;
     }
 
-    /// Forgets everything: the log has been truncated.
+    /// Empties the cache, because segments are being truncated or replaced.
     pub(crate) fn clear(&self, generation: u64) {
         *lock(&self.state) = State { generation, ..State::default() };
     }

@@ -1,8 +1,8 @@
-//! Disk blocks that a log has before it writes to them: behind its active segment's end, and for its next segment.
+//! Preallocates disk blocks after the end of a log's active segment, and for its next segment.
 //!
-//! A file system that looks for a file's blocks holds up appends to that file, and on a busy disk it looks for
-//! seconds. So a busy page-cache log has that done for a spare file that nobody writes to yet, on the thread of a
-//! sync. The file has no name before it is a segment: no stop, move or recovery has to know of it.
+//! Block allocation stalls appends to the same file, for seconds on a busy disk. A busy `page-cache` log therefore
+//! allocates its next segment in advance, on the thread of a sync. This *spare* file has no name until it becomes a
+//! segment, so shutdown, moves and recovery can ignore it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,29 +19,29 @@ use crate::partition::writer::LogWriter;
 
 /// An append reserves blocks only for segments of at least this size.
 const AHEAD_FROM_BYTES: u64 = 1 << 20;
-/// The same where acknowledgements do not wait for the disk.
+/// The same limit for `page-cache` logs.
 const AHEAD_FROM_CACHED_BYTES: u64 = 16 << 20;
 /// At least this is reserved for deferred appends, whatever the size of their segment.
 const AHEAD_MIN_BYTES: u64 = 256 << 10;
 /// At most this is reserved by an append.
 const AHEAD_BYTES: u64 = 64 << 20;
-/// A log is busy if one sync finds so much.
+/// A log is busy if one sync covers this many bytes.
 const BUSY_BYTES: u64 = 4 << 20;
-/// Less behind a file's end is the file system's own.
+/// Fewer reserved bytes after a file's end are attributed to the file system itself.
 const RESUMED_FROM_BYTES: u64 = 1 << 20;
 
-/// Looks that follow each other sooner say nothing of a log's pace.
+/// The minimum interval between samples. A shorter one gives no reliable rate.
 const LOOK_SPAN: Duration = Duration::from_secs(5);
-/// What would not be filled in this time goes back.
+/// Blocks that the log would not fill in this time are released.
 const FILLED_WITHIN: Duration = Duration::from_secs(3600);
 
-/// How fast a log grows, as its upkeep sees it.
+/// A log's growth rate, which log maintenance samples.
 #[derive(Debug, Default)]
 pub(crate) struct Growth {
-    /// When it was last looked at (monotonic), and what was appended since.
+    /// The monotonic time of the last sample. `since_bytes` were appended after it.
     looked_at: Option<Duration>,
     since_bytes: u64,
-    /// Between the last two looks.
+    /// The rate between the last two samples.
     bytes_per_s: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ impl Growth {
         self.bytes_per_s == Some(0) && self.since_bytes == 0
     }
 
-    /// Whether so much is reserved in vain; not once it has become busy again.
+    /// Whether the log would not fill `reserved_bytes` in time. False as soon as it is busy again.
     fn is_too_slow_for(&self, reserved_bytes: u64) -> bool {
         let fills = |bytes_per_s: u64| bytes_per_s.saturating_mul(FILLED_WITHIN.as_secs());
         let is_slow = self.bytes_per_s.is_some_and(|pace| fills(pace) < reserved_bytes);
@@ -71,7 +71,7 @@ impl Growth {
     }
 }
 
-/// Bytes that count among those which a directory reserves ahead, for as long as this is there.
+/// Bytes that count against a directory's preallocation limit until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Claim {
     size_bytes: u64,
@@ -79,7 +79,7 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
-    /// None where the directory has reserved enough.
+    /// Returns `None` if the directory's limit would be exceeded.
     fn take(dir: Arc<DirState>, size_bytes: u64) -> Option<Self> {
         dir.ahead.take(size_bytes).then(|| Self { size_bytes, dir })
     }
@@ -97,7 +97,7 @@ impl Drop for Claim {
     }
 }
 
-/// A next segment with all its blocks.
+/// A preallocated, unnamed file for the next segment.
 #[derive(Debug)]
 pub(crate) struct Spare {
     file: Box<dyn SpareFile>,
@@ -105,33 +105,33 @@ pub(crate) struct Spare {
 }
 
 impl Spare {
-    /// None where the directory has reserved enough, or its file system makes none: that costs only speed.
+    /// Returns `None` at the directory's limit, or if the file cannot be created. That costs only speed.
     fn make(Home { place, dir }: Home, size_bytes: u64) -> Option<Self> {
-        // Somebody else may have filled the disk since its limit was set.
+        // Another program may have filled the disk since the limit was set.
         dir.ahead.follow(place.disk.space_bytes(dir.path()));
         let claim = Claim::take(dir, size_bytes)?;
         let file = place.disk.spare(&place.folder.path(), size_bytes).ok()?;
         Some(Self { file, claim })
     }
 
-    /// Makes it the file at `path`, unless there is one; its blocks if it did.
+    /// Links the file at `path` and returns its claim. Returns `None` if that fails, as it does if `path` exists.
     pub(crate) fn name(self, path: &Path) -> Option<Claim> {
         self.file.name(path).ok().map(|()| self.claim)
     }
 }
 
-/// What is reserved for one log.
+/// The preallocated blocks of one log.
 #[derive(Debug, Default)]
 pub(crate) struct Reserve {
-    /// Behind the active segment's end.
+    /// The blocks after the active segment's end.
     active: Option<Claim>,
-    /// No append that ends up to here reserves more.
+    /// An append that ends at or before this position reserves nothing more.
     up_to: u64,
     pub(crate) spare: Option<Spare>,
 }
 
 impl Reserve {
-    /// Of the active segment.
+    /// The bytes that are reserved in the active segment.
     pub(crate) fn active_bytes(&self) -> u64 {
         self.active.as_ref().map_or(0, |claim| claim.size_bytes)
     }
@@ -141,14 +141,14 @@ impl Reserve {
         self.active.is_some() && position <= self.up_to
     }
 
-    /// In all.
+    /// The bytes that are reserved in the active segment and the spare.
     pub(crate) fn size_bytes(&self) -> u64 {
         let spare = self.spare.as_ref();
         self.active_bytes() + spare.map_or(0, |spare| spare.claim.size_bytes)
     }
 
-    /// Whether a log that grows so is in no hurry to fill it. Less than whole segments goes back only when the log
-    /// idles: its next write would reserve as much again.
+    /// Whether the log grows too slowly to need its blocks. A small reservation is released only when the log is idle,
+    /// because the next write would make it again.
     pub(crate) fn is_in_vain(&self, growth: &Growth) -> bool {
         match self.spare.is_some() || self.active_bytes() > AHEAD_BYTES {
             true => growth.is_too_slow_for(self.size_bytes()),
@@ -156,13 +156,13 @@ impl Reserve {
         }
     }
 
-    /// The active segment has these blocks from `position` on, and no others.
+    /// Records that the active segment's reserved blocks are exactly `claim`, from `position` on.
     pub(crate) fn set_active(&mut self, position: u64, claim: Option<Claim>) {
         self.active = claim;
         self.up_to = position + self.active_bytes();
     }
 
-    /// The active segment has none any more; its file is trimmed by the caller.
+    /// Releases the active segment's claim. The caller trims the file.
     pub(crate) fn release_active(&mut self) {
         self.set_active(0, None);
     }
@@ -181,7 +181,7 @@ impl Shared {
         if (start < AHEAD_FROM_BYTES && !is_deferred) || start + bytes <= reserve.up_to {
             return;
         }
-        // What settles for the page cache only saves processor time by it, and waits behind no sync for that.
+        // A `page-cache` log only saves CPU time by preallocating, which is not worth waiting for a sync.
         let is_worth_it = || start >= AHEAD_FROM_CACHED_BYTES && self.dir().is_quiet();
         if config.sync == SyncMode::PageCache && !is_worth_it() {
             return;
@@ -195,13 +195,13 @@ impl Shared {
         };
         match file.allocate(start, want) {
             Ok(()) => reserve.set_active(start, Some(claim)),
-            // A file system without it costs only speed.
+            // The file system may not support preallocation, which costs only speed.
             Err(_) => reserve.up_to = u64::MAX,
         }
     }
 
-    /// Makes the next segment if it will soon be needed, behind a sync of `synced_bytes`. Blocks for as long as
-    /// the disk takes; appends go on meanwhile.
+    /// After a sync of `synced_bytes`, preallocates the next segment if it will soon be needed. Blocks, while appends
+    /// continue.
     pub(crate) fn prepare_spare(&self, synced_bytes: u64) {
         let config = self.config();
         if config.sync != SyncMode::PageCache {
@@ -210,7 +210,7 @@ impl Shared {
         let segment_bytes = u64::from(config.segment_bytes);
         let mut core = lock(&self.core);
         let size_bytes = self.segments().last().map_or(0, |active| active.size());
-        // What is written into reserved blocks is no longer ahead.
+        // Blocks that have been written no longer count as preallocated.
         let left = core.reserve.up_to.saturating_sub(size_bytes);
         if let Some(claim) = &mut core.reserve.active {
             claim.shrink_to(left);
@@ -233,13 +233,13 @@ impl Shared {
         }
     }
 
-    /// Takes over what a killed process had reserved in the active segment, to use it or to give it back.
+    /// Claims the blocks that a killed process had reserved in the active segment, so that they are used or released.
     pub(crate) fn resume_reserve(&self) {
         let segments = self.segments();
         let Some(active) = segments.last() else {
             return;
         };
-        // A small first segment has none, and most of many logs have no other.
+        // A small first segment has too few to matter. On a node with many logs, this skips most of them.
         if active.base_offset == 0 && active.size() < AHEAD_FROM_BYTES {
             return;
         }
@@ -255,12 +255,12 @@ impl Shared {
 }
 
 impl LogWriter {
-    /// Gives reserved blocks back and writes the index's tail; for a log that has been idle.
+    /// Releases the reserved blocks of an idle log, and writes its pending index entries.
     ///
     /// # Errors
     /// `Fenced`, `Io`, `Closed`, `Offline`.
     pub fn trim(&mut self) -> Result<()> {
-        // Closing it frees its blocks, which no append shall wait for.
+        // Closing the file frees its blocks, which is slow, so it happens outside the lock.
         let spare = self.core()?.reserve.spare.take();
         drop(spare);
         let mut core = self.core()?;

@@ -497,7 +497,7 @@ impl LogReader {
 // Verifies batches as they are read: always those that an earlier process wrote, and all of them for the scrubber.
 //
 // A batch is intact if its CRC holds, it overlaps no neighbour, and it has the leader epoch of its offset. A read
-// returns the intact batches before a corrupt one. The next read fails and sets [`Log::damage`](crate::Log::damage).
+// returns the intact batches before a corrupt one. The next read fails and sets `Log::damage`.
 
 /// The result of [`LogReader::verify`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -680,7 +680,7 @@ impl LogReader {
     }
 }
 
-/// Where a batch begins.
+/// The segment and position at which a batch begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogPlace {
     base_offset: Offset,
@@ -688,7 +688,7 @@ pub struct LogPlace {
 }
 
 impl LogPlace {
-    /// Bytes of batches from here to a later place, if both are in one segment.
+    /// The number of bytes from here to a later position, if both are in one segment.
     pub fn bytes_to(self, later: Self) -> Option<u64> {
         let is_same = self.base_offset == later.base_offset;
         is_same.then(|| later.position.saturating_sub(self.position))
@@ -696,8 +696,8 @@ impl LogPlace {
 }
 
 impl LogReader {
-    /// Where the batch begins, or will, that begins at `offset`. Only the places of the last writes and
-    /// reads are known.
+    /// Returns the position of the batch that begins, or will begin, at `offset`. Only the positions of the latest
+    /// writes and reads are known.
     pub fn place(&self, offset: Offset) -> Option<LogPlace> {
         let (base_offset, position) = self.shared.positions.get(offset)?;
         Some(LogPlace { base_offset, position })

@@ -329,11 +329,11 @@ fn open_segments(place: &Place, names: &BTreeSet<String>) -> Result<Vec<Arc<Segm
     Ok(segments)
 }
 
-// What recovery found goes to disk: before the log is served, or while it is.
+// Syncs the recovered data, either before the log is served or concurrently.
 
 impl Loading<'_> {
-    /// Whether what was read is so much that the log had better be served before it is on disk, which
-    /// would take seconds. Not if it was cut: what is gone must not come back behind new records.
+    /// Whether the log should be served before its sync, which would take seconds. A truncated log is always synced
+    /// first, or a power loss could bring the removed bytes back after new records.
     fn may_sync_later(&self, from_bytes: Option<u64>) -> bool {
         let bytes: u64 = self.scanned().map(|segment| segment.size()).sum();
         self.report.cut_bytes == 0 && from_bytes.is_some_and(|from| bytes >= from)
@@ -345,7 +345,7 @@ impl Loading<'_> {
         self.segments.iter().rev().take(scanned)
     }
 
-    /// What the next writer has to sync.
+    /// Returns the files that the next writer must sync.
     fn sync_later(&self) -> Result<Unsynced> {
         let closed = self.scanned().skip(1).cloned();
         let unsynced = Unsynced {
@@ -358,8 +358,8 @@ impl Loading<'_> {
         Ok(unsynced)
     }
 
-    /// Makes what was found durable, so that it may be served as such; the folder's own name too if
-    /// nothing of it was ever synced.
+    /// Makes the recovered data durable. `with_folder` includes the partition directory's own name, for a log that was
+    /// never synced.
     fn sync(&self, with_folder: bool) -> Result<()> {
         for (at, segment) in self.scanned().enumerate() {
             if at == 0 {

@@ -383,16 +383,16 @@ pub(crate) fn relative(offset: Offset, base: Offset) -> Option<u32> {
     (relative <= i32::MAX as u32).then_some(relative)
 }
 
-// New, empty segments.
+// Creates segments.
 
 impl Segment {
-    /// A new, empty segment; files of its name are emptied.
+    /// Creates an empty segment. Existing files of its name are emptied.
     pub(crate) fn create(place: &Place, base_offset: Offset) -> Result<Arc<Self>> {
         Ok(Self::create_in(place, base_offset, "", None)?.0)
     }
 
-    /// The same with `more` behind the files' names, and with its batches in the `spare` file if that can be done:
-    /// then with the blocks of that.
+    /// As [`Segment::create`], with the suffix `more` on each file name. Uses the `spare` file for the batches if
+    /// possible, and then returns its claim.
     pub(crate) fn create_in(
         place: &Place,
         base_offset: Offset,
@@ -403,7 +403,7 @@ impl Segment {
         segment.index.create()?;
         segment.time_index.create()?;
         segment.txn_index.create()?;
-        // Last: with it this is a segment, and without it the others are nobody's.
+        // The log file comes last: recovery takes it for a segment, but removes indexes that have none.
         let claim = spare.and_then(|spare| spare.name(&segment.log.path()));
         let made = segment.log.create();
         let emptied = made.and_then(|file| empty(&*file, &segment.log.path()));

@@ -1,4 +1,4 @@
-//! Brokers and controllers as they registered.
+//! The registrations of brokers and controllers.
 
 use odeon_model::{BrokerEpoch, NodeId, Uuid};
 use serde::{Deserialize, Serialize};
@@ -34,34 +34,34 @@ pub struct FeatureRange {
 pub struct BrokerImage {
     /// Its node id.
     pub id: NodeId,
-    /// Counts its registrations: a later one has a higher epoch.
+    /// The broker epoch, which is higher for each later registration.
     pub epoch: BrokerEpoch,
-    /// Which start of the process it is.
+    /// Identifies one run of the process.
     pub incarnation_id: Uuid,
     /// Its listeners.
     pub endpoints: Vec<Endpoint>,
-    /// What it supports.
+    /// The feature levels that it supports.
     pub features: Vec<FeatureRange>,
-    /// Where it stands, if it said so.
+    /// Its `broker.rack`, if set.
     pub rack: Option<String>,
-    /// Fenced: not to be shown to clients, not to lead, in no ISR.
+    /// Whether it is fenced: hidden from clients, and not eligible to lead or to join an ISR.
     pub fenced: bool,
-    /// About to stop: its leaders move away.
+    /// Whether it is shutting down, so that leadership moves to other brokers.
     pub in_controlled_shutdown: bool,
-    /// Its log directories that work.
+    /// Its online log directories.
     pub log_dirs: Vec<Uuid>,
-    /// Its directories that take no new replicas; `None` until it said so.
+    /// Its directories that take no new replicas; `None` until it has reported them.
     pub cordoned_log_dirs: Option<Vec<Uuid>>,
 }
 
 impl BrokerImage {
-    /// Whether what is in a directory can be served, as far as it is known. Kafka: `DirectoryId.isOnline`.
+    /// Whether a directory's replicas can be served, as far as is known. Kafka: `DirectoryId.isOnline`.
     pub fn is_online(&self, id: Uuid) -> bool {
         let works = || self.log_dirs.is_empty() || self.log_dirs.contains(&id);
         id == directory::UNASSIGNED || id != directory::LOST && works()
     }
 
-    /// Not fenced and not about to stop.
+    /// Whether it is neither fenced nor in controlled shutdown.
     pub fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -77,12 +77,12 @@ impl BrokerImage {
 pub struct ControllerImage {
     /// Its node id.
     pub id: NodeId,
-    /// Which start of the process it is.
+    /// Identifies one run of the process.
     pub incarnation_id: Uuid,
     /// Whether it could take part in a migration from ZooKeeper. Kept only to be written back.
     pub zk_migration_ready: bool,
     /// Its listeners.
     pub endpoints: Vec<Endpoint>,
-    /// What it supports.
+    /// The feature levels that it supports.
     pub features: Vec<FeatureRange>,
 }

@@ -1,14 +1,14 @@
-//! What was configured for which resource.
+//! Configuration resources and their overrides.
 
 use std::sync::Arc;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-/// What was set for one resource: name to value.
+/// The overrides of one resource, by property name.
 pub type Configs = OrdMap<Arc<str>, Arc<str>>;
 
-/// What a configuration belongs to. Kafka: `ConfigResource.Type`.
+/// The type of a configurable resource. Kafka: `ConfigResource.Type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(i8)]
 pub enum ConfigResourceType {
@@ -43,12 +43,12 @@ impl ConfigResourceType {
     }
 }
 
-/// One thing that can be configured.
+/// A configurable resource.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConfigResource {
-    /// What it is.
+    /// The resource's type.
     pub kind: ConfigResourceType,
-    /// Which one.
+    /// The resource's name.
     pub name: Arc<str>,
 }
 

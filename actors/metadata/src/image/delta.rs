@@ -1,8 +1,7 @@
-//! What differs between two images.
+//! The difference between two images.
 //!
-//! A node that was busy sees only the newest image; the difference to the one it acted on last is
-//! what it has to repair. Finding it costs a walk over the maps' keys with a pointer comparison
-//! each, not a comparison of all values.
+//! A busy node sees only the newest image, and must act on its difference from the last one that it handled. Computing
+//! that takes one pointer comparison for each key, not a comparison of all values.
 
 use std::sync::Arc;
 
@@ -22,7 +21,7 @@ pub struct TopicDelta {
     pub partitions: Vec<PartitionId>,
 }
 
-/// What differs between two images. Kafka: `MetadataDelta`.
+/// The difference between two images. Kafka: `MetadataDelta`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MetadataDelta {
     /// Topics that are new or changed, by id. A topic deleted and created again under its name has
@@ -34,7 +33,7 @@ pub struct MetadataDelta {
     pub brokers: Vec<NodeId>,
     /// Brokers that are gone.
     pub removed_brokers: Vec<NodeId>,
-    /// Resources whose configuration changed, also to nothing.
+    /// Resources whose configuration changed or was removed.
     pub configs: Vec<ConfigResource>,
     /// Whether a feature's level changed.
     pub features_changed: bool,
@@ -47,7 +46,7 @@ pub struct MetadataDelta {
 }
 
 impl MetadataDelta {
-    /// What changed from `before` to `after`.
+    /// Computes the changes from `before` to `after`.
     pub fn between(before: &MetadataImage, after: &MetadataImage) -> Self {
         let mut delta = Self::default();
         delta.diff_topics(before, after);

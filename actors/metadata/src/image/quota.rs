@@ -1,4 +1,4 @@
-//! Client quotas: whom they are for, and which one holds for whom.
+//! Client quotas, and the precedence of their entities.
 //!
 //! Kafka: `ClientQuotasImage`, `ClientQuotaManager.DefaultQuotaCallback`.
 
@@ -6,17 +6,17 @@ use imbl::OrdMap;
 
 use super::MetadataImage;
 
-/// Whom a client quota is for: pairs of a kind, one of [`QUOTA_KINDS`], and a name, or no name for
-/// the default of that kind; sorted.
+/// The entity that a quota applies to: sorted pairs of an entity type from [`QUOTA_KINDS`] and a name. `None` stands
+/// for the type's default.
 pub type QuotaEntity = Vec<(String, Option<String>)>;
 
-/// The kinds that an entity is made of.
+/// The entity types.
 pub const QUOTA_KINDS: [&str; 3] = [CLIENT_ID, "ip", USER];
 
 const CLIENT_ID: &str = "client-id";
 const USER: &str = "user";
 
-/// What a filter wants of one kind.
+/// A filter's condition on one entity type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum QuotaMatch {
     /// This name.
@@ -27,12 +27,12 @@ pub enum QuotaMatch {
     Any,
 }
 
-/// Which entities are wanted.
+/// Selects quota entities.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct QuotaFilter {
-    /// The kinds that an entity must have.
+    /// The entity types that an entity must have.
     pub kinds: Vec<(String, QuotaMatch)>,
-    /// Whether it may have no others.
+    /// Whether entities with further types are excluded.
     pub strict: bool,
 }
 
@@ -50,19 +50,19 @@ impl QuotaFilter {
     }
 }
 
-/// A quota that holds for a client.
+/// The quota that applies to a client.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ClientQuota {
-    /// What is allowed.
+    /// The limit.
     pub value: f64,
-    /// Whether each user may use that much, and not all together.
+    /// Whether each user has its own allowance, instead of sharing one.
     pub by_user: bool,
-    /// Whether each client id may.
+    /// Whether each client id has its own allowance.
     pub by_client_id: bool,
 }
 
 impl MetadataImage {
-    /// What is set for the entities that a filter wants.
+    /// Returns the quotas of the entities that match a filter.
     pub fn quotas(
         &self,
         filter: &QuotaFilter,
@@ -70,18 +70,18 @@ impl MetadataImage {
         self.quotas.iter().filter(|(entity, _)| filter.wants(entity))
     }
 
-    /// What is set for one entity under a key.
+    /// Returns the value of one quota key of an entity.
     pub fn quota(&self, entity: &QuotaEntity, key: &str) -> Option<f64> {
         self.quotas.get(entity)?.get(key).copied()
     }
 
-    /// The quota that holds for what a user does under a client id: that of the entity that says most.
+    /// Returns the quota of the most specific entity that matches a user and a client id.
     pub fn client_quota(&self, key: &str, user: &str, client_id: &str) -> Option<ClientQuota> {
         if self.quotas.is_empty() {
             return None;
         }
         let (user, client_id) = (Some(user), Some(client_id));
-        // Of each kind: not in the entity, the default, or a name.
+        // Each entity type is absent (`None`), the default (`Some(None)`) or a name.
         let entities = [
             (Some(user), Some(client_id)),
             (Some(user), Some(None)),

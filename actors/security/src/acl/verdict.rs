@@ -1,4 +1,4 @@
-//! The question that the ACLs answer, and the answer with its reason.
+//! An authorization request, and its result with the reason.
 
 use std::fmt;
 use std::net::IpAddr;

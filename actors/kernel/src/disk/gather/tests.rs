@@ -20,7 +20,7 @@ fn disks() -> (SimDisk, GatheringDisk) {
     (sim.clone(), GatheringDisk::new(Arc::new(sim)))
 }
 
-/// Writes and syncs so many files and their directory.
+/// Writes and syncs `count` files and their directory.
 fn write_files(disk: &GatheringDisk, count: usize) {
     for at in 0..count {
         let path = PathBuf::from(format!("/file-{at}"));

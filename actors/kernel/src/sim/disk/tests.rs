@@ -39,7 +39,7 @@ fn read(disk: &SimDisk, path: &str) -> Option<Vec<u8>> {
     disk.read(Path::new(path)).ok()
 }
 
-/// What `look` sees after each of many power cuts of the same state.
+/// Returns the results of `look` after many different power losses from the same state.
 fn outcomes<T: Ord>(disk: &SimDisk, look: impl Fn(&SimDisk) -> T) -> BTreeSet<T> {
     let seeds = (0..SEEDS).map(|seed| {
         let fork = disk.fork();
@@ -290,8 +290,8 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    /// An append-only file keeps its synced prefix through any power cut; any file that was synced
-    /// last of all is as it was; and each byte of any file is one that was there once.
+    /// After a power loss, an append-only file keeps its synced prefix, a file without later changes has its synced
+    /// content, and every byte has a value that it had before.
     #[test]
     fn power_cuts_respect_syncs(
         steps in prop::collection::vec(step(), 1..20),

@@ -54,7 +54,7 @@ fn what_still_runs_at_the_end_is_dropped() {
     assert!(*dropped.lock().unwrap());
 }
 
-/// The order in which delayed works of one seed are done.
+/// Returns the order in which delayed jobs finish with this seed.
 fn order(seed: u64) -> Vec<u64> {
     let done = Arc::new(Mutex::new(Vec::new()));
     let clock = SimClock::new(0);

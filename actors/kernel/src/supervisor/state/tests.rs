@@ -29,7 +29,7 @@ fn four(strategy: Strategy) -> Machine {
     machine
 }
 
-/// Does at once what the machine wants, until it wants nothing; the starts and stops in order.
+/// Performs the machine's effects until none is left. Returns the starts and stops in order.
 fn settle(machine: &mut Machine, now: Duration) -> Vec<String> {
     let mut log = Vec::new();
     loop {
@@ -239,8 +239,8 @@ mod random {
     use super::*;
 
     proptest! {
-        /// Whatever fails in whatever order: a group strategy comes to rest with all children up,
-        /// never starts one behind a child that is down, never stops one before a later one.
+        /// After any sequence of failures, a group strategy ends with all children running. It never starts a child
+        /// while an earlier one is down, and never stops one before a later one.
         #[test]
         fn groups_recover_in_order(
             rest_for_one: bool,

@@ -1,4 +1,4 @@
-//! Back-off, dynamic children, kills, stubborn children, crowds.
+//! Backoff, dynamic children, kills, children that do not stop, and large numbers of children.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! A disk on which a process may have only so many files open.
+//! Retries disk operations that fail for lack of file descriptors.
 
 use std::io;
 use std::path::Path;
@@ -11,10 +11,10 @@ use odeon_kernel::system::is_out_of_descriptors;
 
 use super::FileCache;
 
-/// Attempts before the lack of descriptors is passed on: others may take those that were given back.
+/// The number of attempts. Other threads may take the descriptors that were freed for a retry.
 const ATTEMPTS: usize = 4;
 
-/// Closes idle files and tries again where the process, or the machine, has too many open.
+/// A disk that closes idle files and retries when the process or the machine is out of file descriptors.
 #[derive(Debug)]
 pub(crate) struct SparingDisk {
     disk: SharedDisk,
@@ -65,7 +65,7 @@ impl Disk for SparingDisk {
         self.attempt(|| self.disk.tree(path))
     }
     fn spare(&self, folder: &Path, size_bytes: u64) -> io::Result<Box<dyn SpareFile>> {
-        // Worth nobody's descriptor.
+        // Preallocation is optional, so no file is closed for it.
         self.disk.spare(folder, size_bytes)
     }
     fn needs_reserve(&self) -> bool {

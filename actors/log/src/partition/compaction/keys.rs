@@ -1,30 +1,29 @@
 //! The newest offset of each key, in a table of fixed size.
 //!
-//! A key is known by 128 bits that depend on a secret: nobody can choose two keys that are taken for one.
-//! The table's memory is only touched as far as there are keys.
+//! A key is identified by a 128-bit digest that depends on a secret, so a producer cannot choose keys that collide.
+//! Only the pages that hold keys are touched.
 
 use std::hash::{DefaultHasher, Hasher};
 
 use odeon_model::Offset;
 
-/// Two halves of a key's digest, and one past its offset: 0 for a free place.
+/// The two halves of a key's digest, and its offset plus one, which is 0 in a free slot.
 type Place = [u64; 3];
 
-/// Bytes a key.
+/// The size of one slot.
 const PLACE_BYTES: u64 = size_of::<Place>() as u64;
 
-/// Keys and offsets.
+/// A hash table from key digests to offsets.
 #[derive(Debug, Clone)]
 pub(super) struct Keys {
     places: Vec<Place>,
-    /// Keys that fit.
+    /// The number of further keys that fit.
     room: usize,
     halves: [DefaultHasher; 2],
 }
 
 impl Keys {
-    /// A table for `expected` keys, or for as many as `max_bytes` hold when no more than the share
-    /// `load_factor` of its places is used.
+    /// Creates a table for `expected` keys, or for as many as fit into `max_bytes` at `load_factor`.
     pub(super) fn new(secret: [u8; 16], expected: u64, max_bytes: u64, load_factor: f64) -> Self {
         let load_factor = load_factor.clamp(0.1, 0.9);
         // A table that is not full finds keys faster.
@@ -43,7 +42,7 @@ impl Keys {
         }
     }
 
-    /// Notes that a key is at `offset`, which lies behind all others. False if there is no room for it.
+    /// Records a key at `offset`, which must exceed all earlier offsets. Returns false if the key does not fit.
     pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
         let [first, second] = self.digest(key);
         let at = self.find(first, second);
@@ -74,7 +73,7 @@ impl Keys {
         })
     }
 
-    /// Where a key is, or would be. There always is a free place.
+    /// Returns the key's slot, or the free slot for it. The load factor guarantees that one is free.
     fn find(&self, first: u64, second: u64) -> usize {
         let count = self.places.len();
         let mut at = ((u128::from(first) * count as u128) >> 64) as usize;

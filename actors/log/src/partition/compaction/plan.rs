@@ -1,4 +1,4 @@
-//! What of a log may be cleaned, and whether it is worth it.
+//! Decides which part of a log may be compacted, and whether a pass is due.
 
 use std::ops::Range;
 
@@ -6,34 +6,34 @@ use odeon_model::Offset;
 
 use crate::config::LogConfig;
 
-/// A closed segment, as far as it matters here.
+/// The properties of a closed segment that the decision needs.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Closed {
-    /// Where the next segment begins.
+    /// The base offset of the next segment.
     pub(super) end: Offset,
     pub(super) size_bytes: u64,
-    /// The times of the oldest and the newest record, ms since 1970; looked at with a lag only.
+    /// The times of the oldest and the newest record, in ms since 1970. Only set if the topic has a compaction lag.
     pub(super) first_ms: i64,
     pub(super) last_ms: i64,
 }
 
-/// What a cleaning would do to a log.
+/// The cleanable part of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dirt {
-    /// The offsets whose keys would be looked at: no older records of these are wanted any more.
+    /// The offsets whose keys a pass would collect, in order to remove older records with those keys.
     pub offsets: Range<Offset>,
-    /// Bytes of the segments that hold them.
+    /// The size of the segments with those offsets.
     pub dirty_bytes: u64,
-    /// Bytes of these and of the segments before.
+    /// The size of those segments and all earlier ones.
     pub total_bytes: u64,
-    /// Whether it is time.
+    /// Whether `min.cleanable.dirty.ratio` or `max.compaction.lag.ms` is exceeded.
     pub is_due: bool,
-    /// When to look again even if no segment is closed until then, ms since 1970.
+    /// When to check again even if no segment is closed until then, in ms since 1970.
     pub look_again_ms: Option<i64>,
 }
 
-/// Looks at the closed segments of a log that was cleaned up to `first_dirty`. What lies behind `bound` is
-/// not on disk yet, or not decided.
+/// Finds the cleanable part of a log that is compacted up to `first_dirty`. Records after `bound` must not be compacted
+/// yet, for example because they are not on disk or their transaction is open.
 pub(super) fn judge(
     closed: &[Closed],
     first_dirty: Offset,

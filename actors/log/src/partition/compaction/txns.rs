@@ -1,7 +1,7 @@
-//! The transactions that a cleaning comes past: which records count, and which markers are still needed.
+//! Tracks transactions during compaction: which batches are aborted, and which markers are still needed.
 //!
-//! A marker is needed as long as a batch of its transaction is there: readers take what lies between for
-//! undecided otherwise. So it outlives the records by one cleaning at least.
+//! A marker is needed while any batch of its transaction remains, or readers would see the transaction as open. It
+//! therefore outlives the records by at least one pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,30 +10,30 @@ use odeon_records::{BatchHeader, ControlRecord};
 
 use crate::format::txn_index::AbortedTxn;
 
-/// Where a walk along the log is.
+/// The state of the transactions at the current position of a pass.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Transactions {
-    /// Aborted ones that begin ahead, the next one last.
+    /// The aborted transactions that begin later, with the next one last.
     ahead: Vec<AbortedTxn>,
-    /// Aborted ones that the walk is in, and whether it has seen a batch of them.
+    /// The aborted transactions that span the position, and whether a batch of each was seen.
     aborted: BTreeMap<ProducerId, (AbortedTxn, bool)>,
-    /// Producers whose committed batches it has seen without their marker.
+    /// The producers with committed batches whose marker has not been reached.
     committed: BTreeSet<ProducerId>,
 }
 
-/// What a marker is good for.
+/// Whether a marker is still needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Marker {
-    /// Nothing: no batch of its transaction is left.
+    /// No batch of its transaction is left.
     Spent,
-    /// Batches before it are committed, or its meaning is not known here.
+    /// It commits earlier batches, or is of an unknown type.
     Needed,
-    /// Batches before it are aborted, and the index has to say so.
+    /// It aborts earlier batches, and needs this entry in the transaction index.
     Aborts(AbortedTxn),
 }
 
 impl Transactions {
-    /// Goes on with another part of the log, in which these were aborted at least in part.
+    /// Continues with another range of the log, which the `aborted` transactions overlap.
     pub(super) fn enter(&mut self, mut aborted: Vec<AbortedTxn>) {
         aborted.sort_unstable_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         self.ahead = aborted;
@@ -41,12 +41,12 @@ impl Transactions {
 
     fn reach(&mut self, offset: Offset) {
         while let Some(txn) = self.ahead.pop_if(|txn| txn.first_offset <= offset) {
-            // One that the walk is in already, because it began in the part before.
+            // A transaction that began in the previous range keeps its state.
             self.aborted.entry(txn.producer_id).or_insert((txn, false));
         }
     }
 
-    /// Comes past a data batch. True if it was aborted.
+    /// Advances over a data batch. Returns whether it was aborted.
     pub(super) fn pass(&mut self, header: &BatchHeader) -> bool {
         self.reach(header.last_offset());
         if !header.is_transactional() {
@@ -61,7 +61,7 @@ impl Transactions {
         false
     }
 
-    /// Comes past a marker.
+    /// Advances over a marker.
     pub(super) fn pass_marker(&mut self, header: &BatchHeader, control: &ControlRecord) -> Marker {
         self.reach(header.last_offset());
         let id = header.producer_id;

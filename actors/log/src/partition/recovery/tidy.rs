@@ -1,4 +1,4 @@
-//! What an interrupted deletion or compaction left in a folder.
+//! Removes or completes what an interrupted deletion or compaction left in a partition directory.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -32,7 +32,8 @@ pub(super) fn tidy(place: &Place) -> Result<BTreeSet<String>> {
         place.disk.sync_dir_now(&folder).at("syncing", &folder)?;
     }
     let remove = |name: &str| remove_if_there(&place.disk, &folder.join(name));
-    // An unfinished compaction: its output counts for nothing, nor do swaps that belong to it.
+    // A segment's files are renamed one by one. While one is still `.cleaned`, no source has been removed, so the
+    // output is discarded, including the files that are already `.swap`.
     let unfinished = names.iter().filter_map(|name| offset_of(name, CLEANED)).min();
     for name in &names {
         let stale_swap = offset_of(name, SWAP)
@@ -48,13 +49,14 @@ pub(super) fn tidy(place: &Place) -> Result<BTreeSet<String>> {
     list()
 }
 
-/// The offset of a segment's or an index's name with another suffix behind it.
+/// Parses the base offset from the name of a segment or index that has the additional `suffix`.
 pub(super) fn offset_of(name: &str, suffix: &str) -> Option<Offset> {
     let plain = name.strip_suffix(suffix)?;
     [LOG, INDEX, TIME_INDEX, TXN_INDEX].iter().find_map(|kind| parse_offset(plain, kind))
 }
 
-/// A finished compaction whose output was not yet put in place: it replaces the segments it covers.
+/// Replaces the sources of each complete `.swap` segment. Its offsets identify them, because compaction keeps at least
+/// the header of the last batch.
 fn finish_swaps(place: &Place, names: &BTreeSet<String>, folder: &Path) -> Result<()> {
     let swap_log = format!("{LOG}{SWAP}");
     for name in names.iter().filter(|name| name.ends_with(&swap_log)) {
@@ -73,7 +75,7 @@ fn finish_swaps(place: &Place, names: &BTreeSet<String>, folder: &Path) -> Resul
             }
         }
     }
-    // One that is covered and comes back would overlap with what took its place.
+    // The removals must be durable first. A source that came back after the rename would overlap its replacement.
     place.disk.sync_dir_now(folder).at("syncing", folder)?;
     for name in names.iter().filter(|name| name.ends_with(SWAP)) {
         let (from, to) = (folder.join(name), folder.join(name.trim_end_matches(SWAP)));

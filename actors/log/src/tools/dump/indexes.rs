@@ -1,4 +1,4 @@
-//! The indexes of a segment, against the segment beside them.
+//! Decodes a segment's indexes and checks them against its batches.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -142,7 +142,7 @@ fn beside(disk: &SharedDisk, index: &Path, suffix: &str) -> Result<(Arc<dyn Disk
     Ok((file, path))
 }
 
-/// The entries of an index; what Kafka has only reserved does not count.
+/// Reads the entries of an index, without the space that Kafka preallocated.
 fn entries<E: Entry>(
     disk: &SharedDisk,
     path: &Path,

@@ -1,4 +1,4 @@
-//! What strangers and broken peers can do to a node: nothing.
+//! Unauthenticated and faulty peers must not harm a node.
 
 use std::time::Duration;
 

@@ -37,7 +37,7 @@ pub(super) struct Shared {
     services: Services,
     calls: Mutex<HashMap<u64, oneshot::Sender<Result<Bytes, MeshError>>>>,
     next_call: AtomicU64,
-    /// Which lives of others it has links to.
+    /// The incarnations of other nodes that it has links to.
     pub(super) links: watch::Sender<BTreeMap<NodeId, Incarnation>>,
     listeners: Mutex<Vec<mpsc::UnboundedSender<LinkEvent>>>,
     /// Nodes whose services it calls: what the test has registered there is there first.
@@ -137,7 +137,7 @@ impl Proxy {
         self.obeyed().await;
     }
 
-    /// Waits until another node has answered it at the address it knows.
+    /// Waits until another node has responded at its known address.
     pub(super) async fn probed(&self, other: &Self) {
         self.shared.order(Order::AwaitSeen(other.node));
         self.obeyed().await;
@@ -161,7 +161,7 @@ impl Proxy {
         self.shared.obeyed().await;
     }
 
-    /// Waits until it has a link to this life of another node.
+    /// Waits until it has a link to this incarnation of another node.
     pub(super) async fn linked(&self, node: NodeId, life: Incarnation) {
         let mut links = self.shared.links.subscribe();
         links.wait_for(|links| links.get(&node) == Some(&life)).await.unwrap();
@@ -236,7 +236,7 @@ impl Shared {
     }
 }
 
-/// Tells the node's process when the caller gives up.
+/// Notifies the node's process when the caller cancels.
 struct Waiting(Arc<Shared>, u64);
 
 impl Drop for Waiting {

@@ -18,7 +18,7 @@ fn later(attempt: u64, failures: u32) -> Action {
     Action::Later { attempt, failures }
 }
 
-/// A link that this node has dialled, up: life 7, connection 70.
+/// An established link that this node dialled, to incarnation 7 over connection 70.
 fn up(peer: NodeId) -> PeerState {
     let mut state = told(peer);
     let linked = Event::Dialled(1, Dialled::Linked(7, 70));
@@ -88,7 +88,7 @@ fn a_second_process_with_the_id_of_one_that_is_linked_is_refused() {
     let mut state = up(3);
     assert_eq!(state.on(Event::Offered(80, 8)), [Action::Refuse(80)]);
     assert_eq!(state.link(), Some(70));
-    // Nor does it matter who answers at the node's address.
+    // It also does not matter which process responds at the node's address.
     let mut probing = told(1);
     probing.on(Event::Offered(70, 7));
     probing.on(Event::Ready(70));
@@ -132,7 +132,7 @@ fn a_connection_that_does_not_become_ready_is_given_up() {
     let mut state = told(3);
     state.on(Event::Dialled(1, Dialled::Linked(7, 70)));
     assert_eq!(state.on(Event::Expired(70)), [Action::Close(70), later(1, 0)]);
-    // A session that is never let go of does not block the next for ever.
+    // A session that is never released does not block the next one indefinitely.
     assert_eq!(state.on(Event::Due(1)), [dial(2, Purpose::Link)]);
     assert_eq!(state.on(Event::Dialled(2, Dialled::Linked(7, 71))), []);
     assert_eq!(state.on(Event::Expired(70)), [Action::Admit(71)]);
