@@ -2,7 +2,8 @@
 //!
 //! Each end *monitors* a new link: it expects frequent heartbeats. An end that makes no calls stops that, and notifies
 //! the other. It notifies it again before its next call. Releases up to 0.1.2 take both notices for heartbeats and send
-//! neither, so their links stay as they were.
+//! neither, so heartbeats stay frequent on their links. The newer end still applies its longer idle limit (30 s by
+//! default) while it does not use such a link.
 
 use std::time::Duration;
 
