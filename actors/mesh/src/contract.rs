@@ -1,4 +1,4 @@
-//! The guarantees of every mesh, as tests that each implementation runs. [`mesh_contract!`](crate::mesh_contract)
+//! The guarantees of every mesh, as tests that each implementation runs. `mesh_contract!`
 //! generates a test for each function here.
 //!
 //! A function panics if the implementation violates the contract.
@@ -19,10 +19,10 @@ use tokio::sync::Notify;
 use crate::{LinkEvent, MAX_MESSAGE_BYTES, Mesh, MeshError, handler};
 
 /// The future of an operation that changes a testbed.
-pub type Change<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type Change<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Three nodes, 1 to 3, connected to each other, with messages up to [`MAX_MESSAGE_BYTES`].
-pub trait Testbed: Send + Sync {
+pub(crate) trait Testbed: Send + Sync {
     /// The clock that measures deadlines.
     fn clock(&self) -> SharedClock;
     /// The current incarnation of a node.
@@ -39,10 +39,9 @@ pub trait Testbed: Send + Sync {
 
 /// Generates a test for each part of the contract. `$testbed` is an async expression that creates a
 /// [`Testbed`](crate::contract::Testbed).
-#[macro_export]
 macro_rules! mesh_contract {
     ($testbed:expr) => {
-        $crate::mesh_contract!($testbed;
+        $crate::contract::mesh_contract!($testbed;
             a_call_is_answered_by_the_named_service_of_the_named_node,
             a_node_may_call_itself,
             absent_nodes_and_services_are_told_apart,
@@ -72,6 +71,8 @@ macro_rules! mesh_contract {
     };
 }
 
+pub(crate) use mesh_contract;
+
 const LONG: Duration = Duration::from_secs(30);
 const SHORT: Duration = Duration::from_millis(200);
 
@@ -88,7 +89,7 @@ async fn assert_echo(mesh: &dyn Mesh, to: NodeId) {
 }
 
 /// A call reaches the requested service on the requested node, together with the caller's id.
-pub async fn a_call_is_answered_by_the_named_service_of_the_named_node(bed: &dyn Testbed) {
+pub(crate) async fn a_call_is_answered_by_the_named_service_of_the_named_node(bed: &dyn Testbed) {
     for node in 1..=3 {
         for service in ["one", "two"] {
             let answer = handler(move |from, request: Bytes| async move {
@@ -105,13 +106,13 @@ pub async fn a_call_is_answered_by_the_named_service_of_the_named_node(bed: &dyn
 }
 
 /// A node can call its own services.
-pub async fn a_node_may_call_itself(bed: &dyn Testbed) {
+pub(crate) async fn a_node_may_call_itself(bed: &dyn Testbed) {
     echo(&*bed.mesh(1));
     assert_echo(&*bed.mesh(1), 1).await;
 }
 
 /// An unreachable node and an unknown service give different errors.
-pub async fn absent_nodes_and_services_are_told_apart(bed: &dyn Testbed) {
+pub(crate) async fn absent_nodes_and_services_are_told_apart(bed: &dyn Testbed) {
     let mesh = bed.mesh(1);
     assert_eq!(ask(&*mesh, 99, "x").await, Err(MeshError::Unreachable(99)));
     assert_eq!(ask(&*mesh, 2, "x").await, Err(MeshError::UnknownService("echo".into())));
@@ -122,7 +123,7 @@ pub async fn absent_nodes_and_services_are_told_apart(bed: &dyn Testbed) {
 }
 
 /// A handler's rejection reaches the caller with its reason.
-pub async fn a_refusal_reaches_the_caller_with_its_reason(bed: &dyn Testbed) {
+pub(crate) async fn a_refusal_reaches_the_caller_with_its_reason(bed: &dyn Testbed) {
     bed.mesh(2).register("echo", handler(|_, _| async { Err("not the leader".to_owned()) }));
     let refused = ask(&*bed.mesh(1), 2, "x").await.expect_err("it was refused");
     assert_eq!(refused, MeshError::Refused("not the leader".into()));
@@ -130,7 +131,7 @@ pub async fn a_refusal_reaches_the_caller_with_its_reason(bed: &dyn Testbed) {
 }
 
 /// A panic in a handler fails only that call.
-pub async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbed) {
+pub(crate) async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbed) {
     echo(&*bed.mesh(2));
     bed.mesh(2).register("panic", handler(|_, _| async { panic!("a fault in the service") }));
     for _ in 0..3 {
@@ -141,7 +142,7 @@ pub async fn a_panicking_handler_fails_only_its_own_call(bed: &dyn Testbed) {
 }
 
 /// A call to a handler that never replies fails at its deadline.
-pub async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
+pub(crate) async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
     bed.mesh(2).register("never", handler(|_, _| std::future::pending()));
     echo(&*bed.mesh(2));
     let before = bed.clock().monotonic();
@@ -153,14 +154,14 @@ pub async fn a_silent_handler_costs_the_caller_its_deadline(bed: &dyn Testbed) {
 }
 
 /// Registering a handler replaces the previous one.
-pub async fn a_later_handler_replaces_an_earlier_one(bed: &dyn Testbed) {
+pub(crate) async fn a_later_handler_replaces_an_earlier_one(bed: &dyn Testbed) {
     bed.mesh(2).register("echo", handler(|_, _| async { Ok("old".into()) }));
     bed.mesh(2).register("echo", handler(|_, _| async { Ok("new".into()) }));
     assert_eq!(ask(&*bed.mesh(1), 2, "x").await, Ok("new".into()));
 }
 
 /// A handler can call the node that called it.
-pub async fn a_handler_may_call_back(bed: &dyn Testbed) {
+pub(crate) async fn a_handler_may_call_back(bed: &dyn Testbed) {
     echo(&*bed.mesh(1));
     let two = bed.mesh(2);
     let back = handler(move |from, request| {
@@ -173,7 +174,7 @@ pub async fn a_handler_may_call_back(bed: &dyn Testbed) {
 }
 
 /// A call that is dropped before its first poll sends nothing.
-pub async fn nothing_is_sent_before_the_first_poll(bed: &dyn Testbed) {
+pub(crate) async fn nothing_is_sent_before_the_first_poll(bed: &dyn Testbed) {
     let handled = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&handled);
     bed.mesh(2).register(
@@ -189,7 +190,7 @@ pub async fn nothing_is_sent_before_the_first_poll(bed: &dyn Testbed) {
 }
 
 /// Calls across a network partition fail, and succeed again once it heals.
-pub async fn a_cut_link_fails_calls_and_a_healed_one_carries_them(bed: &dyn Testbed) {
+pub(crate) async fn a_cut_link_fails_calls_and_a_healed_one_carries_them(bed: &dyn Testbed) {
     (1..=3).for_each(|node| echo(&*bed.mesh(node)));
     bed.cut(1, 2).await;
     for (from, to) in [(1, 2), (2, 1)] {
@@ -209,7 +210,7 @@ pub async fn a_cut_link_fails_calls_and_a_healed_one_carries_them(bed: &dyn Test
 }
 
 /// Calls in flight fail when the peer crashes.
-pub async fn calls_under_way_end_when_the_peer_crashes(bed: &dyn Testbed) {
+pub(crate) async fn calls_under_way_end_when_the_peer_crashes(bed: &dyn Testbed) {
     let arrived = Arc::new(Notify::new());
     let bell = Arc::clone(&arrived);
     bed.mesh(2).register(
@@ -231,7 +232,7 @@ pub async fn calls_under_way_end_when_the_peer_crashes(bed: &dyn Testbed) {
 }
 
 /// A restarted node has a new incarnation and no services.
-pub async fn a_restarted_node_is_another_incarnation_without_services(bed: &dyn Testbed) {
+pub(crate) async fn a_restarted_node_is_another_incarnation_without_services(bed: &dyn Testbed) {
     let old = bed.mesh(2);
     echo(&*old);
     echo(&*bed.mesh(1));
@@ -249,7 +250,7 @@ pub async fn a_restarted_node_is_another_incarnation_without_services(bed: &dyn 
 }
 
 /// Oversized requests and replies are rejected, and the link stays usable.
-pub async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: &dyn Testbed) {
+pub(crate) async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: &dyn Testbed) {
     echo(&*bed.mesh(2));
     let large = Bytes::from(vec![1; MAX_MESSAGE_BYTES]);
     let reply = bed.mesh(1).call(2, "echo", large.clone(), LONG).await;
@@ -270,7 +271,7 @@ pub async fn messages_beyond_the_limit_are_refused_and_harm_nothing(bed: &dyn Te
 }
 
 /// Each of many concurrent calls gets its own reply.
-pub async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
+pub(crate) async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
     (1..=3).for_each(|node| echo(&*bed.mesh(node)));
     let mut calls = Vec::new();
     for number in 0..600u32 {
@@ -285,7 +286,7 @@ pub async fn many_calls_at_once_each_get_their_own_reply(bed: &dyn Testbed) {
 }
 
 /// Bulk and small calls both complete on one link.
-pub async fn bulk_and_small_calls_share_a_link(bed: &dyn Testbed) {
+pub(crate) async fn bulk_and_small_calls_share_a_link(bed: &dyn Testbed) {
     bed.mesh(2).register("bulk", handler(|_, _| async { Ok(vec![9; 700_000].into()) }));
     echo(&*bed.mesh(2));
     let bulk: Vec<_> = (0..20)
@@ -301,7 +302,7 @@ pub async fn bulk_and_small_calls_share_a_link(bed: &dyn Testbed) {
 }
 
 /// Dropped calls do not leak the link's budget.
-pub async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
+pub(crate) async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
     bed.mesh(2).register("sink", handler(|_, request| async move { Ok(request) }));
     let request = Bytes::from(vec![3; 300_000]);
     let clock = bed.clock();
@@ -314,7 +315,7 @@ pub async fn forgotten_calls_leave_no_trace(bed: &dyn Testbed) {
 }
 
 /// A crash is reported as `Dead`, and a network partition at most as `Down`.
-pub async fn a_life_that_ended_is_told_apart_from_a_lost_link(bed: &dyn Testbed) {
+pub(crate) async fn a_life_that_ended_is_told_apart_from_a_lost_link(bed: &dyn Testbed) {
     let (two, three) = (bed.mesh(2).incarnation(), bed.mesh(3).incarnation());
     let mut events = bed.mesh(1).links();
     let clock = bed.clock();

@@ -4,7 +4,7 @@
 //! replies are bytes, even between nodes of one process, so that code that works in a test also works between
 //! processes. [`encode`], [`decode`], [`call`] and [`serve`] add typed messages.
 //!
-//! Every implementation gives these guarantees, which [`contract`] tests:
+//! Every implementation gives these guarantees, which `contract.rs` tests:
 //! - A call completes by its deadline. Its error shows whether the peer may have acted: see
 //!   [`MeshError::may_have_acted`].
 //! - A request is handled at most once. Requests may be handled in any order.
@@ -32,7 +32,8 @@ use tokio::sync::mpsc;
 
 pub mod cluster;
 mod codec;
-pub mod contract;
+#[cfg(test)]
+mod contract;
 mod data;
 mod local;
 mod services;

@@ -128,4 +128,4 @@ impl Testbed for Bed {
     }
 }
 
-crate::mesh_contract!(Bed::new());
+crate::contract::mesh_contract!(Bed::new());

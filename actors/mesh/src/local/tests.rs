@@ -57,11 +57,11 @@ impl Testbed for Bed {
 }
 
 mod known_cuts {
-    crate::mesh_contract!(async { super::Bed::new(super::Cut::Known) });
+    crate::contract::mesh_contract!(async { super::Bed::new(super::Cut::Known) });
 }
 
 mod silent_cuts {
-    crate::mesh_contract!(async { super::Bed::new(super::Cut::Silent) });
+    crate::contract::mesh_contract!(async { super::Bed::new(super::Cut::Silent) });
 }
 
 const LONG: Duration = Duration::from_secs(30);
