@@ -10,16 +10,16 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-mod gather;
 mod memory;
 mod private;
 mod real;
 mod reserve;
+mod sync_batching;
 
-pub use gather::GatheringDisk;
 pub use memory::MemoryDisk;
 pub use real::{RealDisk, sync_durations};
 pub use reserve::{SpaceReserve, is_out_of_space};
+pub use sync_batching::GatheringDisk;
 
 /// A shared handle to a disk.
 pub type SharedDisk = Arc<dyn Disk>;

@@ -52,7 +52,6 @@ pub use partition::anchors::Anchor;
 pub use partition::compaction::{Cleaned, Cleaning, CleaningLimits, CleaningStep, Dirt};
 pub use partition::journaling::Journaled;
 pub use partition::log::{Log, LogView};
-pub use partition::part::{LogPart, PART_BYTES_MAX};
 pub use partition::peer_losses::PeerLoss;
 pub use partition::reader::{BatchPiece, LogPlace, LogRead, LogReader, SegmentInfo, Verified};
 pub use partition::recovery::RecoveryReport;
@@ -62,6 +61,7 @@ pub use partition::tiering::ClosedSegment;
 pub use partition::timestamps::FoundTimestamp;
 pub use partition::write::{Deferral, Written};
 pub use partition::writer::{LogWriter, Origin, Staged};
+pub use partition::zero_copy::{LogPart, PART_BYTES_MAX};
 pub use tools::dump::{Dumped, dump};
 
 #[cfg(test)]

@@ -16,14 +16,14 @@ mod many;
 mod mirror;
 mod model;
 mod moving;
-mod parts;
 mod power;
+mod preallocation;
 mod producer_ages;
 mod shorten;
-mod spare;
 mod tiering;
 mod timestamps;
 mod transactions;
+mod zero_copy;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -31,19 +31,19 @@ use crate::partition::shared::Unsynced;
 
 mod epochs;
 mod head;
+mod leftovers;
 mod producers;
 mod remake;
 mod replay;
 mod rewriting;
 mod segments;
-mod tidy;
 
 use epochs::{EpochRuns, load_epochs};
 pub(crate) use head::restore_snapshot;
+use leftovers::{offset_of, tidy};
 pub(crate) use producers::{Rebuilt, producers_at, rebuild_producers};
 pub(crate) use remake::remake;
 pub(crate) use replay::replay;
-use tidy::{offset_of, tidy};
 
 /// What the log directory's checkpoints and journal say about a log.
 #[derive(Debug, Clone, Copy, Default)]

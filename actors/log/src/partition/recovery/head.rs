@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::tidy::tidy;
+use super::leftovers::tidy;
 use crate::error::{At, Result};
 use crate::file_io::files::remove_if_there;
 use crate::format::head::{LOG_HEAD, LogHead};

@@ -2,7 +2,7 @@
 
 use odeon_model::Offset;
 
-use super::tidy::tidy;
+use super::leftovers::tidy;
 use super::{load_epochs, open_segments, rebuild_producers};
 use crate::error::{At, Result};
 use crate::format::checkpoint::LEADER_EPOCHS;
