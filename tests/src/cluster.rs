@@ -1,4 +1,4 @@
-//! Several nodes in this process: over a local mesh, on disks in memory, on real or simulated time.
+//! Several nodes in this process, with a local mesh and in-memory disks, in real or simulated time.
 //!
 //! ```ignore
 //! let cluster = TestCluster::start(3).await;
@@ -8,14 +8,14 @@
 //! assert_eq!(orders.fetch(0, offset).await, ["a"]);
 //! ```
 //!
-//! | module | what |
+//! | Module | Contents |
 //! |---|---|
-//! | `machine` | disk, clock and the lives of a node |
-//! | `client` | real frames over streams in memory, to any node |
-//! | `ops` | what clients do: topics, records, commits, with retries |
-//! | `topic` | a topic for tests of five lines |
-//! | `transactional` | a producer of transactions, and what `read_committed` consumers see |
-//! | `bank` | what must hold of transactions, whatever goes wrong |
+//! | `machine` | A node's disk, clock and incarnations |
+//! | `client` | Sends real frames to any node over in-memory streams |
+//! | `ops` | Single attempts of client operations on topics, records and offsets |
+//! | `topic` | A topic whose operations retry, for short tests |
+//! | `transactional` | A transactional producer and a `read_committed` reader |
+//! | `bank` | A workload that checks the atomicity of transactions under faults |
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -49,8 +49,8 @@ pub use transactional::{Protocol, TransactionalProducer, committed_records, read
 
 use machine::Machine;
 
-/// How long a node may take to start, and a cluster to come to what a test waits for.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a node may take to start, and a cluster to reach the state that a test waits for.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How a cluster is started.
 #[derive(Clone)]
@@ -78,17 +78,17 @@ pub type WrapStore = Arc<dyn Fn(SharedStore) -> SharedStore + Send + Sync>;
 impl ClusterBuilder {
     /// A cluster of `nodes` nodes, numbered from 1, each broker and voter, on real time.
     pub fn new(nodes: NodeId) -> Self {
-        let copies = nodes.min(3).to_string();
+        let replicas = nodes.min(3).to_string();
         let properties = [
             ("controller.listener.names", "CONTROLLER"),
             ("log.dirs", "/data"),
             ("offsets.topic.num.partitions", "3"),
-            ("offsets.topic.replication.factor", &copies),
+            ("offsets.topic.replication.factor", &replicas),
             ("transaction.state.log.num.partitions", "3"),
-            ("transaction.state.log.replication.factor", &copies),
+            ("transaction.state.log.replication.factor", &replicas),
             ("transaction.state.log.min.isr", "1"),
             ("group.initial.rebalance.delay.ms", "0"),
-            // No vote waits for a disk or a network.
+            // Votes need no real disk or network, so elections can be fast.
             ("controller.quorum.election.timeout.ms", "150"),
         ];
         let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -108,8 +108,7 @@ impl ClusterBuilder {
         }
     }
 
-    /// Everything on this thread and in simulated time; to be started inside
-    /// [`run`](odeon_kernel::sim::run).
+    /// Runs everything on this thread in simulated time. Start the cluster inside [`run`](odeon_kernel::sim::run).
     #[must_use]
     pub fn simulated(mut self, clock: &SimClock, rng: &Arc<Rng>) -> Self {
         self.clock = Arc::new(clock.clone());
@@ -118,7 +117,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Lets only the first so many nodes vote; the others are only brokers.
+    /// Makes only the first `voters` nodes controllers. The others are only brokers.
     #[must_use]
     pub fn voters(mut self, voters: NodeId) -> Self {
         self.voters = voters;
@@ -132,14 +131,14 @@ impl ClusterBuilder {
         self
     }
 
-    /// Lets every message between nodes take up to so long.
+    /// Delays every message between nodes by up to `latency_max`.
     #[must_use]
     pub fn latency(mut self, latency_max: Duration) -> Self {
         self.latency_max = latency_max;
         self
     }
 
-    /// Notes in a history what clients ask and hear, and what is done on disks.
+    /// Records client requests, their responses and disk operations in `history`.
     #[must_use]
     pub fn watched(mut self, history: History) -> Self {
         self.history = Some(history);
@@ -195,7 +194,7 @@ impl ClusterBuilder {
         cluster
     }
 
-    /// The machines, all of them off.
+    /// Creates the machines without starting their nodes.
     pub fn build(self) -> TestCluster {
         let options = LocalOptions {
             seed: self.rng.next_u64(),
@@ -264,7 +263,7 @@ impl TestCluster {
         running.map(|(id, _)| *id).collect()
     }
 
-    /// Notes something in the history, if one is kept.
+    /// Adds a line to the history, if one is kept.
     pub fn note(&self, what: impl FnOnce() -> String) {
         if let Some(history) = &self.inner.builder.history {
             history.note(what);
@@ -281,17 +280,17 @@ impl TestCluster {
         self.machine(id).is_on()
     }
 
-    /// Whether a node is being stopped in order.
+    /// Whether a node is on but not running, as during a graceful shutdown.
     pub fn is_stopping(&self, id: NodeId) -> bool {
         self.is_on(id) && !self.machine(id).is_running()
     }
 
-    /// Time.
+    /// The cluster's clock.
     pub fn clock(&self) -> SharedClock {
         self.inner.builder.clock.clone()
     }
 
-    /// The network, for faults that have no name here.
+    /// The network, for faults that this type has no method for.
     pub fn network(&self) -> &LocalNetwork {
         &self.inner.network
     }
@@ -317,13 +316,13 @@ impl TestCluster {
         self.machine(id).set_volume(directory, bytes, foreign_percent);
     }
 
-    /// A node's clock, which may be told to jump.
+    /// A node's clock, whose wall time a test can shift.
     pub fn node_clock(&self, id: NodeId) -> &NodeClock {
         self.machine(id).clock()
     }
 
-    /// Has a node's syncs and other blocking work take up to twice `delay_max` longer, or the usual
-    /// time. Simulated clusters only.
+    /// Delays a node's syncs and other blocking work by up to twice `delay_max`. `None` restores the usual speed.
+    /// Simulated clusters only.
     pub fn slow_disk(&self, id: NodeId, delay_max: Option<Duration>) {
         pace(id).set(delay_max);
     }
@@ -337,12 +336,12 @@ impl TestCluster {
         self.inner.machines.get(&id).expect("there is such a node")
     }
 
-    /// Looks at a node that runs.
-    pub fn with_node<T>(&self, id: NodeId, look: impl FnOnce(&Node) -> T) -> Option<T> {
-        self.machine(id).with_node(look)
+    /// Calls `inspect` with a node, if it is running.
+    pub fn with_node<T>(&self, id: NodeId, inspect: impl FnOnce(&Node) -> T) -> Option<T> {
+        self.machine(id).with_node(inspect)
     }
 
-    /// What a running node knows of the cluster.
+    /// A running node's metadata.
     pub fn image(&self, id: NodeId) -> Option<Arc<MetadataImage>> {
         self.with_node(id, |node| node.handle().image.get())
     }
@@ -359,19 +358,19 @@ impl TestCluster {
         self.with_node(id, |node| node.handle().logs.get(&name))?
     }
 
-    /// Starts a node that is off, on what its disk holds. Whether it came up before it was killed.
+    /// Starts a node that is off from the data on its disk.
     ///
     /// # Errors
-    /// Why it did not start.
+    /// The node is on already, fails to start, or is killed while it starts.
     pub async fn boot(self, id: NodeId) -> Result<(), String> {
         let builder = &self.inner.builder;
         let machine = self.machine(id);
-        let Some(life) = machine.begin() else {
+        let Some(incarnation) = machine.begin() else {
             return Err("it is on already".to_owned());
         };
         let simulated = builder.simulated;
         let seams = Seams {
-            disk: life.disk(),
+            disk: incarnation.disk(),
             clock: Arc::new(machine.clock().clone()),
             rng: match simulated {
                 true => builder.rng.clone(),
@@ -389,29 +388,29 @@ impl TestCluster {
         };
         let store =
             builder.stores.get(&id).map(|store| (builder.wrap_store)(Arc::new(store.clone())));
-        // In a task of its own, which goes on when this life is over meanwhile.
+        // The start has its own task, which continues if the node is killed meanwhile.
         let start = spawn(Box::pin(Node::start_on_with_store(seams, options, store)));
-        let started = life.or_end(start).await;
+        let started = incarnation.or_end(start).await;
         match started {
             None => Err("killed while it started".to_owned()),
             Some(Ok(Ok(node))) => {
-                machine.settle(&life, node);
+                machine.set_started(&incarnation, node);
                 Ok(())
             }
             Some(Ok(Err(error))) => {
-                self.fail(id, &life);
+                self.fail(id, &incarnation);
                 Err(error.to_string())
             }
             Some(Err(error)) => {
-                self.fail(id, &life);
+                self.fail(id, &incarnation);
                 Err(error.to_string())
             }
         }
     }
 
-    /// A life that did not come to anything is over, like a process that exits.
-    fn fail(&self, id: NodeId, life: &machine::Life) {
-        if self.machine(id).is(life) {
+    /// Ends an incarnation like a process that exits, unless another has replaced it.
+    fn fail(&self, id: NodeId, incarnation: &machine::Incarnation) {
+        if self.machine(id).is_current(incarnation) {
             self.kill(id);
         }
     }
@@ -444,41 +443,41 @@ impl TestCluster {
 
     /// Ends a node as `kill -9` does.
     pub fn kill(&self, id: NodeId) {
-        self.end_life(id);
+        self.end_incarnation(id);
         self.disk(id).kill_process();
     }
 
-    /// Takes a node's power away: what it had not synced is lost in part.
+    /// Simulates a power loss that discards a random part of the node's unsynced writes.
     pub fn power_cut(&self, id: NodeId) {
-        self.end_life(id);
+        self.end_incarnation(id);
         self.disk(id).power_cut(self.inner.builder.rng.next_u64());
     }
 
-    /// Takes a node's power away: what it had not synced is lost.
+    /// Simulates a power loss that discards all of the node's unsynced writes.
     pub fn power_cut_losing_all(&self, id: NodeId) {
-        self.end_life(id);
+        self.end_incarnation(id);
         self.disk(id).power_cut_losing_all();
     }
 
-    fn end_life(&self, id: NodeId) {
+    fn end_incarnation(&self, id: NodeId) {
         let node = self.machine(id).end();
         self.inner.network.crash(id);
         if let Some(node) = node {
-            // It has no disk, no network and no clients any more; what is left of it is cleared away.
+            // The node has lost its disk, network and clients. This only frees its actors.
             spawn(Box::pin(node.abandon()));
         }
     }
 
-    /// Stops a node in order; how many of its directories were left clean.
+    /// Stops a node gracefully, and returns the number of log directories that it closed cleanly.
     pub async fn stop(&self, id: NodeId) -> usize {
         let Some(node) = self.machine(id).release() else {
             return 0;
         };
-        let life = self.machine(id).life();
+        let incarnation = self.machine(id).incarnation();
         let clean = Box::pin(node.stop()).await;
         // The node may have been killed and started again meanwhile.
-        if let Some(life) = life {
-            self.fail(id, &life);
+        if let Some(incarnation) = incarnation {
+            self.fail(id, &incarnation);
         }
         clean
     }
@@ -501,19 +500,19 @@ impl TestCluster {
         Node::recover_on(&self.config(id), &disk, into, &self.inner.builder.rng)
     }
 
-    /// Cuts a node off from all others, without either side being told.
+    /// Partitions a node from all others. Neither side is notified.
     pub fn isolate(&self, id: NodeId) {
         for other in self.ids().filter(|other| *other != id) {
             self.cut(id, other);
         }
     }
 
-    /// Cuts two nodes off from each other, without either being told.
+    /// Partitions two nodes from each other. Neither is notified.
     pub fn cut(&self, a: NodeId, b: NodeId) {
         self.inner.network.cut(a, b, Cut::Silent);
     }
 
-    /// Sets what is wrong with the direction `from` to `to`.
+    /// Injects a fault into one direction of a link.
     pub fn set_fault(&self, from: NodeId, to: NodeId, fault: LinkFault) {
         self.inner.network.set_fault(from, to, fault);
     }
@@ -533,7 +532,7 @@ impl TestCluster {
         self.running().into_iter().filter(|id| self.is_broker(*id)).collect()
     }
 
-    /// A stream to a node that runs, as a client would have it.
+    /// Opens a client connection to a running broker.
     pub(crate) fn connect(&self, id: NodeId, name: &str) -> Option<DuplexStream> {
         let machine = self.is_broker(id).then(|| self.machine(id))?;
         let (near, far) = tokio::io::duplex(256 << 10);
@@ -547,16 +546,16 @@ impl TestCluster {
         ClusterClient::new(self.clone(), name)
     }
 
-    /// Waits until a node's view of the cluster is as wanted.
+    /// Waits until the metadata of any running node satisfies `condition`.
     ///
     /// # Panics
     /// It takes too long.
-    pub async fn until(&self, what: &str, mut wanted: impl FnMut(&MetadataImage) -> bool) {
+    pub async fn until(&self, what: &str, mut condition: impl FnMut(&MetadataImage) -> bool) {
         let clock = self.clock();
-        let until = clock.monotonic() + PATIENCE;
+        let until = clock.monotonic() + TIMEOUT;
         loop {
             for id in self.running() {
-                if self.image(id).is_some_and(|image| wanted(&image)) {
+                if self.image(id).is_some_and(|image| condition(&image)) {
                     return;
                 }
             }
@@ -565,7 +564,7 @@ impl TestCluster {
         }
     }
 
-    /// The node that leads the metadata quorum, as most nodes that run say.
+    /// The leader of the metadata quorum, according to the running node with the highest term.
     pub fn controller(&self) -> Option<NodeId> {
         let roles = self
             .running()
@@ -586,20 +585,20 @@ impl TestCluster {
     ///
     /// # Panics
     /// It takes too long, for example because a node is isolated.
-    pub async fn create_topic(&self, name: &str, partitions: i32, copies: i16) -> TestTopic {
-        TestTopic::create(self, name, partitions, copies, &[]).await
+    pub async fn create_topic(&self, name: &str, partitions: i32, replicas: i16) -> TestTopic {
+        TestTopic::create(self, name, partitions, replicas, &[]).await
     }
 
-    /// Stops all nodes in order, the last without handing anything over.
+    /// Stops all nodes gracefully, one after the other.
     pub async fn shutdown(self) {
-        // Those that do not vote first: they need a controller to hand over to.
+        // Nodes that are only brokers stop first, because their controlled shutdown needs a controller.
         for id in self.running().into_iter().rev() {
             self.stop(id).await;
         }
     }
 }
 
-/// The pace of a node's machine.
+/// The delays of a node's blocking work.
 fn pace(id: NodeId) -> Pace {
     Pace::of(id.unsigned_abs())
 }

@@ -1,4 +1,4 @@
-//! What the suites share: a node in this process, and a connection that sends any request.
+//! The harness of the test suites: nodes and clusters in this process or in their own, and raw clients.
 
 // A harness may panic: that is how a test fails.
 #![allow(clippy::unwrap_used, clippy::expect_used)]

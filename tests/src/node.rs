@@ -60,7 +60,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Sets who may do what.
+    /// Sets the authorizer. The default allows everything.
     #[must_use]
     pub fn authorizer(mut self, authorizer: Arc<dyn Authorizer>) -> Self {
         self.authorizer = authorizer;
@@ -88,7 +88,7 @@ impl NodeBuilder {
     }
 }
 
-/// A node that runs. Dropped without order; [`TestNode::stop`] is the right way.
+/// A running node. Dropping it does not shut it down gracefully; [`TestNode::stop`] does.
 #[derive(Debug)]
 pub struct TestNode {
     /// The node itself.
@@ -103,7 +103,7 @@ impl TestNode {
         NodeBuilder::default().start().await
     }
 
-    /// Where the first listener for clients is.
+    /// The address of the listener `PLAINTEXT`.
     ///
     /// # Panics
     /// There is none.
@@ -111,7 +111,7 @@ impl TestNode {
         self.address_of("PLAINTEXT")
     }
 
-    /// Where a listener is.
+    /// The address of a listener.
     ///
     /// # Panics
     /// There is no such listener.
@@ -125,12 +125,12 @@ impl TestNode {
         RawConnection::open(self.address()).await
     }
 
-    /// Stops the node in order.
+    /// Stops the node gracefully.
     pub async fn stop(self) {
         self.node.stop().await;
     }
 
-    /// Stops the node in order and starts it again with what it had on disk, on other ports.
+    /// Stops the node gracefully, and starts it on the same data with other ports.
     ///
     /// # Panics
     /// It does not start.
@@ -140,7 +140,7 @@ impl TestNode {
         Box::pin(builder.start_in(dir)).await
     }
 
-    /// Creates a topic and waits until every partition is led; its id.
+    /// Creates a topic, waits until every partition has a leader, and returns its id.
     pub async fn create_topic(
         &self,
         name: &str,
@@ -150,7 +150,7 @@ impl TestNode {
         create_topic(&mut self.connect().await, name, partitions, configs).await
     }
 
-    /// Produces one batch by topic name; what became of it.
+    /// Produces one batch by topic name, and returns the partition's response.
     pub async fn produce(
         &self,
         topic: &str,
@@ -178,7 +178,7 @@ impl TestNode {
         }
     }
 
-    /// Names whose coordinators are those of all partitions of an internal topic.
+    /// For each partition of an internal topic, a group or transactional id that maps to it.
     fn name_for_each_partition(&self, topic: &str) -> Vec<String> {
         let image = self.node.handle().image.get();
         let topic = image.topic(topic).expect("it was just created");
@@ -192,7 +192,7 @@ impl TestNode {
     }
 }
 
-/// Creates a topic on any Kafka and waits until every partition is led; its id.
+/// Creates a topic on any Kafka broker, waits until every partition has a leader, and returns its id.
 ///
 /// # Panics
 /// The topic cannot be created.
@@ -203,13 +203,13 @@ pub async fn create_topic(
     configs: &[(&str, &str)],
 ) -> Uuid {
     let request = create_topic_request(name, partitions, configs);
-    let answer = connection.call(7, &request).await;
-    assert_eq!(answer.topics[0].error_code, 0, "{answer:?}");
+    let response = connection.call(7, &request).await;
+    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     until_led(connection, name).await;
-    answer.topics[0].topic_id
+    response.topics[0].topic_id
 }
 
-/// What a node without sockets is started with, on simulated disk and time; `more` goes before.
+/// The options of a node without sockets, for a simulated disk and clock. `more` overrides the defaults.
 ///
 /// # Panics
 /// The settings are not valid.
@@ -229,7 +229,7 @@ pub fn simulated_options(more: &[(&str, &str)]) -> NodeOptions {
     NodeOptions::new(config)
 }
 
-/// A request to create one topic without copies.
+/// A request to create one topic with one replica.
 pub fn create_topic_request(
     name: &str,
     partitions: i32,
@@ -252,8 +252,8 @@ pub fn create_topic_request(
 
 /// A request for the metadata of one topic by name.
 pub fn metadata_request(name: &str) -> MetadataRequest {
-    let asked = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
-    MetadataRequest { topics: Some(vec![asked]), ..Default::default() }
+    let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
+    MetadataRequest { topics: Some(vec![topic]), ..Default::default() }
 }
 
 /// A request for one offset by its time, or -1 for the latest and -2 for the earliest.
@@ -275,8 +275,8 @@ pub fn list_offset_request(name: &str, partition: i32, timestamp: i64) -> ListOf
 pub async fn until_led(connection: &mut RawConnection, name: &str) {
     let request = metadata_request(name);
     for _ in 0..2_000 {
-        let answer = connection.call(12, &request).await;
-        let topic = &answer.topics[0];
+        let response = connection.call(12, &request).await;
+        let topic = &response.topics[0];
         let led = topic.partitions.iter().all(|p| p.error_code == 0);
         if topic.error_code == 0 && led && serves(connection, name, topic.partitions.len()).await {
             return;
@@ -295,8 +295,8 @@ async fn serves(connection: &mut RawConnection, name: &str, partitions: usize) -
     let partitions = partitions.collect();
     let topic = ListOffsetsTopic { name: name.to_owned(), partitions, ..Default::default() };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = connection.call(7, &request).await;
-    answer.topics[0].partitions.iter().all(|partition| partition.error_code == 0)
+    let response = connection.call(7, &request).await;
+    response.topics[0].partitions.iter().all(|partition| partition.error_code == 0)
 }
 
 /// A request to produce one batch by topic name, acknowledged by all replicas.
@@ -311,15 +311,15 @@ pub fn produce_request(topic: &str, partition: i32, batch: Bytes) -> ProduceRequ
     ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }
 }
 
-/// Produces one batch by topic name; what became of it.
+/// Produces one batch by topic name, and returns the partition's response.
 pub async fn produce(
     connection: &mut RawConnection,
     topic: &str,
     partition: i32,
     batch: Bytes,
 ) -> PartitionProduceResponse {
-    let mut answer = connection.call(12, &produce_request(topic, partition, batch)).await;
-    answer.responses.remove(0).partition_responses.remove(0)
+    let mut response = connection.call(12, &produce_request(topic, partition, batch)).await;
+    response.responses.remove(0).partition_responses.remove(0)
 }
 
 /// Waits until a group has a coordinator.
@@ -354,8 +354,8 @@ pub async fn find_transaction_coordinator(connection: &mut RawConnection, id: &s
     };
     for _ in 0..2_000 {
         if connection.call(3, &request).await.error_code == 0 {
-            let answer = connection.call(0, &describe).await;
-            let code = ErrorCode::from_code(answer.transaction_states[0].error_code);
+            let response = connection.call(0, &describe).await;
+            let code = ErrorCode::from_code(response.transaction_states[0].error_code);
             if code == ErrorCode::TransactionalIdNotFound {
                 return;
             }

@@ -1,4 +1,4 @@
-//! A node in a process of its own: started from the binary, killed, stopped, started again.
+//! A node in its own process, which tests kill, stop and restart.
 
 // Processes are real, and so are their files and clocks.
 #![allow(clippy::disallowed_methods)]
@@ -29,8 +29,8 @@ pub use volume::Volume;
 /// How long a node may take to stop.
 pub const STOP_LIMIT: Duration = Duration::from_secs(20);
 
-/// A node's directory, ports and settings, and its process while it runs. Dropping kills it; the
-/// directory goes too, unless the test is failing.
+/// A node's directory, ports and settings, and its process while it runs. Dropping it kills the process, and removes
+/// the directory unless the test is failing.
 #[derive(Debug)]
 pub struct NodeProcess {
     id: i32,
@@ -40,7 +40,7 @@ pub struct NodeProcess {
     cluster: Option<String>,
     ready: serde_json::Value,
     home: Option<TempDir>,
-    place: Place,
+    machine: Machine,
     ports: [u16; 2],
     settings: Vec<(String, String)>,
     program: PathBuf,
@@ -53,20 +53,20 @@ pub struct NodeProcess {
 
 /// The machine that a node is on.
 #[derive(Debug, Clone)]
-struct Place {
+struct Machine {
     host: Ipv4Addr,
     /// The network namespace, if it is not the test's.
     namespace: Option<String>,
 }
 
-impl Place {
+impl Machine {
     const LOOPBACK: Self = Self { host: Ipv4Addr::LOCALHOST, namespace: None };
 }
 
-/// What a command of the binary says as JSON, or why it fails. It has two minutes.
+/// Runs an `odeon` command with `--json` for at most two minutes, and returns its output.
 ///
 /// # Errors
-/// What it says on standard error when it fails.
+/// The command fails. The error contains both its outputs.
 ///
 /// # Panics
 /// It cannot be started, or succeeds without JSON.
@@ -78,9 +78,9 @@ pub fn says(bootstrap: &str, command: &[&str]) -> Result<serde_json::Value, Stri
     match output.status.success() {
         true => Ok(serde_json::from_slice(&output.stdout).expect("JSON")),
         false => {
-            let [printed, said] =
+            let [printed, errors] =
                 [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
-            Err(format!("{command:?}, {}: {said}{printed}", output.status))
+            Err(format!("{command:?}, {}: {errors}{printed}", output.status))
         }
     }
 }
@@ -105,15 +105,15 @@ impl NodeProcess {
     fn start_alone(memory_limit_bytes: Option<u64>, settings: &[(&str, &str)]) -> Self {
         let ports = free_ports();
         let voters = format!("1@127.0.0.1:{}", ports[1]);
-        let mut node = Self::prepare(1, Place::LOOPBACK, ports, voters, settings);
+        let mut node = Self::prepare(1, Machine::LOOPBACK, ports, voters, settings);
         node.memory_limit_bytes = memory_limit_bytes;
         node.start_again();
         node
     }
 
-    /// A broker without a controller that does not run yet. It finds the voters by asking `controllers`.
+    /// Prepares a node that is only a broker, without starting it. `controllers` are its bootstrap servers.
     pub fn prepare_broker(id: i32, controllers: &[Self]) -> Self {
-        let address = |node: &Self| format!("{}:{}", node.place.host, node.ports[1]);
+        let address = |node: &Self| format!("{}:{}", node.machine.host, node.ports[1]);
         let servers = controllers.iter().map(address).collect::<Vec<_>>().join(",");
         let ports = free_ports();
         let listeners = format!("PLAINTEXT://127.0.0.1:{}", ports[0]);
@@ -122,13 +122,13 @@ impl NodeProcess {
             ("listeners", &*listeners),
             ("controller.quorum.bootstrap.servers", &*servers),
         ];
-        Self::prepare(id, Place::LOOPBACK, ports, String::new(), &settings)
+        Self::prepare(id, Machine::LOOPBACK, ports, String::new(), &settings)
     }
 
     /// A node that does not run yet.
     fn prepare(
         id: i32,
-        place: Place,
+        machine: Machine,
         ports: [u16; 2],
         voters: String,
         settings: &[(&str, &str)],
@@ -141,7 +141,7 @@ impl NodeProcess {
             cluster: None,
             ready: serde_json::Value::Null,
             home: Some(home),
-            place,
+            machine,
             ports,
             settings: settings.iter().map(owned).collect(),
             program: binary().to_owned(),
@@ -173,7 +173,7 @@ impl NodeProcess {
 
     /// Where clients connect.
     pub fn address(&self) -> SocketAddr {
-        SocketAddr::from((self.place.host, self.ports[0]))
+        SocketAddr::from((self.machine.host, self.ports[0]))
     }
 
     /// The node's directory: its log, its settings, `data`.
@@ -189,7 +189,7 @@ impl NodeProcess {
         self.home().join("data")
     }
 
-    /// All that the node has logged, over all its lives.
+    /// Everything that the node has logged, across restarts.
     pub fn log(&self) -> String {
         fs::read_to_string(self.home().join("node.log")).unwrap_or_default()
     }
@@ -199,7 +199,7 @@ impl NodeProcess {
         self.log().get(before..).unwrap_or_default().to_owned()
     }
 
-    /// Starts the process again and waits until it serves; how long that took.
+    /// Starts the process again, waits until it serves, and returns how long that took.
     ///
     /// # Panics
     /// It does not start.
@@ -227,7 +227,7 @@ impl NodeProcess {
         &self.ready
     }
 
-    /// Starts the process and waits for nothing.
+    /// Starts the process without waiting until it serves.
     ///
     /// # Panics
     /// It runs already, or cannot be started.
@@ -246,8 +246,8 @@ impl NodeProcess {
         self.child.as_ref().expect("the node runs").id()
     }
 
-    /// Runs a second node that must not start: with these settings laid over this node's, on its
-    /// ports or on others. What it said and how it ended.
+    /// Runs a second node that must fail to start, and returns its output. It has this node's configuration, overridden
+    /// by `settings`.
     ///
     /// # Panics
     /// It starts.
@@ -264,7 +264,7 @@ impl NodeProcess {
 
     fn command(&self, ports: [u16; 2], more: &[(&str, &str)]) -> Command {
         let [clients, controllers] = ports;
-        let (home, host) = (self.home(), self.place.host);
+        let (home, host) = (self.home(), self.machine.host);
         let config = home.join(format!("server-{clients}.properties"));
         let listeners = format!("PLAINTEXT://{host}:{clients},CONTROLLER://{host}:{controllers}");
         let mut text = format!(
@@ -286,7 +286,7 @@ impl NodeProcess {
             text.push_str(&format!("{key}={value}\n"));
         }
         fs::write(&config, text).expect("a temporary directory is writable");
-        let mut command = match (&self.place.namespace, self.memory_limit_bytes) {
+        let mut command = match (&self.machine.namespace, self.memory_limit_bytes) {
             (None, None) => Command::new(&self.program),
             (None, Some(bytes)) => {
                 // The limit must be there from the start, or the allocator reserves all of it at once.
@@ -297,7 +297,7 @@ impl NodeProcess {
                 shell
             }
             (Some(namespace), _) => {
-                // It becomes the node's process itself.
+                // `ip` replaces itself with the node, so signals reach the node.
                 let mut ip = Command::new("ip");
                 ip.args(["netns", "exec", namespace]).arg(&self.program);
                 ip
@@ -321,7 +321,7 @@ impl NodeProcess {
 impl Drop for NodeProcess {
     fn drop(&mut self) {
         if let Some(mount) = &mut self.mount {
-            // Who waits for a blocked disk does not die either.
+            // Even SIGKILL does not end a process that waits for a frozen file system.
             let _ = mount.block(false);
         }
         self.child = None;
@@ -346,12 +346,12 @@ fn free_ports() -> [u16; 2] {
     [port, port + 1]
 }
 
-/// Runs another program to its end.
+/// Runs a program that must succeed.
 fn run(command: &mut Command) -> io::Result<()> {
     let output = command.output()?;
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(format!("{command:?}: {}", said.trim())))
+    let errors = String::from_utf8_lossy(&output.stderr);
+    Err(io::Error::other(format!("{command:?}: {}", errors.trim())))
 }

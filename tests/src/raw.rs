@@ -1,5 +1,4 @@
-//! A Kafka connection without opinions: it sends any request in any version, or any bytes, and
-//! says what came back.
+//! A raw Kafka connection, which sends any request in any version, or any bytes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,20 +9,20 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a test waits for an answer before it fails.
+/// How long a test waits for a response before it fails.
 pub const ANSWER_LIMIT: Duration = Duration::from_secs(20);
 
 /// The client id of every request.
 pub const CLIENT_ID: &str = "odeon-tests";
 
-/// What came back.
+/// The result of waiting for a response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// A frame, without its length.
     Frame(Bytes),
     /// The node closed the connection.
     Closed,
-    /// Nothing within the time.
+    /// Nothing arrived within the timeout.
     Silence,
 }
 
@@ -48,14 +47,14 @@ impl RawConnection {
     /// Connects.
     ///
     /// # Panics
-    /// Nobody listens.
+    /// The connection fails.
     pub async fn open(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).await.expect("the node listens");
         stream.set_nodelay(true).expect("a socket has options");
         Self { stream, correlation_id: 0 }
     }
 
-    /// Sends bytes as they are. A connection that the node closed swallows them.
+    /// Sends bytes unchanged. Ignores errors, because the node may have closed the connection.
     pub async fn send_bytes(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;
     }
@@ -76,7 +75,7 @@ impl RawConnection {
         let _ = self.stream.shutdown().await;
     }
 
-    /// The next frame, the end, or silence.
+    /// Waits up to `limit` for the next frame or the end of the stream.
     pub async fn receive(&mut self, limit: Duration) -> Reply {
         timeout(limit, self.read_frame()).await.unwrap_or(Reply::Silence)
     }
@@ -96,7 +95,7 @@ impl RawConnection {
     /// The next response, which must be `R`'s in this version.
     ///
     /// # Errors
-    /// What came instead, in words.
+    /// A description of what arrived instead.
     pub async fn try_answer<R: Request>(
         &mut self,
         version: i16,
@@ -111,15 +110,15 @@ impl RawConnection {
     /// The next response, which must be `R`'s in this version, and its correlation id.
     ///
     /// # Panics
-    /// Something else came.
+    /// No such response arrives.
     pub async fn answer<R: Request>(&mut self, version: i16) -> (i32, R::Response) {
         self.try_answer::<R>(version).await.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Sends a request and awaits its answer.
+    /// Sends a request and waits for its response.
     ///
     /// # Panics
-    /// No answer, another's, or one that does not decode.
+    /// The response is missing, belongs to another request, or cannot be decoded.
     pub async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         let sent = self.send(version, request).await;
         let (correlation_id, response) = self.answer::<R>(version).await;
@@ -130,7 +129,7 @@ impl RawConnection {
     /// As [`RawConnection::call`], for a failure that is counted instead of fatal.
     ///
     /// # Errors
-    /// What came instead of the answer.
+    /// A description of what arrived instead of the response.
     pub async fn try_call<R: Request>(
         &mut self,
         version: i16,

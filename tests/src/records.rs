@@ -1,4 +1,4 @@
-//! Batches to produce, and records out of what was fetched.
+//! Builds batches to produce, and decodes fetched ones.
 
 use bytes::Bytes;
 use odeon_records::{

@@ -21,14 +21,14 @@ pub fn fetch_request(
     max_wait_ms: i32,
     max_bytes: i32,
 ) -> FetchRequest {
-    let asked = FetchPartition {
+    let requested = FetchPartition {
         partition,
         fetch_offset: from,
         partition_max_bytes: max_bytes,
         ..Default::default()
     };
     let topic =
-        FetchTopic { topic: topic.to_owned(), partitions: vec![asked], ..Default::default() };
+        FetchTopic { topic: topic.to_owned(), partitions: vec![requested], ..Default::default() };
     FetchRequest {
         replica_id: -1,
         max_wait_ms,
@@ -81,7 +81,7 @@ pub fn committed_request(group: &str, (topic, partition): (&str, i32)) -> Offset
     }
 }
 
-/// A request to join a group of consumers; without an id, for a first time.
+/// A request to join a consumer group. `member_id` is empty for a new member.
 pub fn join_request(group: &str, member_id: &str, rebalance_timeout_ms: i32) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol {
         name: "range".to_owned(),
@@ -99,18 +99,17 @@ pub fn join_request(group: &str, member_id: &str, rebalance_timeout_ms: i32) -> 
     }
 }
 
-/// The request that follows on a join: each member is assigned what `share` says of its number among
-/// the members.
+/// The SyncGroup request after a join. `assign` returns the assignment of the member with each index.
 pub fn sync_request(
     group: &str,
     member_id: &str,
     joined: &JoinGroupResponse,
-    share: impl Fn(usize) -> Bytes,
+    assign: impl Fn(usize) -> Bytes,
 ) -> SyncGroupRequest {
     let members = joined.members.iter().enumerate();
     let assignments = members.map(|(number, member)| SyncGroupRequestAssignment {
         member_id: member.member_id.clone(),
-        assignment: share(number),
+        assignment: assign(number),
         ..Default::default()
     });
     SyncGroupRequest {
@@ -124,7 +123,7 @@ pub fn sync_request(
     }
 }
 
-/// A member's sign of life.
+/// A member's Heartbeat request.
 pub fn heartbeat_request(group: &str, (member_id, generation): (&str, i32)) -> HeartbeatRequest {
     HeartbeatRequest {
         group_id: group.to_owned(),
@@ -134,7 +133,7 @@ pub fn heartbeat_request(group: &str, (member_id, generation): (&str, i32)) -> H
     }
 }
 
-/// A member's farewell.
+/// A request to remove one member from its group.
 pub fn leave_request(group: &str, member_id: &str) -> LeaveGroupRequest {
     let member = MemberIdentity { member_id: member_id.to_owned(), ..Default::default() };
     LeaveGroupRequest { group_id: group.to_owned(), members: vec![member], ..Default::default() }

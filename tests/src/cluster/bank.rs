@@ -1,5 +1,5 @@
-//! A bank: each transfer takes from one partition of a topic and gives to another, in one transaction.
-//! Whatever becomes of nodes, every reader of committed records finds a transfer whole or not at all.
+//! A bank: each transfer debits one partition of a topic and credits another, in one transaction. Whichever nodes fail,
+//! a `read_committed` consumer must find both entries or neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,19 +12,19 @@ use super::{Protocol, TestCluster, TransactionalProducer, read_committed};
 
 /// How long a transfer may take before its coordinator aborts it, in ms.
 const TIMEOUT_MS: i32 = 5_000;
-/// Between two looks at accounts that cannot be read.
-const PAUSE: Duration = Duration::from_millis(200);
-/// How long the accounts may take to settle once nothing goes wrong any more.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The delay before accounts are read again.
+const BACKOFF: Duration = Duration::from_millis(200);
+/// How long the accounts may take to settle after the last fault.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is certain of transfers, by name.
+/// The names of the transfers whose outcome was acknowledged.
 #[derive(Debug, Default)]
-struct Books {
+struct Outcomes {
     committed: BTreeSet<String>,
     aborted: BTreeSet<String>,
 }
 
-/// What each account shows to readers of committed records: names of transfers, and amounts.
+/// The committed entries of each account, as `NAME:AMOUNT`.
 type View = Vec<Vec<String>>;
 
 /// A topic whose partitions are accounts. Clones are the same bank.
@@ -33,8 +33,8 @@ pub struct Bank {
     cluster: TestCluster,
     topic: String,
     accounts: i32,
-    books: Arc<Mutex<Books>>,
-    /// What auditors have seen.
+    outcomes: Arc<Mutex<Outcomes>>,
+    /// The entries that audits have read so far.
     view: Arc<Mutex<View>>,
 }
 
@@ -44,41 +44,41 @@ impl Bank {
     /// # Panics
     /// The topic takes too long.
     pub async fn open(cluster: &TestCluster, topic: &str, accounts: i32) -> Self {
-        let copies = cluster.ids().count().min(3) as i16;
-        cluster.create_topic(topic, accounts, copies).await;
+        let replicas = cluster.ids().count().min(3) as i16;
+        cluster.create_topic(topic, accounts, replicas).await;
         Self {
             cluster: cluster.clone(),
             topic: topic.to_owned(),
             accounts,
-            books: Arc::default(),
+            outcomes: Arc::default(),
             view: Arc::new(Mutex::new(vec![Vec::new(); accounts as usize])),
         }
     }
 
-    /// Somebody who moves money under a transactional id of this name.
+    /// Creates a producer of transfers with the transactional id `id`.
     pub fn clerk(&self, id: &str, protocol: Protocol) -> Clerk {
         Clerk {
             bank: self.clone(),
             id: id.to_owned(),
             producer: TransactionalProducer::new(&self.cluster, id, protocol),
-            is_in_office: false,
+            is_initialized: false,
             count: 0,
         }
     }
 
     /// How many transfers were certainly committed.
     pub fn committed(&self) -> usize {
-        self.books().committed.len()
+        self.outcomes().committed.len()
     }
 
-    /// Looks at all accounts: nothing that was seen has changed its place, nothing is there twice,
-    /// nothing of an aborted transfer. A leader that is new may show less for a moment.
+    /// Reads all accounts, and checks that no entry has moved, is duplicated, or belongs to an aborted transfer. A new
+    /// leader may briefly return fewer entries.
     ///
     /// # Errors
-    /// What is wrong.
+    /// A description of the violation.
     pub async fn audit(&self) -> Result<(), String> {
         for account in 0..self.accounts {
-            let now = self.look(account).await;
+            let now = self.read_account(account).await;
             let mut view = lock(&self.view);
             let before = &mut view[account as usize];
             if let Some((was, is)) = before.iter().zip(&now).find(|(was, is)| was != is) {
@@ -88,34 +88,34 @@ impl Bank {
                 *before = now;
             }
         }
-        let books = self.books();
+        let outcomes = self.outcomes();
         for (name, amounts) in self.transfers() {
             let once: BTreeSet<i64> = amounts.iter().copied().collect();
             if once.len() < amounts.len() {
                 return Err(format!("{name} is there twice: {amounts:?}"));
             }
-            if books.aborted.contains(&name) {
+            if outcomes.aborted.contains(&name) {
                 return Err(format!("{name} was aborted, and is seen"));
             }
         }
         Ok(())
     }
 
-    /// Waits, when nobody moves money any more, until every transfer that was seen is whole and every
-    /// one that was acknowledged is seen; then the sum of all accounts is what it was.
+    /// Waits until every visible transfer has both entries and every acknowledged one is visible, and checks that the
+    /// amounts add up to zero. Call it after the last transfer.
     ///
     /// # Errors
-    /// What is wrong, or does not come.
+    /// An audit fails, the sum is wrong, or entries are still missing after the timeout.
     pub async fn settle(&self) -> Result<(), String> {
         let clock = self.cluster.clock();
-        let until = clock.monotonic() + PATIENCE;
+        let until = clock.monotonic() + SETTLE_TIMEOUT;
         loop {
             self.audit().await?;
             let all = self.transfers();
             let torn = all.iter().find(|(_, amounts)| amounts.len() != 2);
             let lost = {
-                let books = self.books();
-                let lost = books.committed.iter().find(|name| !all.contains_key(*name));
+                let outcomes = self.outcomes();
+                let lost = outcomes.committed.iter().find(|name| !all.contains_key(*name));
                 lost.cloned()
             };
             if torn.is_none() && lost.is_none() {
@@ -128,24 +128,24 @@ impl Bank {
             if clock.monotonic() > until {
                 return Err(format!("torn: {torn:?}, lost: {lost:?}"));
             }
-            clock.sleep(PAUSE).await;
+            clock.sleep(BACKOFF).await;
         }
     }
 
-    async fn look(&self, account: i32) -> Vec<String> {
+    async fn read_account(&self, account: i32) -> Vec<String> {
         let mut client = self.cluster.client("auditor");
-        let mut turn = 0;
+        let mut attempts = 0;
         loop {
             let running = self.cluster.running();
-            turn += 1;
+            attempts += 1;
             if !running.is_empty() {
-                let via = running[turn % running.len()];
+                let via = running[attempts % running.len()];
                 let seen = read_committed(&mut client, via, &self.topic, account).await;
                 if let Some(seen) = seen {
                     return seen;
                 }
             }
-            self.cluster.clock().sleep(PAUSE).await;
+            self.cluster.clock().sleep(BACKOFF).await;
         }
     }
 
@@ -160,18 +160,18 @@ impl Bank {
         all
     }
 
-    fn books(&self) -> MutexGuard<'_, Books> {
-        lock(&self.books)
+    fn outcomes(&self) -> MutexGuard<'_, Outcomes> {
+        lock(&self.outcomes)
     }
 }
 
-/// Somebody who moves money.
+/// A producer of transfers.
 #[derive(Debug)]
 pub struct Clerk {
     bank: Bank,
     id: String,
     producer: TransactionalProducer,
-    is_in_office: bool,
+    is_initialized: bool,
     count: i32,
 }
 
@@ -181,34 +181,34 @@ impl Clerk {
         &self.id
     }
 
-    /// Moves money once; whether it is certain how that ended. Every fourth transfer is aborted.
+    /// Makes one transfer, and returns whether its outcome is known. Every fourth transfer is aborted.
     ///
     /// # Errors
-    /// Something happened that must not.
+    /// The producer cannot be initialized, or a late EndTxn was accepted.
     pub async fn transfer(&mut self) -> Result<bool, String> {
-        if !self.is_in_office {
-            // What was open under the id is aborted, if it is not committed already.
+        if !self.is_initialized {
+            // This aborts the id's open transaction, unless it is committed already.
             let taken = self.producer.take_over(TIMEOUT_MS).await;
             taken.map_err(|code| format!("{} cannot begin anew: {}", self.id, code.name()))?;
-            self.is_in_office = true;
+            self.is_initialized = true;
         }
         self.count += 1;
         let (name, commit) = (format!("{}.{}", self.id, self.count), self.count % 4 != 0);
         match self.attempt(&name, commit).await {
             Ok(()) => {
-                let mut books = self.bank.books();
+                let mut outcomes = self.bank.outcomes();
                 match commit {
-                    true => books.committed.insert(name),
-                    false => books.aborted.insert(name),
+                    true => outcomes.committed.insert(name),
+                    false => outcomes.aborted.insert(name),
                 };
                 Ok(true)
             }
-            // Another has ended what it began, or will.
-            Err(Stop::Refused) => {
-                self.is_in_office = false;
+            // The coordinator has ended the transaction, or will at the next initialization.
+            Err(Stop::Rejected) => {
+                self.is_initialized = false;
                 Ok(false)
             }
-            Err(Stop::Wrong(what)) => Err(what),
+            Err(Stop::Violation(what)) => Err(what),
         }
     }
 
@@ -217,26 +217,26 @@ impl Clerk {
         let (from, to) = (count % accounts, (count + 1 + count % (accounts - 1)) % accounts);
         let producer = &mut self.producer;
         producer.send(&topic, from, &format!("{name}:-{count}")).await?;
-        // What the network kept back since the last transaction, and says the contrary.
+        // A delayed EndTxn of the previous transaction must not end this one.
         if let Some(code) = producer.repeat_last_end_as_its_contrary().await
             && code == ErrorCode::None
         {
             let what = format!("{name}: the end of an earlier transaction was taken for its own");
-            return Err(Stop::Wrong(what));
+            return Err(Stop::Violation(what));
         }
         producer.send(&topic, to, &format!("{name}:{count}")).await?;
         Ok(producer.end(commit).await?)
     }
 }
 
-/// Why a transfer came to no certain end.
+/// Why a transfer has no known outcome.
 enum Stop {
-    Refused,
-    Wrong(String),
+    Rejected,
+    Violation(String),
 }
 
 impl From<ErrorCode> for Stop {
     fn from(_: ErrorCode) -> Self {
-        Self::Refused
+        Self::Rejected
     }
 }

@@ -1,4 +1,4 @@
-//! A client: real frames over streams in memory, to whichever node it likes.
+//! A client that sends real frames to any node over in-memory streams.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,11 +14,11 @@ use super::TestCluster;
 use super::history::digest;
 use crate::raw::frame_of;
 
-/// How long an answer may take.
-const ANSWER_LIMIT: Duration = Duration::from_secs(12);
+/// The default timeout of a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// No answer came: the node is off, went off, or is silent. What was asked may have been done, or
-/// may yet be.
+/// No response arrived, because the node is off, was killed or is unresponsive. The request may have been applied, or
+/// may still be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lost;
 
@@ -29,7 +29,7 @@ pub struct ClusterClient {
     connections: BTreeMap<NodeId, DuplexStream>,
     correlation_id: i32,
     epochs: BTreeMap<(TopicId, i32), i32>,
-    answer_limit: Duration,
+    request_timeout: Duration,
 }
 
 impl fmt::Debug for ClusterClient {
@@ -46,7 +46,7 @@ impl ClusterClient {
             connections: BTreeMap::new(),
             correlation_id: 0,
             epochs: BTreeMap::new(),
-            answer_limit: ANSWER_LIMIT,
+            request_timeout: REQUEST_TIMEOUT,
         }
     }
 
@@ -55,14 +55,14 @@ impl ClusterClient {
         &self.cluster
     }
 
-    /// Sets how long an answer may take.
+    /// Sets the timeout of each request.
     #[must_use]
     pub fn answers_within(mut self, limit: Duration) -> Self {
-        self.answer_limit = limit;
+        self.request_timeout = limit;
         self
     }
 
-    /// Whether this leader epoch is older than one that was heard of.
+    /// Records a partition's leader epoch, and returns whether this client has seen a higher one.
     pub(super) fn is_older(&mut self, topic: TopicId, partition: i32, epoch: i32) -> bool {
         let known = self.epochs.entry((topic, partition));
         let known = known.or_insert(epoch);
@@ -70,13 +70,13 @@ impl ClusterClient {
         epoch < *known
     }
 
-    /// Asks a node.
+    /// Sends a request to a node, and waits for the response.
     ///
     /// # Errors
-    /// [`Lost`], and the connection with it.
+    /// No response arrives. The connection is then closed.
     ///
     /// # Panics
-    /// The answer cannot be read.
+    /// The response cannot be decoded.
     pub async fn call<R: Request>(
         &mut self,
         node: NodeId,
@@ -92,7 +92,7 @@ impl ClusterClient {
             Some(stream) => stream,
             None => self.cluster.connect(node, &self.name).ok_or(Lost)?,
         };
-        let answer = async {
+        let response = async {
             stream.write_all(&frame).await.ok()?;
             let length = stream.read_i32().await.ok()?;
             let mut bytes = BytesMut::zeroed(usize::try_from(length).expect("a length"));
@@ -100,15 +100,15 @@ impl ClusterClient {
             Some(bytes.freeze())
         };
         let clock = self.cluster.clock();
-        let answer: Option<Bytes> =
-            timeout(&*clock, self.answer_limit, answer).await.unwrap_or(None);
+        let response: Option<Bytes> =
+            timeout(&*clock, self.request_timeout, response).await.unwrap_or(None);
         cluster.note(|| {
-            let sum = answer.as_ref().map_or(0, |answer| digest(answer));
+            let sum = response.as_ref().map_or(0, |response| digest(response));
             format!("{name} hears {node} {} {sum:x}", R::NAME)
         });
-        let answer = answer.ok_or(Lost)?;
+        let response = response.ok_or(Lost)?;
         self.connections.insert(node, stream);
-        match decode_response::<R>(answer, version) {
+        match decode_response::<R>(response, version) {
             Ok((_, response)) => Ok(response),
             Err(error) => panic!("{} v{version}: {error}", R::NAME),
         }

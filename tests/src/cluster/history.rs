@@ -6,24 +6,24 @@ use std::sync::{Arc, Mutex};
 use odeon_kernel::SharedClock;
 use odeon_kernel::locks;
 
-/// A history that grows, if anybody wants one. Clones are the same one.
+/// The events of a run, if recording is enabled. Clones share them.
 #[derive(Debug, Clone)]
 pub struct History {
     clock: SharedClock,
     lines: Option<Arc<Mutex<Vec<String>>>>,
-    /// Each line is shown at once as well, for runs that do not end.
+    /// Whether each line is also printed immediately, to debug a run that hangs.
     is_shown: bool,
 }
 
 impl History {
-    /// A history that is kept, or not.
+    /// Creates a history, which records nothing unless `kept` is true.
     pub fn new(clock: SharedClock, kept: bool) -> Self {
         let lines = kept.then(Arc::default);
         let is_shown = std::env::var_os("ODEON_SIM_SHOW").is_some();
         Self { clock, lines, is_shown }
     }
 
-    /// Notes something, which is put into words only if the history is kept.
+    /// Adds a line. Calls `what` only if the history is kept.
     pub fn note(&self, what: impl FnOnce() -> String) {
         if let Some(lines) = &self.lines {
             let line = format!("{} {}", self.clock.monotonic().as_micros(), what());
@@ -40,7 +40,7 @@ impl History {
         self.lines.is_some()
     }
 
-    /// What was noted; the history is empty then.
+    /// Takes the recorded lines.
     pub fn lines(&self) -> Vec<String> {
         let Some(lines) = &self.lines else {
             return Vec::new();
@@ -49,7 +49,7 @@ impl History {
     }
 }
 
-/// The same for the same bytes, in every process.
+/// A hash that is the same in every process.
 pub(super) fn digest(bytes: &[u8]) -> u64 {
     let mut hasher = DefaultHasher::new();
     bytes.hash(&mut hasher);

@@ -21,27 +21,27 @@ use super::history::History;
 /// The size of each directory's file system, and the bytes that other files leave free on it.
 type Volumes = Arc<Mutex<BTreeMap<&'static str, (u64, u64)>>>;
 
-/// A machine: its disk, its clock, and the node's life if it is on.
+/// A machine: its disk, its clock, and the node's incarnation if it is on.
 pub(super) struct Machine {
     disk: SimDisk,
     volumes: Volumes,
     clock: NodeClock,
-    now: Mutex<Now>,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Now {
-    life: Option<Life>,
+struct State {
+    incarnation: Option<Incarnation>,
     node: Option<Node>,
     connections: Vec<TaskGuard<()>>,
 }
 
-/// One life of a node. Clones are the same.
+/// One run of a node, from its start until it stops or is killed. Clones share their state.
 #[derive(Clone)]
-pub(super) struct Life {
+pub(super) struct Incarnation {
     disk: SimDisk,
     volumes: Volumes,
-    over: Arc<AtomicBool>,
+    has_ended: Arc<AtomicBool>,
     end: Arc<watch::Sender<bool>>,
 }
 
@@ -52,12 +52,12 @@ impl Machine {
             disk: SimDisk::new(Arc::new(clock.clone())),
             clock,
             volumes: Arc::default(),
-            now: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
-    fn now(&self) -> MutexGuard<'_, Now> {
-        locks::lock(&self.now)
+    fn state(&self) -> MutexGuard<'_, State> {
+        locks::lock(&self.state)
     }
 
     pub(super) fn disk(&self) -> &SimDisk {
@@ -69,15 +69,15 @@ impl Machine {
             .insert(directory, (bytes, bytes / 100 * (100 - foreign_percent)));
     }
 
-    pub(super) fn life(&self) -> Option<Life> {
-        self.now().life.clone()
+    pub(super) fn incarnation(&self) -> Option<Incarnation> {
+        self.state().incarnation.clone()
     }
 
     pub(super) fn clock(&self) -> &NodeClock {
         &self.clock
     }
 
-    /// Notes every operation of the disk in a history.
+    /// Records every disk operation in `history`.
     pub(super) fn watch(&self, id: NodeId, history: History) {
         self.disk.set_hook(Arc::new(move |operation, path| {
             history.note(|| format!("node {id} disk {operation:?} {}", path.display()));
@@ -85,114 +85,114 @@ impl Machine {
         }));
     }
 
-    /// Whether a life has begun and is not over.
+    /// Whether a node is starting, running or stopping.
     pub(super) fn is_on(&self) -> bool {
-        self.now().life.is_some()
+        self.state().incarnation.is_some()
     }
 
-    /// Whether this is the life that it lives now.
-    pub(super) fn is(&self, life: &Life) -> bool {
-        let now = self.now();
-        let current = now.life.as_ref();
-        current.is_some_and(|current| Arc::ptr_eq(&current.over, &life.over))
+    /// Whether this is the current incarnation.
+    pub(super) fn is_current(&self, incarnation: &Incarnation) -> bool {
+        let state = self.state();
+        let current = state.incarnation.as_ref();
+        current.is_some_and(|current| Arc::ptr_eq(&current.has_ended, &incarnation.has_ended))
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.now().node.is_some()
+        self.state().node.is_some()
     }
 
-    pub(super) fn with_node<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
-        self.now().node.as_ref().map(look)
+    pub(super) fn with_node<T>(&self, inspect: impl FnOnce(&Node) -> T) -> Option<T> {
+        self.state().node.as_ref().map(inspect)
     }
 
-    /// Begins a life, unless one goes on.
-    pub(super) fn begin(&self) -> Option<Life> {
+    /// Begins an incarnation, unless the machine is on.
+    pub(super) fn begin(&self) -> Option<Incarnation> {
         if self.is_on() {
             return None;
         }
-        let life = Life {
+        let incarnation = Incarnation {
             disk: self.disk.clone(),
             volumes: self.volumes.clone(),
-            over: Arc::default(),
+            has_ended: Arc::default(),
             end: Arc::new(watch::Sender::new(false)),
         };
-        self.now().life = Some(life.clone());
-        Some(life)
+        self.state().incarnation = Some(incarnation.clone());
+        Some(incarnation)
     }
 
-    /// The node has started; unless its life is over by now.
-    pub(super) fn settle(&self, life: &Life, node: Node) {
-        let mut now = self.now();
-        if !life.over.load(Ordering::SeqCst) {
-            now.node = Some(node);
+    /// Stores a node that has started, unless it was killed meanwhile.
+    pub(super) fn set_started(&self, incarnation: &Incarnation, node: Node) {
+        let mut state = self.state();
+        if !incarnation.has_ended.load(Ordering::SeqCst) {
+            state.node = Some(node);
         }
     }
 
-    /// Keeps a connection's task for as long as the life lasts.
+    /// Keeps a connection's task until the incarnation ends.
     pub(super) fn keep(&self, connection: TaskGuard<()>) {
-        let mut now = self.now();
-        now.connections.retain(|task| !task.is_finished());
-        now.connections.push(connection);
+        let mut state = self.state();
+        state.connections.retain(|task| !task.is_finished());
+        state.connections.push(connection);
     }
 
     /// Takes the node out to be stopped; its disk stays.
     pub(super) fn release(&self) -> Option<Node> {
-        self.now().node.take()
+        self.state().node.take()
     }
 
-    /// Ends the life: its disk and its clients are gone at once. What is left of the node.
+    /// Ends the incarnation, which immediately loses its disk and its connections. Returns the node, if it was running.
     pub(super) fn end(&self) -> Option<Node> {
-        let (life, node, connections) = {
-            let mut now = self.now();
-            let connections = std::mem::take(&mut now.connections);
-            (now.life.take(), now.node.take(), connections)
+        let (incarnation, node, connections) = {
+            let mut state = self.state();
+            let connections = std::mem::take(&mut state.connections);
+            (state.incarnation.take(), state.node.take(), connections)
         };
-        if let Some(life) = life {
-            life.over.store(true, Ordering::SeqCst);
-            life.end.send_replace(true);
+        if let Some(incarnation) = incarnation {
+            incarnation.has_ended.store(true, Ordering::SeqCst);
+            incarnation.end.send_replace(true);
         }
         drop(connections);
         node
     }
 }
 
-impl Life {
-    /// The disk as this life has it: gone when it is over.
+impl Incarnation {
+    /// The machine's disk, whose operations fail after this incarnation has ended.
     pub(super) fn disk(&self) -> SharedDisk {
-        Arc::new(LifeDisk(self.clone()))
+        Arc::new(IncarnationDisk(self.clone()))
     }
 
-    /// Waits for `work`, or for the end of the life.
+    /// Waits for `work`. Returns `None` if the incarnation ends first.
     pub(super) async fn or_end<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let mut end = self.end.subscribe();
-        if self.over.load(Ordering::SeqCst) {
+        if self.has_ended.load(Ordering::SeqCst) {
             return None;
         }
         tokio::select! {
             biased;
-            _ = end.wait_for(|over| *over) => None,
+            _ = end.wait_for(|has_ended| *has_ended) => None,
             done = work => Some(done),
         }
     }
 
     fn check(&self) -> io::Result<()> {
-        match self.over.load(Ordering::SeqCst) {
+        match self.has_ended.load(Ordering::SeqCst) {
             true => Err(io::Error::other("this life is over")),
             false => Ok(()),
         }
     }
 }
 
-/// A disk that ends with a life; files that are open then are ended by the disk itself.
-struct LifeDisk(Life);
+/// A disk that fails after its incarnation has ended. [`SimDisk`] itself invalidates the open files.
+struct IncarnationDisk(Incarnation);
 
-impl fmt::Debug for LifeDisk {
+impl fmt::Debug for IncarnationDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.disk.fmt(f)
     }
 }
 
-impl Disk for LifeDisk {
+impl Disk for IncarnationDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         self.0.check()?;
         self.0.disk.open(path, mode)

@@ -1,4 +1,4 @@
-//! What clients do, one attempt each; a [`Trouble`] says whether it may have been done.
+//! Client operations without retries.
 
 use bytes::Bytes;
 use odeon_model::{ErrorCode, NodeId, Uuid};
@@ -21,15 +21,15 @@ use crate::node::{list_offset_request, metadata_request, produce_request};
 use crate::records;
 use crate::requests::{commit_request, committed_request, fetch_request};
 
-/// How the protocol names topics among what can be configured.
+/// The resource type of a topic in configuration requests.
 const TOPIC_RESOURCE: i8 = 2;
 
-/// Why an attempt came to nothing.
+/// Why an attempt failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trouble {
-    /// No answer: it may have been done.
+    /// No response arrived, so the outcome is unknown.
     Lost,
-    /// A code of the protocol.
+    /// The response has this error code.
     Code(ErrorCode),
 }
 
@@ -46,11 +46,11 @@ fn check(code: i16) -> Result<(), Trouble> {
     }
 }
 
-/// What an attempt comes to.
+/// The result of one attempt.
 pub type Tried<T> = Result<T, Trouble>;
 
 impl ClusterClient {
-    /// Creates a topic through a node; its id.
+    /// Creates a topic through a node, and returns its id.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -59,7 +59,7 @@ impl ClusterClient {
         via: NodeId,
         name: &str,
         partitions: i32,
-        copies: i16,
+        replicas: i16,
         configs: &[(&str, &str)],
     ) -> Tried<Uuid> {
         let configs = configs.iter().map(|(name, value)| CreatableTopicConfig {
@@ -70,15 +70,15 @@ impl ClusterClient {
         let topic = CreatableTopic {
             name: name.to_owned(),
             num_partitions: partitions,
-            replication_factor: copies,
+            replication_factor: replicas,
             configs: configs.collect(),
             ..Default::default()
         };
         let request =
             CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let answer = self.call(via, 7, &request).await?.topics.remove(0);
-        check(answer.error_code)?;
-        Ok(answer.topic_id)
+        let response = self.call(via, 7, &request).await?.topics.remove(0);
+        check(response.error_code)?;
+        Ok(response.topic_id)
     }
 
     /// Sets a key of a topic's configuration.
@@ -105,20 +105,20 @@ impl ClusterClient {
         };
         let request =
             IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() };
-        let mut answer = self.call(via, 1, &request).await?;
-        check(answer.responses.remove(0).error_code)
+        let mut response = self.call(via, 1, &request).await?;
+        check(response.responses.remove(0).error_code)
     }
 
-    /// Who leads a partition, as a node says; as Kafka's own clients do, it believes in no leader
-    /// that is older than one it has heard of.
+    /// Queries a node for a partition's leader. Like Kafka's clients, it rejects a leader epoch below the highest that
+    /// it has seen.
     ///
     /// # Errors
     /// [`Trouble`].
     pub async fn find_leader(&mut self, via: NodeId, topic: &str, partition: i32) -> Tried<NodeId> {
         let request =
             MetadataRequest { allow_auto_topic_creation: false, ..metadata_request(topic) };
-        let mut answer = self.call(via, 12, &request).await?;
-        let topic = answer.topics.remove(0);
+        let mut response = self.call(via, 12, &request).await?;
+        let topic = response.topics.remove(0);
         check(topic.error_code)?;
         let mut partitions = topic.partitions.into_iter();
         let found = partitions
@@ -142,12 +142,12 @@ impl ClusterClient {
             producer_epoch: -1,
             ..Default::default()
         };
-        let answer = self.call(via, 4, &request).await?;
-        check(answer.error_code)?;
-        Ok((answer.producer_id, answer.producer_epoch))
+        let response = self.call(via, 4, &request).await?;
+        check(response.error_code)?;
+        Ok((response.producer_id, response.producer_epoch))
     }
 
-    /// Produces a batch with acks=all; its base offset.
+    /// Produces a batch with acks=all, and returns its base offset.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -162,7 +162,7 @@ impl ClusterClient {
         self.produce_as(leader, request).await
     }
 
-    /// Produces a batch with acks=1; its base offset.
+    /// Produces a batch with acks=1, and returns its base offset.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -178,8 +178,8 @@ impl ClusterClient {
     }
 
     async fn produce_as(&mut self, leader: NodeId, request: ProduceRequest) -> Tried<i64> {
-        let mut answer = self.call(leader, 12, &request).await?;
-        let found = answer.responses.remove(0).partition_responses.remove(0);
+        let mut response = self.call(leader, 12, &request).await?;
+        let found = response.responses.remove(0).partition_responses.remove(0);
         check(found.error_code)?;
         Ok(found.base_offset)
     }
@@ -196,8 +196,8 @@ impl ClusterClient {
         from: i64,
         max_wait_ms: i32,
     ) -> Tried<(Vec<(i64, String)>, i64)> {
-        let place = (topic, partition);
-        let fetched = self.fetch_set(leader, place, from, max_wait_ms).await?;
+        let partition = (topic, partition);
+        let fetched = self.fetch_set(leader, partition, from, max_wait_ms).await?;
         let (set, high_watermark) = fetched;
         let records = records::read(&set).into_iter();
         let records =
@@ -205,21 +205,21 @@ impl ClusterClient {
         Ok((records.collect(), high_watermark))
     }
 
-    /// The batches from the one with an offset on, and the high watermark.
+    /// Fetches the batches from the one that contains `from`, and the high watermark.
     ///
     /// # Errors
     /// [`Trouble`].
     pub async fn fetch_set(
         &mut self,
         leader: NodeId,
-        place: (&str, i32),
+        partition: (&str, i32),
         from: i64,
         max_wait_ms: i32,
     ) -> Tried<(Bytes, i64)> {
-        let request = fetch_request(place, from, max_wait_ms, 64 << 10);
-        let mut answer = self.call(leader, 12, &request).await?;
-        check(answer.error_code)?;
-        let found = answer.responses.remove(0).partitions.remove(0);
+        let request = fetch_request(partition, from, max_wait_ms, 64 << 10);
+        let mut response = self.call(leader, 12, &request).await?;
+        check(response.error_code)?;
+        let found = response.responses.remove(0).partitions.remove(0);
         check(found.error_code)?;
         Ok((found.records.unwrap_or_default(), found.high_watermark))
     }
@@ -236,21 +236,21 @@ impl ClusterClient {
         timestamp: i64,
     ) -> Tried<i64> {
         let request = list_offset_request(topic, partition, timestamp);
-        let mut answer = self.call(leader, 7, &request).await?;
-        let found = answer.topics.remove(0).partitions.remove(0);
+        let mut response = self.call(leader, 7, &request).await?;
+        let found = response.topics.remove(0).partitions.remove(0);
         check(found.error_code)?;
         Ok(found.offset)
     }
 
-    /// Which node coordinates a group, as a node says.
+    /// Queries a node for a group's coordinator.
     ///
     /// # Errors
     /// [`Trouble`].
     pub async fn find_coordinator(&mut self, via: NodeId, group: &str) -> Tried<NodeId> {
         let request = FindCoordinatorRequest { key: group.to_owned(), ..Default::default() };
-        let answer = self.call(via, 3, &request).await?;
-        check(answer.error_code)?;
-        Ok(answer.node_id)
+        let response = self.call(via, 3, &request).await?;
+        check(response.error_code)?;
+        Ok(response.node_id)
     }
 
     /// Commits an offset for a group; `member` is its id and generation, or none.
@@ -265,8 +265,8 @@ impl ClusterClient {
         (topic, partition, offset): (&str, i32, i64),
     ) -> Tried<()> {
         let request = commit_request(group, member, (topic, partition), offset);
-        let mut answer = self.call(coordinator, 9, &request).await?;
-        check(answer.topics.remove(0).partitions.remove(0).error_code)
+        let mut response = self.call(coordinator, 9, &request).await?;
+        check(response.topics.remove(0).partitions.remove(0).error_code)
     }
 
     /// A group's committed offset, -1 for none.
@@ -281,14 +281,14 @@ impl ClusterClient {
         partition: i32,
     ) -> Tried<i64> {
         let request = committed_request(group, (topic, partition));
-        let mut answer = self.call(coordinator, 7, &request).await?;
-        check(answer.error_code)?;
-        let found = answer.topics.remove(0).partitions.remove(0);
+        let mut response = self.call(coordinator, 7, &request).await?;
+        check(response.error_code)?;
+        let found = response.topics.remove(0).partitions.remove(0);
         check(found.error_code)?;
         Ok(found.committed_offset)
     }
 
-    /// Moves a partition to other replicas, the first of them preferred as its leader.
+    /// Reassigns a partition. The first replica is the preferred leader.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -314,12 +314,12 @@ impl ClusterClient {
             timeout_ms: 10_000,
             ..Default::default()
         };
-        let mut answer = self.call(via, 1, &request).await?;
-        check(answer.error_code)?;
-        check(answer.responses.remove(0).partitions.remove(0).error_code)
+        let mut response = self.call(via, 1, &request).await?;
+        check(response.error_code)?;
+        check(response.responses.remove(0).partitions.remove(0).error_code)
     }
 
-    /// Has the preferred replica of a partition lead it.
+    /// Elects a partition's preferred replica as its leader.
     ///
     /// # Errors
     /// [`Trouble`].
@@ -334,9 +334,9 @@ impl ClusterClient {
             timeout_ms: 10_000,
             ..Default::default()
         };
-        let answer = self.call(via, 2, &request).await?;
-        check(answer.error_code)?;
-        let result = answer.replica_election_results.first();
+        let response = self.call(via, 2, &request).await?;
+        check(response.error_code)?;
+        let result = response.replica_election_results.first();
         let result = result.and_then(|topic| topic.partition_result.first());
         check(result.map_or(0, |partition| partition.error_code))
     }

@@ -1,4 +1,4 @@
-//! A topic for tests of five lines: every call finds the leader and tries until it succeeds.
+//! A topic for short tests: every call finds the leader and retries until it succeeds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,11 +7,11 @@ use bytes::Bytes;
 use odeon_model::{ErrorCode, NodeId, TopicPartition};
 
 use super::ops::{Tried, Trouble};
-use super::{ClusterClient, PATIENCE, TestCluster};
+use super::{ClusterClient, TIMEOUT, TestCluster};
 use crate::records::{batch_of, headers, read};
 
-/// Between two attempts.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The shortest delay between two attempts.
+const BACKOFF: Duration = Duration::from_millis(10);
 
 /// A topic of a cluster.
 #[derive(Debug)]
@@ -46,10 +46,10 @@ impl TestCluster {
         &self,
         name: &str,
         partitions: i32,
-        copies: i16,
+        replicas: i16,
         configs: &[(&str, &str)],
     ) -> TestTopic {
-        TestTopic::create(self, name, partitions, copies, configs).await
+        TestTopic::create(self, name, partitions, replicas, configs).await
     }
 }
 
@@ -58,18 +58,18 @@ impl TestTopic {
         cluster: &TestCluster,
         name: &str,
         partitions: i32,
-        copies: i16,
+        replicas: i16,
         configs: &[(&str, &str)],
     ) -> Self {
         let topic = cluster.topic(name);
         let mut client = cluster.client("creator");
-        let mut tries = Tries::new(cluster, name);
+        let mut retries = Retries::new(cluster, name);
         loop {
-            let via = tries.next().await;
-            let created = client.create_topic(via, name, partitions, copies, configs).await;
+            let via = retries.next().await;
+            let created = client.create_topic(via, name, partitions, replicas, configs).await;
             match created {
                 Ok(_) | Err(Trouble::Code(ErrorCode::TopicAlreadyExists)) => break,
-                Err(trouble) => tries.trouble = Some(trouble),
+                Err(error) => retries.error = Some(error),
             }
         }
         for partition in 0..partitions {
@@ -79,9 +79,9 @@ impl TestTopic {
         if !cluster.inner.builder.simulated {
             for id in cluster.ids() {
                 let what = format!("the replicas of {name} on node {id}");
-                let mut tries = Tries::new(cluster, &what);
+                let mut retries = Retries::new(cluster, &what);
                 while topic.is_on(id) == Some(false) {
-                    tries.next().await;
+                    retries.next().await;
                 }
             }
         }
@@ -109,11 +109,11 @@ impl TestTopic {
     /// The node that leads a partition now.
     ///
     /// # Panics
-    /// None does, for too long.
+    /// The partition has no leader within the timeout.
     pub async fn leader(&self, partition: i32) -> NodeId {
-        let mut tries = Tries::new(&self.cluster, &self.name);
+        let mut retries = Retries::new(&self.cluster, &self.name);
         loop {
-            tries.next().await;
+            retries.next().await;
             let leader = self.cluster.leader_of(&self.name, partition);
             if let Some((leader, _)) = leader.filter(|(leader, _)| *leader >= 0) {
                 return leader;
@@ -121,8 +121,7 @@ impl TestTopic {
         }
     }
 
-    /// Produces a value with acks=all as an idempotent producer, trying until it is acknowledged; its
-    /// offset.
+    /// Produces a value idempotently with acks=all, retries until it is acknowledged, and returns its offset.
     ///
     /// # Panics
     /// It takes too long.
@@ -140,12 +139,12 @@ impl TestTopic {
 
     async fn init_producer(&self) -> (i64, i16) {
         let mut client = self.cluster.client("tester");
-        let mut tries = Tries::new(&self.cluster, &self.name);
+        let mut retries = Retries::new(&self.cluster, &self.name);
         loop {
-            let via = tries.next().await;
+            let via = retries.next().await;
             match client.init_producer(via).await {
                 Ok(id) => return id,
-                Err(trouble) => tries.trouble = Some(trouble),
+                Err(error) => retries.error = Some(error),
             }
         }
     }
@@ -155,30 +154,30 @@ impl TestTopic {
     /// # Panics
     /// It takes too long.
     pub async fn produce_batch(&self, partition: i32, batch: Bytes) -> i64 {
-        let mut asking = Asking::new(self, partition);
+        let mut request = LeaderRequest::new(self, partition);
         loop {
-            let leader = asking.leader().await;
-            let client = &mut asking.client;
-            let answer = client.produce(leader, &self.name, partition, batch.clone()).await;
-            if let Some(offset) = asking.take(answer) {
+            let leader = request.leader().await;
+            let client = &mut request.client;
+            let response = client.produce(leader, &self.name, partition, batch.clone()).await;
+            if let Some(offset) = request.take(response) {
                 return offset;
             }
         }
     }
 
-    /// The values from an offset to the end of now.
+    /// The values from an offset to the current end.
     ///
     /// # Panics
     /// It takes too long.
     pub async fn fetch(&self, partition: i32, from: i64) -> Vec<String> {
         let end = self.end(partition).await;
         let (mut next, mut values) = (from, Vec::new());
-        let mut asking = Asking::new(self, partition);
+        let mut request = LeaderRequest::new(self, partition);
         while next < end {
-            let leader = asking.leader().await;
-            let client = &mut asking.client;
-            let answer = client.fetch_set(leader, (&self.name, partition), next, 100).await;
-            let set = asking.take(answer).unwrap_or_default().0;
+            let leader = request.leader().await;
+            let client = &mut request.client;
+            let response = client.fetch_set(leader, (&self.name, partition), next, 100).await;
+            let set = request.take(response).unwrap_or_default().0;
             let records = read(&set).into_iter().filter(|(offset, ..)| *offset >= next);
             values.extend(records.map(|(.., value)| value));
             // Compaction can leave batches without records.
@@ -187,85 +186,85 @@ impl TestTopic {
         values
     }
 
-    /// The offset behind the last record that consumers see.
+    /// The high watermark.
     ///
     /// # Panics
     /// It takes too long.
     pub async fn end(&self, partition: i32) -> i64 {
-        let mut asking = Asking::new(self, partition);
+        let mut request = LeaderRequest::new(self, partition);
         loop {
-            let leader = asking.leader().await;
-            let answer = asking.client.offset(leader, &self.name, partition, -1).await;
-            if let Some(end) = asking.take(answer) {
+            let leader = request.leader().await;
+            let response = request.client.offset(leader, &self.name, partition, -1).await;
+            if let Some(end) = request.take(response) {
                 return end;
             }
         }
     }
 }
 
-/// A question to whoever leads a partition, asked until it is answered.
-struct Asking<'a> {
+/// The state of a request to a partition's leader, which is retried until it succeeds.
+struct LeaderRequest<'a> {
     topic: &'a TestTopic,
     partition: i32,
     client: ClusterClient,
-    tries: Tries<'a>,
+    retries: Retries<'a>,
 }
 
-impl<'a> Asking<'a> {
+impl<'a> LeaderRequest<'a> {
     fn new(topic: &'a TestTopic, partition: i32) -> Self {
         Self {
             topic,
             partition,
             client: topic.cluster.client("tester"),
-            tries: Tries::new(&topic.cluster, &topic.name),
+            retries: Retries::new(&topic.cluster, &topic.name),
         }
     }
 
     async fn leader(&mut self) -> NodeId {
         loop {
-            let via = self.tries.next().await;
+            let via = self.retries.next().await;
             let (name, partition) = (&self.topic.name, self.partition);
             match self.client.find_leader(via, name, partition).await {
                 Ok(leader) => return leader,
-                Err(trouble) => self.tries.trouble = Some(trouble),
+                Err(error) => self.retries.error = Some(error),
             }
         }
     }
 
-    fn take<T>(&mut self, answer: Tried<T>) -> Option<T> {
-        match answer {
-            Ok(answer) => Some(answer),
-            Err(trouble) => {
-                self.tries.trouble = Some(trouble);
+    fn take<T>(&mut self, response: Tried<T>) -> Option<T> {
+        match response {
+            Ok(response) => Some(response),
+            Err(error) => {
+                self.retries.error = Some(error);
                 None
             }
         }
     }
 }
 
-/// Attempts through one running node after the other, with a pause in between, for a bounded time.
-pub(super) struct Tries<'a> {
+/// Chooses the running nodes in turn for attempts, with a backoff and a deadline.
+pub(super) struct Retries<'a> {
     cluster: &'a TestCluster,
     what: &'a str,
-    until: Duration,
+    deadline: Duration,
     count: usize,
-    pub(super) trouble: Option<Trouble>,
+    pub(super) error: Option<Trouble>,
 }
 
-impl<'a> Tries<'a> {
+impl<'a> Retries<'a> {
     pub(super) fn new(cluster: &'a TestCluster, what: &'a str) -> Self {
         Self {
             cluster,
             what,
-            until: cluster.clock().monotonic() + PATIENCE,
+            deadline: cluster.clock().monotonic() + TIMEOUT,
             count: 0,
-            trouble: None,
+            error: None,
         }
     }
 
-    /// As long as this instead.
-    pub(super) fn for_at_most(mut self, patience: Duration) -> Self {
-        self.until = self.cluster.clock().monotonic() + patience;
+    /// Replaces the default timeout.
+    pub(super) fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.deadline = self.cluster.clock().monotonic() + timeout;
         self
     }
 
@@ -276,10 +275,10 @@ impl<'a> Tries<'a> {
             if self.count > 0 {
                 // Retries during a long outage would take most of a simulation's CPU time.
                 let factor = self.count.saturating_sub(10).clamp(1, 20);
-                clock.sleep(PAUSE * factor as u32).await;
+                clock.sleep(BACKOFF * factor as u32).await;
             }
-            let (what, trouble) = (self.what, self.trouble);
-            assert!(clock.monotonic() < self.until, "{what}: in vain, {trouble:?}");
+            let (what, error) = (self.what, self.error);
+            assert!(clock.monotonic() < self.deadline, "{what}: in vain, {error:?}");
             self.count += 1;
             let running = self.cluster.running();
             if !running.is_empty() {

@@ -1,5 +1,5 @@
-//! A producer of transactions, as Kafka's clients are: what is not certain is asked again, and what is
-//! refused for good comes back. And what `read_committed` consumers make of a partition.
+//! A transactional producer and a `read_committed` reader. Like Kafka's clients, the producer retries after a lost
+//! response or a retriable error, and returns other errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,12 +17,12 @@ use odeon_protocol::messages::{
 use odeon_records::{BatchBuilder, Limits, RecordView, records, split_batches};
 
 use super::ops::Trouble;
-use super::topic::Tries;
+use super::topic::Retries;
 use super::{ClusterClient, Lost, TestCluster};
 use crate::node::produce_request;
 use crate::requests::fetch_request;
 
-/// Which way of transactions a producer follows.
+/// The version of the transaction protocol that a producer uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
     /// Before KIP-890: it adds partitions itself, and keeps its epoch.
@@ -31,10 +31,10 @@ pub enum Protocol {
     Second,
 }
 
-/// How long it asks: longer than a simulation has faults.
-const PATIENCE: Duration = Duration::from_secs(180);
+/// How long a request is retried. A simulation's faults end sooner.
+const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// What of a group's requests and a transaction's is sent to whom.
+/// The key types of FindCoordinator.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
@@ -48,14 +48,14 @@ pub struct TransactionalProducer {
     producer: (i64, i16),
     /// The next sequence of each partition.
     sequences: BTreeMap<(String, i32), i32>,
-    /// What it has added to the open transaction itself.
+    /// The partitions that it has explicitly added to the open transaction.
     added: BTreeSet<(String, i32)>,
-    /// How it ended its last transaction.
+    /// The request that ended its last transaction.
     last_end: Option<EndTxnRequest>,
 }
 
 impl TransactionalProducer {
-    /// A producer that has not taken its id over yet.
+    /// Creates a producer that has no producer id yet.
     pub fn new(cluster: &TestCluster, id: &str, protocol: Protocol) -> Self {
         Self {
             client: cluster.client(id),
@@ -73,10 +73,10 @@ impl TransactionalProducer {
         self.producer
     }
 
-    /// InitProducerId: takes the id over, once what was open under it is aborted.
+    /// Sends InitProducerId, which aborts the id's open transaction and fences its earlier producers.
     ///
     /// # Errors
-    /// What is refused for good.
+    /// An error that is not retriable.
     pub async fn take_over(&mut self, timeout_ms: i32) -> Result<(), ErrorCode> {
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.clone()),
@@ -85,7 +85,7 @@ impl TransactionalProducer {
             producer_epoch: -1,
             ..Default::default()
         };
-        let taken = self.ask(5, &request, |answer| answer.error_code).await?;
+        let taken = self.call(5, &request, |response| response.error_code).await?;
         self.added.clear();
         self.last_end = None;
         self.begin_as((taken.producer_id, taken.producer_epoch));
@@ -98,10 +98,10 @@ impl TransactionalProducer {
         }
     }
 
-    /// Writes a value in the transaction; its offset.
+    /// Writes a value in the transaction, and returns its offset.
     ///
     /// # Errors
-    /// What is refused for good.
+    /// An error that is not retriable.
     ///
     /// # Panics
     /// It takes too long.
@@ -111,15 +111,15 @@ impl TransactionalProducer {
         partition: i32,
         value: &str,
     ) -> Result<i64, ErrorCode> {
-        let place = (topic.to_owned(), partition);
-        if self.protocol == Protocol::Classic && !self.added.contains(&place) {
+        let target = (topic.to_owned(), partition);
+        if self.protocol == Protocol::Classic && !self.added.contains(&target) {
             self.add(topic, partition).await?;
-            self.added.insert(place.clone());
+            self.added.insert(target.clone());
         }
         let (id, epoch) = self.producer;
-        let sequence = *self.sequences.entry(place.clone()).or_default();
+        let sequence = *self.sequences.entry(target.clone()).or_default();
         let mut batch = BatchBuilder::new().producer(id, epoch, sequence).transactional(true);
-        // A key of its own: compaction keeps it.
+        // The value is also the key, so that compaction keeps the record.
         let bytes = Some(value.as_bytes());
         batch.push(1_000, bytes, bytes, &[]).expect("it is small");
         let batch = batch.build().expect("it has a record").into();
@@ -132,24 +132,24 @@ impl TransactionalProducer {
             Protocol::Second => 12,
         };
         let cluster = self.client.cluster().clone();
-        let mut tries = Tries::new(&cluster, topic).for_at_most(PATIENCE);
+        let mut retries = Retries::new(&cluster, topic).with_timeout(TIMEOUT);
         loop {
-            let via = tries.next().await;
+            let via = retries.next().await;
             let leader = match self.client.find_leader(via, topic, partition).await {
                 Ok(leader) => leader,
-                Err(trouble) => {
-                    tries.trouble = Some(trouble);
+                Err(error) => {
+                    retries.error = Some(error);
                     continue;
                 }
             };
-            let answer = self.client.call(leader, version, &request).await;
-            tries.trouble = match answer {
+            let response = self.client.call(leader, version, &request).await;
+            retries.error = match response {
                 Err(Lost) => Some(Trouble::Lost),
-                Ok(mut answer) => {
-                    let found = answer.responses.remove(0).partition_responses.remove(0);
+                Ok(mut response) => {
+                    let found = response.responses.remove(0).partition_responses.remove(0);
                     match ErrorCode::from_code(found.error_code) {
                         ErrorCode::None => {
-                            self.sequences.insert(place, sequence + 1);
+                            self.sequences.insert(target, sequence + 1);
                             return Ok(found.base_offset);
                         }
                         code if code.is_retriable() => Some(Trouble::Code(code)),
@@ -163,7 +163,7 @@ impl TransactionalProducer {
     /// AddPartitionsToTxn, as producers did before KIP-890.
     ///
     /// # Errors
-    /// What is refused for good.
+    /// An error that is not retriable.
     pub async fn add(&mut self, topic: &str, partition: i32) -> Result<(), ErrorCode> {
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.id.clone(),
@@ -176,17 +176,17 @@ impl TransactionalProducer {
             }],
             ..Default::default()
         };
-        let code = |answer: &odeon_protocol::messages::AddPartitionsToTxnResponse| {
-            let topic = answer.results_by_topic_v3_and_below.first();
+        let code = |response: &odeon_protocol::messages::AddPartitionsToTxnResponse| {
+            let topic = response.results_by_topic_v3_and_below.first();
             topic.map_or(0, |topic| topic.results_by_partition[0].partition_error_code)
         };
-        self.ask(3, &request, code).await.map(drop)
+        self.call(3, &request, code).await.map(drop)
     }
 
     /// Commits a group's offset in the transaction.
     ///
     /// # Errors
-    /// What is refused for good.
+    /// An error that is not retriable.
     pub async fn commit_offset(
         &mut self,
         group: &str,
@@ -202,7 +202,7 @@ impl TransactionalProducer {
                 group_id: group.to_owned(),
                 ..Default::default()
             };
-            self.ask(3, &request, |answer| answer.error_code).await?;
+            self.call(3, &request, |response| response.error_code).await?;
         }
         let request = TxnOffsetCommitRequest {
             transactional_id: self.id.clone(),
@@ -226,8 +226,8 @@ impl TransactionalProducer {
             Protocol::Classic => 4,
             Protocol::Second => 5,
         };
-        self.ask_of((GROUP, group), version, &request, |answer| {
-            answer.topics[0].partitions[0].error_code
+        self.call_coordinator((GROUP, group), version, &request, |response| {
+            response.topics[0].partitions[0].error_code
         })
         .await
         .map(drop)
@@ -236,7 +236,7 @@ impl TransactionalProducer {
     /// Commits or aborts the transaction.
     ///
     /// # Errors
-    /// What is refused for good.
+    /// An error that is not retriable.
     pub async fn end(&mut self, commit: bool) -> Result<(), ErrorCode> {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
@@ -249,7 +249,7 @@ impl TransactionalProducer {
             Protocol::Classic => 4,
             Protocol::Second => 5,
         };
-        let ended = self.ask(version, &request, |answer| answer.error_code).await?;
+        let ended = self.call(version, &request, |response| response.error_code).await?;
         self.added.clear();
         if self.protocol == Protocol::Second {
             self.begin_as((ended.producer_id, ended.producer_epoch));
@@ -258,29 +258,29 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    /// Asks once for the contrary of its last EndTxn, as if that came late; what it hears, if anything.
-    /// Only transactions version 2 can tell it from one for the next transaction.
+    /// Sends the last EndTxn again with the opposite result, like a delayed request, and returns the response's code.
+    /// Only transactions version 2 can distinguish it from a request for the next transaction.
     pub async fn repeat_last_end_as_its_contrary(&mut self) -> Option<ErrorCode> {
         let late = self.last_end.take()?;
         let late = EndTxnRequest { committed: !late.committed, ..late };
         let (id, via) = (self.id.clone(), *self.client.cluster().running().first()?);
         let coordinator = self.coordinator(via, TRANSACTION, &id).await?;
-        let answer = self.client.call(coordinator, 5, &late).await.ok()?;
-        Some(ErrorCode::from_code(answer.error_code))
+        let response = self.client.call(coordinator, 5, &late).await.ok()?;
+        Some(ErrorCode::from_code(response.error_code))
     }
 
-    /// Asks the id's coordinator until the answer is certain.
-    async fn ask<R: Request>(
+    /// Sends a request to the transaction coordinator, with retries.
+    async fn call<R: Request>(
         &mut self,
         version: i16,
         request: &R,
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ErrorCode> {
         let id = self.id.clone();
-        self.ask_of((TRANSACTION, &id), version, request, code).await
+        self.call_coordinator((TRANSACTION, &id), version, request, code).await
     }
 
-    async fn ask_of<R: Request>(
+    async fn call_coordinator<R: Request>(
         &mut self,
         (key_type, key): (i8, &str),
         version: i16,
@@ -288,16 +288,16 @@ impl TransactionalProducer {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, ErrorCode> {
         let cluster = self.client.cluster().clone();
-        let mut tries = Tries::new(&cluster, key).for_at_most(PATIENCE);
+        let mut retries = Retries::new(&cluster, key).with_timeout(TIMEOUT);
         loop {
-            let via = tries.next().await;
+            let via = retries.next().await;
             let Some(coordinator) = self.coordinator(via, key_type, key).await else {
                 continue;
             };
-            tries.trouble = match self.client.call(coordinator, version, request).await {
+            retries.error = match self.client.call(coordinator, version, request).await {
                 Err(Lost) => Some(Trouble::Lost),
-                Ok(answer) => match ErrorCode::from_code(code(&answer)) {
-                    ErrorCode::None => return Ok(answer),
+                Ok(response) => match ErrorCode::from_code(code(&response)) {
+                    ErrorCode::None => return Ok(response),
                     code if code.is_retriable() => Some(Trouble::Code(code)),
                     code => return Err(code),
                 },
@@ -308,13 +308,13 @@ impl TransactionalProducer {
     async fn coordinator(&mut self, via: NodeId, key_type: i8, key: &str) -> Option<NodeId> {
         let request =
             FindCoordinatorRequest { key: key.to_owned(), key_type, ..Default::default() };
-        let answer = self.client.call(via, 3, &request).await.ok()?;
-        (answer.error_code == 0).then_some(answer.node_id)
+        let response = self.client.call(via, 3, &request).await.ok()?;
+        (response.error_code == 0).then_some(response.node_id)
     }
 }
 
-/// The values of a partition as a `read_committed` consumer has them: up to the last stable offset,
-/// without those of aborted transactions. `None` if its leader cannot be asked now.
+/// The values that a `read_committed` consumer reads from a partition: up to the last stable offset, without aborted
+/// transactions. `None` if a request fails.
 pub async fn read_committed(
     client: &mut ClusterClient,
     via: NodeId,
@@ -336,16 +336,17 @@ pub async fn read_committed(
 pub async fn committed_records(
     client: &mut ClusterClient,
     leader: NodeId,
-    place: (&str, i32),
+    target: (&str, i32),
     mut next: i64,
 ) -> Option<(Vec<RecordView>, bool)> {
     let mut committed = Vec::new();
-    // Producers whose records do not count, from which offset on.
+    // The producers that are inside an aborted transaction at the current offset.
     let mut aborted: BTreeSet<i64> = BTreeSet::new();
     loop {
-        let request = FetchRequest { isolation_level: 1, ..fetch_request(place, next, 0, 1 << 20) };
-        let mut answer = client.call(leader, 12, &request).await.ok()?;
-        let found = answer.responses.pop()?.partitions.pop()?;
+        let request =
+            FetchRequest { isolation_level: 1, ..fetch_request(target, next, 0, 1 << 20) };
+        let mut response = client.call(leader, 12, &request).await.ok()?;
+        let found = response.responses.pop()?.partitions.pop()?;
         if found.error_code != 0 {
             return None;
         }

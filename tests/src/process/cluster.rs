@@ -1,39 +1,39 @@
-//! Nodes of one cluster, each a process of its own, on the loopback or on a network of their own.
+//! A cluster of processes, on the loopback interface or on a private network.
 
 use std::io;
 use std::time::{Duration, Instant};
 
 use super::volume::Mount;
-use super::{Network, NodeProcess, Place, Volume, free_ports};
+use super::{Machine, Network, NodeProcess, Volume, free_ports};
 
-/// What the nodes of a cluster live on.
+/// The network and the disks of a cluster's nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Surroundings {
     /// Each node has a network namespace of its own, and links that can be cut.
     pub network: bool,
-    /// What each node's log directory is on.
+    /// The file system of each node's log directory.
     pub volume: Volume,
 }
 
 impl Surroundings {
-    /// The loopback and the disk of all; needs no rights.
+    /// The loopback interface and the machine's disk, which need no privileges.
     pub const SHARED: Self = Self { network: false, volume: Volume::Shared };
 
-    /// What of these this machine allows, and why not the rest.
+    /// Returns the parts that this machine supports, and the reason for each other part.
     pub fn allowed(self) -> (Self, Vec<String>) {
-        let (mut allowed, mut refused) = (self, Vec::new());
+        let (mut allowed, mut reasons) = (self, Vec::new());
         if self.network
             && let Err(why) = Network::new(1)
         {
-            refused.push(format!("networks of their own: {why}"));
+            reasons.push(format!("networks of their own: {why}"));
             allowed.network = false;
         }
         let home = tempfile::TempDir::with_prefix("odeon-volume-").expect("a temporary directory");
         if let Err(why) = Mount::new(self.volume, &home.path().join("data")) {
-            refused.push(format!("{:?} volumes: {why}", self.volume));
+            reasons.push(format!("{:?} volumes: {why}", self.volume));
             allowed.volume = Volume::Shared;
         }
-        (allowed, refused)
+        (allowed, reasons)
     }
 }
 
@@ -47,8 +47,8 @@ pub struct ClusterProcess {
 }
 
 impl ClusterProcess {
-    /// Starts `nodes` nodes at once and waits until all serve. Internal topics have a replica on
-    /// each, up to three.
+    /// Starts `nodes` nodes concurrently and waits until all serve. Internal topics have a replica on each, up to
+    /// three.
     ///
     /// # Panics
     /// They do not start.
@@ -56,7 +56,7 @@ impl ClusterProcess {
         Self::start_in(Surroundings::SHARED, nodes, settings).expect("it needs no rights")
     }
 
-    /// The same in these surroundings.
+    /// Like [`Self::start`], with a private network or volumes.
     ///
     /// # Errors
     /// This machine does not allow them.
@@ -99,7 +99,7 @@ impl ClusterProcess {
     /// Creates the nodes' directories and chooses their ports, without starting them.
     ///
     /// # Errors
-    /// This machine does not allow the surroundings.
+    /// This machine does not allow the network or the volumes.
     pub fn prepare(
         surroundings: Surroundings,
         nodes: i32,
@@ -109,17 +109,17 @@ impl ClusterProcess {
             true => Some(Network::new(nodes)?),
             false => None,
         };
-        let place = |id| match &network {
-            None => Place::LOOPBACK,
+        let machine = |id| match &network {
+            None => Machine::LOOPBACK,
             Some(network) => {
-                Place { host: network.address(id), namespace: Some(network.namespace(id)) }
+                Machine { host: network.address(id), namespace: Some(network.namespace(id)) }
             }
         };
-        let places: Vec<_> = (1..=nodes).map(|id| (id, place(id), free_ports())).collect();
-        let voter = |(id, place, ports): &(i32, Place, [u16; 2])| {
-            format!("{id}@{}:{}", place.host, ports[1])
+        let machines: Vec<_> = (1..=nodes).map(|id| (id, machine(id), free_ports())).collect();
+        let voter = |(id, machine, ports): &(i32, Machine, [u16; 2])| {
+            format!("{id}@{}:{}", machine.host, ports[1])
         };
-        let voters = places.iter().map(voter).collect::<Vec<_>>().join(",");
+        let voters = machines.iter().map(voter).collect::<Vec<_>>().join(",");
         let replicas = nodes.min(3).to_string();
         let mut all = vec![
             ("offsets.topic.replication.factor", &*replicas),
@@ -129,16 +129,16 @@ impl ClusterProcess {
             all.push(("odeon.cluster.secret", "known to the nodes of a test only"));
         }
         all.extend_from_slice(settings);
-        let prepare = |(id, place, ports)| -> io::Result<NodeProcess> {
-            let mut node = NodeProcess::prepare(id, place, ports, voters.clone(), &all);
+        let prepare = |(id, machine, ports)| -> io::Result<NodeProcess> {
+            let mut node = NodeProcess::prepare(id, machine, ports, voters.clone(), &all);
             node.mount = Mount::new(surroundings.volume, &node.data())?;
             Ok(node)
         };
-        let nodes = places.into_iter().map(prepare).collect::<io::Result<_>>()?;
+        let nodes = machines.into_iter().map(prepare).collect::<io::Result<_>>()?;
         Ok(Self { nodes, network })
     }
 
-    /// The network of their own.
+    /// The nodes' private network.
     ///
     /// # Panics
     /// They have none.
@@ -146,7 +146,7 @@ impl ClusterProcess {
         self.network.as_ref().expect("they have a network of their own")
     }
 
-    /// Starts all nodes that do not run and waits until they serve; how long that took.
+    /// Starts all stopped nodes, waits until they serve, and returns how long that took.
     ///
     /// # Panics
     /// They do not start.
@@ -167,7 +167,7 @@ impl ClusterProcess {
     /// A node.
     ///
     /// # Panics
-    /// There is none of this id.
+    /// No node has this id.
     pub fn node(&mut self, id: i32) -> &mut NodeProcess {
         let node = self.nodes.iter_mut().find(|node| node.id() == id);
         node.expect("a node of the cluster")
@@ -178,17 +178,17 @@ impl ClusterProcess {
         &self.nodes
     }
 
-    /// Where clients connect first: all nodes.
+    /// The addresses of all nodes, for `bootstrap.servers`.
     pub fn bootstrap(&self) -> String {
         let addresses = self.nodes.iter().map(|node| node.address().to_string());
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// What a command of the binary says of this cluster as JSON.
+    /// Runs an `odeon` command against this cluster, and returns its JSON output.
     ///
     /// # Panics
     /// It fails.
     pub fn says(&self, command: &[&str]) -> serde_json::Value {
-        super::says(&self.bootstrap(), command).unwrap_or_else(|said| panic!("{said}"))
+        super::says(&self.bootstrap(), command).unwrap_or_else(|error| panic!("{error}"))
     }
 }

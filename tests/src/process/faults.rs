@@ -1,4 +1,4 @@
-//! What is done to a node's process and to its disk.
+//! Faults of a node's process and its disk.
 
 // Processes are real, and so are their clocks.
 #![allow(clippy::disallowed_methods)]
@@ -14,7 +14,7 @@ impl NodeProcess {
         self.mount.as_mut().expect("it has a volume of its own")
     }
 
-    /// Blocks each write to the log directory, or lets them go on.
+    /// Blocks or unblocks all writes to the log directory.
     ///
     /// # Panics
     /// Its volume is not a blockable one.
@@ -22,7 +22,7 @@ impl NodeProcess {
         self.mounted().block(block).expect("it can be frozen");
     }
 
-    /// Takes all the room that is left in the log directory.
+    /// Uses up the free space of the log directory.
     ///
     /// # Panics
     /// Its volume is a shared one.
@@ -30,10 +30,10 @@ impl NodeProcess {
         self.mounted().fill().expect("it can be filled");
     }
 
-    /// Gives the room back.
+    /// Frees the space that [`Self::fill_disk`] used.
     ///
     /// # Panics
-    /// It was not taken.
+    /// The disk was not filled.
     pub fn free_disk(&mut self) {
         self.mounted().free().expect("it can be freed");
     }
@@ -54,8 +54,7 @@ impl NodeProcess {
         send_signal(self.pid(), signal);
     }
 
-    /// Asks the process with a signal to end (`TERM`, `INT`), and waits; how it ended and how
-    /// long that took.
+    /// Sends a signal, such as `TERM`, and returns the exit status and the time until the exit.
     ///
     /// # Panics
     /// It does not end in time.
@@ -65,7 +64,7 @@ impl NodeProcess {
         (status.unwrap_or_else(|error| panic!("{error}")), begun.elapsed())
     }
 
-    /// Whether its process ended by itself, and how; it is off then.
+    /// Returns the exit status if the process has exited by itself. The node then counts as stopped.
     ///
     /// # Panics
     /// It does not run.

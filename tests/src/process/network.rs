@@ -1,8 +1,7 @@
-//! A network of their own for processes: a namespace a node, all on one bridge, whose links can be cut
-//! in each direction without anybody being told.
+//! A private network with a namespace for each node, all on one bridge. Each direction of a link can silently drop its
+//! packets.
 //!
-//! A cut direction is a wrong hardware address: what is sent there arrives nowhere.
-//! It takes root and Linux's `ip`.
+//! A direction is cut by giving the sender a wrong hardware address for the receiver. This needs root and Linux's `ip`.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -76,7 +75,7 @@ impl Network {
         format!("{}p{id}", self.bridge)
     }
 
-    /// Loses all that `from` sends to `to`, from now on and without either being told.
+    /// Silently drops all packets from `from` to `to`, until [`Self::heal`].
     ///
     /// # Errors
     /// The machine does not allow it.
@@ -113,7 +112,7 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for id in 1..=self.nodes {
-            // With the namespace's end its port goes too, a while later.
+            // Deleting the namespace would remove its port too, but only later.
             let _ = ip(&["link", "del", &self.port(id)]);
             let _ = ip(&["netns", "del", &self.namespace(id)]);
         }

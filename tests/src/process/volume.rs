@@ -1,18 +1,18 @@
-//! File systems of their own for log directories: one that fills up, and one that blocks.
+//! Separate file systems for log directories, which can fill up or block.
 //!
-//! They take root, and Linux's `mount`.
+//! They need root and Linux's `mount`.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What is special about a log directory's file system.
+/// The file system of a log directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Volume {
-    /// Nothing.
+    /// That of the machine's temporary directory.
     Shared,
-    /// It has room for this many MB, in memory.
+    /// A tmpfs of this many MB.
     Small(u32),
     /// Writes to it can be blocked: ext4 in a file of this many MB.
     Blockable(u32),
@@ -27,7 +27,7 @@ pub(super) struct Mount {
 }
 
 impl Mount {
-    /// Mounts a volume on a directory, which is made; nothing for a shared one.
+    /// Creates a directory and mounts a volume on it. Returns `None` for a shared volume.
     ///
     /// # Errors
     /// This machine does not allow it.
@@ -48,12 +48,12 @@ impl Mount {
         }
         fs::create_dir_all(at)?;
         super::run(mount.arg(at))?;
-        // A log directory of its own holds nothing else.
+        // A log directory must contain only the node's files.
         let _ = fs::remove_dir(at.join("lost+found"));
         Ok(Some(Self { at: at.to_owned(), is_blocked: false, keeps: false }))
     }
 
-    /// Blocks all writes, or lets them go on.
+    /// Blocks or unblocks all writes.
     ///
     /// # Errors
     /// The file system cannot do that.
@@ -66,10 +66,10 @@ impl Mount {
         Ok(())
     }
 
-    /// Takes all the room that is left.
+    /// Uses up the free space.
     ///
     /// # Errors
-    /// Anything but that there is no room.
+    /// A write fails for another reason than a full disk.
     pub(super) fn fill(&self) -> io::Result<()> {
         let mut ballast = File::options().create(true).append(true).open(self.ballast())?;
         for size in [1 << 20, 4096] {
@@ -85,7 +85,7 @@ impl Mount {
         Ok(())
     }
 
-    /// Gives back what `fill` took.
+    /// Frees the space that `fill` used.
     ///
     /// # Errors
     /// The file cannot be removed.
@@ -97,7 +97,7 @@ impl Mount {
         self.at.join(".ballast")
     }
 
-    /// What is on it outlives the mount, for a person to look at.
+    /// Copies the files before they are unmounted, to debug a failed test.
     pub(super) fn keep(&mut self) {
         self.keeps = true;
     }

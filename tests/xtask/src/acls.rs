@@ -1,4 +1,4 @@
-//! `cargo xtask acls`: ACL verdicts and filters against Kafka's own `StandardAuthorizer`.
+//! `cargo xtask acls`: authorization results and ACL filters against Kafka's own `StandardAuthorizer`.
 //!
 //! A Java program generates sets of ACLs and requests from a seed, and writes them with Kafka's results. A test then
 //! runs the same cases. A few are kept beside that test, so that `cargo test` needs no Java; `--fixtures` writes them

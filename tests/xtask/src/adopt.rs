@@ -1,5 +1,5 @@
-//! `cargo xtask adopt`: directories that Apache Kafka wrote are taken over, after a clean stop and
-//! after a kill, and Kafka's own tool reads what became of them.
+//! `cargo xtask adopt`: adopts Apache Kafka's log directories after a clean stop and after a kill, and reads the result
+//! with Kafka's own tool.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -17,7 +17,7 @@ const RECORDS: usize = 20_000;
 /// How long Kafka may take to compact.
 const COMPACTION: Duration = Duration::from_secs(60);
 
-/// Runs both ways; fails at the first thing that is not as it was.
+/// Runs both cases, and fails at the first difference.
 pub(crate) fn run() -> Result<()> {
     let home = sh::target().join("compat");
     fs::create_dir_all(&home)?;
@@ -148,7 +148,7 @@ impl Round {
         })
     }
 
-    /// Appends go to the ends, and the group reads on.
+    /// Checks that new records follow the old ones, and that the group resumes at its offsets.
     fn go_on(&self, at: &str, before: usize) -> Result<()> {
         let lines: String = (0..1_000).map(|n| format!("{n}:more\n")).collect();
         self.ok("produce plain -K :", at, &lines)?;
@@ -181,7 +181,7 @@ impl Round {
         }
     }
 
-    /// Kafka's DumpLogSegments over every segment; how many.
+    /// Runs Kafka's DumpLogSegments on every segment, and returns their number.
     fn read_by_kafka(&self, data: &Path) -> Result<usize> {
         let jars = kafka_jars(&self.home)?;
         let mut files = Vec::new();
@@ -226,7 +226,7 @@ fn same(what: &str, before: &BTreeSet<String>, after: &BTreeSet<String>) -> Resu
     Ok(())
 }
 
-/// Half a batch at the end of a segment, as a power cut or a full disk leaves it.
+/// Leaves half a batch at the end of a segment, as a power loss or a full disk does.
 fn tear(data: &Path) -> Result<()> {
     let folder = data.join("plain-0");
     let mut logs: Vec<PathBuf> =

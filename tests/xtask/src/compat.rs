@@ -19,7 +19,7 @@ mod verdict;
 use broker::Broker;
 use verdict::Row;
 
-/// The suites that fit into a few minutes and give the same verdict every time.
+/// The suites that take a few minutes and have the same result every time.
 const QUICK: &[&str] = &["kcat", "confluent-kafka", "kafka-python", "kafkajs", "admin-tools"];
 
 /// What `cargo xtask compat` understands.

@@ -2,8 +2,8 @@
 //! counts them. They do not depend on how busy the machine is, so they are kept in the repository
 //! and compared.
 //!
-//! A path is walked once so often and once more often, by the same program: the difference is what
-//! the requests took.
+//! Each request path runs twice, with different numbers of requests. The difference excludes the start and the
+//! shutdown.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,7 +16,7 @@ use crate::sh::{self, Result};
 
 mod cluster;
 
-/// How much more it may be: compilers and processors are not all alike.
+/// The tolerated increase, because compilers and processors differ.
 const TOLERANCE: f64 = 0.05;
 const ROUNDS: [u64; 2] = [100, 600];
 const TEST: &str = "counted::a_path_is_walked_as_often_as_it_is_told";

@@ -53,7 +53,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let java = format!("{}/*", jars.display());
     let odeon = compat::odeon("release")?;
     for fault in &arguments.fault {
-        // The active controller is among the victims, or it is the node to spare.
+        // The second run spares the active controller.
         for spare in ["3", "1"] {
             eprintln!("Odeon, {}", fault.name());
             let mut suite = suite(*fault, arguments.rounds, arguments.partitions);

@@ -1,8 +1,8 @@
 //! `cargo xtask fuzz`: the fuzz targets of `tests/fuzz`, driven by libFuzzer.
 //!
-//! It needs the pinned toolchain and a C++ compiler: LLVM's coverage pass is a flag of the stable
-//! compiler, and libFuzzer's source comes with `libfuzzer-sys`. What a target found interesting
-//! stays in `tests/fuzz/corpus`, what broke it in `tests/fuzz/artifacts`.
+//! It needs the pinned toolchain and a C++ compiler: LLVM's coverage pass is a flag of the stable compiler, and
+//! libFuzzer's source comes with `libfuzzer-sys`. Inputs that add coverage are kept in `tests/fuzz/corpus`, and failing
+//! ones in `tests/fuzz/artifacts`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use crate::cargo;
 use crate::sh::{self, Result};
 
-/// What libFuzzer needs of the compiler.
+/// The compiler flags that libFuzzer needs.
 const COVERAGE: [&str; 6] = [
     "-Cpasses=sancov-module",
     "-Cllvm-args=-sanitizer-coverage-level=4",
@@ -30,7 +30,7 @@ const GROUPS: [&str; 4] = ["core", "connectors", "streams", "node"];
 const MEMORY_LIMIT_MB: u32 = 2048;
 /// An input that takes longer than this in an optimized build has failed.
 const INPUT_LIMIT_S: u32 = 20;
-/// By then pools and caches are filled: memory that grows later is told.
+/// Pools and caches are full after this time, so later memory growth is reported.
 const WARM: Duration = Duration::from_secs(60);
 
 /// Valid input for each parser of the target `sasl`. The first byte selects the parser.
@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
     seconds: u64,
 }
 
-/// What a run showed.
+/// The result of a run.
 #[derive(Debug)]
 struct Row {
     target: String,
@@ -156,7 +156,7 @@ fn fuzz(binary: &Path, target: String, seconds: u64) -> Result<Row> {
     Ok(Row { target, executions, warm_mb, end_mb, failed })
 }
 
-/// Waits for the end; the largest memory when the target was warm, and the last seen.
+/// Waits until the target exits. Returns its peak memory after the warm-up and at the end.
 fn watch(child: &mut Child) -> Result<(Option<u64>, u64)> {
     let started = Instant::now();
     let (mut warm_mb, mut last_mb) = (None, 0);

@@ -1,7 +1,7 @@
 //! `cargo xtask groups`: the topic of a running consumer group grows, on Apache Kafka and on Odeon in turn.
 //!
-//! `tests/bench/Groups.java` is the group, and measures; both brokers acknowledge and show records as Kafka
-//! does, from the page cache.
+//! `tests/bench/Groups.java` runs the group and measures. Both brokers acknowledge and serve records from the page
+//! cache, which is Kafka's default.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
     rounds: u32,
 }
 
-/// What one round of the Java program says.
+/// The measurements of one round of the Java program.
 #[derive(Debug, Deserialize)]
 struct Round {
     assigned_ms: f64,
@@ -44,7 +44,7 @@ const ROWS: [Row; 4] = [
     ("of the first 100 partitions, moved", |round| round.moved),
 ];
 
-/// Measures both and prints a table: medians, and the extremes around them.
+/// Measures both brokers, and prints the medians and ranges.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let jars = kafka_jars(&sh::target().join("compat"))?;
     let odeon = odeon("dist")?;

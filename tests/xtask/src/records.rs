@@ -1,8 +1,7 @@
 //! `cargo xtask records`: record batches against Kafka's own classes.
 //!
-//! Kafka reads what we write in every codec, and judges good and bad batches as its brokers do; a
-//! small Java program compares. The other direction needs no Java: Kafka's batches lie in
-//! `client/records/fixtures`, and are written anew with `--fixtures`.
+//! A Java program reads Odeon's batches in every codec, and validates good and bad batches as Kafka's brokers do. The
+//! other direction needs no Java: Kafka's batches are in `client/records/fixtures`, which `--fixtures` rewrites.
 
 use std::fs;
 use std::path::Path;

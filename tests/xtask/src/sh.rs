@@ -1,4 +1,4 @@
-//! What the commands share: where the project is, and how other programs are run.
+//! The project's directories, and functions that run other programs.
 
 use std::error::Error;
 use std::io::Write;
@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 pub(crate) use odeon_launcher::{proc_kib, status_kib};
 
-/// Whatever went wrong, in words.
+/// The result of a command, whose error is printed.
 pub(crate) type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The project's root.
@@ -18,18 +18,18 @@ pub(crate) fn root() -> PathBuf {
     root
 }
 
-/// Where built and fetched things go.
+/// The directory for builds and downloads.
 pub(crate) fn target() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
-/// Runs a program to its end.
+/// Runs a program that must succeed.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let status = command.status().map_err(|error| format!("{command:?}: {error}"))?;
     if status.success() { Ok(()) } else { Err(format!("{command:?}: {status}").into()) }
 }
 
-/// The same for what it prints; its complaints are passed on.
+/// Like [`run`], and returns the standard output. Standard error is inherited.
 pub(crate) fn output(command: &mut Command) -> Result<Vec<u8>> {
     let output = command.stderr(Stdio::inherit()).output()?;
     if !output.status.success() {
@@ -74,18 +74,18 @@ pub(crate) fn run_tests(cargo: &mut Command) -> Result<()> {
     run(cargo)
 }
 
-/// What the project's compiler says of itself, by `rustc --print`.
+/// The output of `rustc --print` with the project's toolchain.
 pub(crate) fn rustc(what: &str) -> Result<String> {
     let mut rustc = Command::new("rustc");
-    let said = output(rustc.args(["--print", what]).current_dir(root()))?;
-    Ok(String::from_utf8(said)?.trim().to_owned())
+    let printed = output(rustc.args(["--print", what]).current_dir(root()))?;
+    Ok(String::from_utf8(printed)?.trim().to_owned())
 }
 
 /// Installs the package of a program's name, unless the program is there.
 pub(crate) fn need(program: &str) -> Result<()> {
-    let mut asked = Command::new(program);
-    asked.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-    if asked.status().is_ok() {
+    let mut probe = Command::new(program);
+    probe.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
+    if probe.status().is_ok() {
         return Ok(());
     }
     eprintln!("installing {program}");

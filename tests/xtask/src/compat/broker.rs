@@ -1,4 +1,4 @@
-//! The broker under test: a node of ours, Apache Kafka, or one that runs already.
+//! The broker under test: Odeon, Apache Kafka, or one that is already running.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -16,27 +16,27 @@ use crate::sh::{self, Result};
 const START_LIMIT: Duration = Duration::from_secs(90);
 /// How long a broker may take to stop.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
-/// The cluster's id, where Apache Kafka wants one given.
+/// The cluster id with which Apache Kafka's storage is formatted.
 pub(crate) const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qg";
 
-/// A broker or a cluster, and the processes behind it if they are ours; dropping it stops them.
+/// A broker or a cluster. Dropping it kills the processes that it started.
 #[derive(Debug)]
 pub(crate) struct Broker {
     /// `host:port` for clients.
     pub(crate) bootstrap: String,
-    /// What clients call it, for a person.
+    /// The name in reports.
     pub(crate) name: &'static str,
     /// The directory with the partitions' logs, where it is known.
     pub(crate) data: Option<PathBuf>,
     /// Where its output goes, request log included.
     pub(crate) log: Option<PathBuf>,
-    /// What more a suite may be told: its listeners with security protocols.
+    /// Environment variables for a suite, such as the addresses of secured listeners.
     pub(crate) environment: Vec<(&'static str, String)>,
     children: Vec<Process>,
 }
 
 impl Broker {
-    /// One that somebody else has started.
+    /// A broker that is already running.
     pub(crate) fn running(bootstrap: &str) -> Self {
         Self {
             bootstrap: bootstrap.to_owned(),
@@ -48,12 +48,12 @@ impl Broker {
         }
     }
 
-    /// New nodes of ours in a fresh directory, one or a cluster, with their request log on.
+    /// Starts Odeon nodes in a fresh directory, with the request log enabled.
     pub(crate) fn odeon(binary: &Path, home: &Path, suite: &str, nodes: usize) -> Result<Self> {
         Self::odeon_on(binary, home, suite, None, nodes)
     }
 
-    /// The same on data that is there already.
+    /// Like [`Self::odeon`], on an existing data directory.
     pub(crate) fn odeon_on(
         binary: &Path,
         home: &Path,
@@ -141,8 +141,7 @@ impl Broker {
         Ok(stream.read_exact(&mut [0; 4])?)
     }
 
-    /// Stops the processes as a person would, one after the other; says what was wrong with that, if
-    /// anything.
+    /// Stops one process after the other with SIGTERM. Returns the first failure, if any.
     pub(crate) fn stop(mut self) -> Option<String> {
         let stop = |child: &mut Process| match child.stop("TERM", STOP_LIMIT) {
             Ok(status) => (!status.success()).then(|| format!("the node stopped with {status}")),
@@ -164,7 +163,7 @@ impl Broker {
     }
 }
 
-/// The line of a properties file that names all of them.
+/// The `controller.quorum.voters` line for these nodes.
 pub(crate) fn voters(ports: &[Ports]) -> String {
     let voters =
         (1..).zip(ports).map(|(id, [_, controller, ..])| format!("{id}@127.0.0.1:{controller}"));
@@ -199,7 +198,7 @@ pub(crate) fn fresh(folder: &Path) -> Result<PathBuf> {
 /// certificates.
 pub(crate) type Ports = [u16; 6];
 
-/// For each node, ports that nobody uses.
+/// Reserves the ports of each node.
 pub(crate) fn free_ports(nodes: usize) -> Vec<Ports> {
     (0..nodes).map(|_| free_port_pairs()).collect()
 }
@@ -238,7 +237,7 @@ allow.everyone.if.no.acl.found=true
 super.users=User:ANONYMOUS
 ";
 
-/// What is different with three nodes.
+/// The settings that differ with three nodes.
 const CLUSTER: &str = "\
 offsets.topic.replication.factor=3
 transaction.state.log.replication.factor=3

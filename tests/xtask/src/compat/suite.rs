@@ -1,4 +1,4 @@
-//! Running one suite, and reading its lines as they come.
+//! Runs one suite and parses its output.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -25,7 +25,7 @@ pub(crate) enum Outcome {
 pub(crate) struct Test {
     pub(crate) name: String,
     pub(crate) outcome: Outcome,
-    /// What the suite said about it.
+    /// The suite's message for this test.
     pub(crate) output: String,
 }
 

@@ -49,7 +49,7 @@ fn compare(suite: &str, run: &Run, kafka: &BTreeSet<&str>) -> Row {
     }
 }
 
-/// The table for a person.
+/// Formats the results as a table.
 pub(crate) fn table(rows: &[Row]) -> String {
     let mut text = String::from("| client | passed | failed | skipped | Kafka's count | |\n");
     text += "|---|---|---|---|---|---|\n";
