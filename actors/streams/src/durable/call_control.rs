@@ -12,28 +12,7 @@ use super::pending_calls::StoredCall;
 use super::rows::{CALLS, CallRow};
 use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::Task;
-
-/// What an operator requests for a call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    /// Ends the delay before its next attempt.
-    Retry,
-    /// Ends it with a final result.
-    Cancel,
-    /// Like `Cancel`, but a host that cannot make the result makes the argument a dead letter.
-    Discard,
-}
-
-impl Action {
-    /// The header of the request. Its value is the key of the call's row.
-    pub(super) fn header(self) -> &'static str {
-        match self {
-            Self::Retry => "odeon-retry",
-            Self::Cancel => "odeon-cancel",
-            Self::Discard => "odeon-discard",
-        }
-    }
-}
+use crate::inspect::pending::Action;
 
 /// A handler's request to cancel calls of its actor.
 pub(super) struct Cancellation {

@@ -1,19 +1,19 @@
 //! Reads actors from their changelogs for `odeon actor` and the console, without a host. Not a supported API.
 
-pub(crate) mod pending;
+pub mod pending;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_client::state_reader::{Ends, StateReader, ends};
-use odeon_client::{Isolation, Record, TopicId, TopicPartition};
+use odeon_client::state_reader::ends;
+use odeon_client::{Record, TopicPartition};
 use serde_json::{Value, json};
 
-pub use self::pending::{Item, Listing, Query, STATES, actor_types};
+use self::pending::reader;
+use self::pending::rows::CallProgress;
+pub use self::pending::{Action, Item, Listing, Query, STATES, actor_types};
 use super::OldState;
-pub use super::call_control::Action;
-use super::rows::{self, CALLS, CallProgress, CallRow, HELD, HeldRow, PROGRESS};
+use super::rows::{self, CALLS, CallRow, HELD, HeldRow, PROGRESS};
 use super::unknown_fields::Tree;
 use super::wire::{SKIP, hexadecimal};
 use crate::engine::output::key_hash;
@@ -111,11 +111,6 @@ impl<'a> Actor<'a> {
     }
 }
 
-fn reader(client: &Client, topic: TopicId, ends: Ends) -> StateReader {
-    let wait = Duration::from_millis(10);
-    StateReader::new(client, topic, ends, Isolation::ReadCommitted, wait)
-}
-
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 /// Receives a key, its row, and the rows that were selected before.
 type Filter<'a> = &'a (dyn Fn(&[u8], &[u8], &Rows) -> Result<bool, BoxError> + Sync);
@@ -131,7 +126,7 @@ pub(crate) fn describe(key: &[u8], row: &[u8], progress: Option<&[u8]>) -> Resul
         }
         CALLS => {
             let call: CallRow = rows::decode(row)?;
-            let initial = CallProgress::initial(&call, rows::split_call_key(key)?.1);
+            let initial = CallProgress::initial(key, row)?;
             let progress = progress.map_or(Ok(initial), rows::decode)?;
             json!({
                 "name": text(owner),

@@ -1,5 +1,7 @@
 //! The rows for held commands and pending calls. They share the store `timers`, under prefixes that 0.1.1 does not
 //! read, so that hosts of both releases have the same topology.
+//!
+//! `odeon-streams-pending` reads some fields of these rows by their names.
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -8,17 +10,12 @@ use serde::{Deserialize, Serialize};
 use super::call::CallError;
 use super::call_queue::RowId;
 use super::json_fields::Unread;
+pub(super) use crate::inspect::pending::rows::{CALLS, HELD, PROGRESS, call_key_of};
 use crate::state::codec::{KeyBytes, Reader, put_sized, put_time};
 use crate::{BoxError, Key, RecordHeader};
 
-/// Then the sized key of the actor, and a sequence number.
-pub(super) const HELD: u8 = 0x81;
-/// Then the sized name of the call, the time at which it was first due, and a sequence number.
-pub(super) const CALLS: u8 = 0x82;
 /// The key of the [`Counts`].
 pub(super) const COUNTS: &[u8] = &[0x83];
-/// Then the same as after [`CALLS`]. Release 0.1.2 does not read these rows.
-pub(super) const PROGRESS: u8 = 0x84;
 
 type Binary = KeyBytes<Bytes>;
 
@@ -57,10 +54,6 @@ pub(super) fn split_call_key(key: &[u8]) -> Result<(&str, RowId), BoxError> {
 
 pub(super) fn progress_key(call_key: &[u8]) -> Vec<u8> {
     [&[PROGRESS], &call_key[1..]].concat()
-}
-
-pub(super) fn call_key_of(progress_key: &[u8]) -> Vec<u8> {
-    [&[CALLS], &progress_key[1..]].concat()
 }
 
 /// Returns the actor or the call's name in a key, and the rest of the key. It also reads the keys of timers.

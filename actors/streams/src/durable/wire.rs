@@ -1,6 +1,6 @@
 //! The headers of commands and the values of replies. Other clients depend on both, and replies are also stored.
 
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use super::replies::Pending;
 use crate::engine::Headers;
 use crate::engine::program::{Flow, failed};
 use crate::engine::task::TaskState;
+pub(super) use crate::inspect::pending::{SKIP, hexadecimal};
 use crate::{AskError, BoxError};
 
 /// The header with `PARTITION:TOKEN`. Its value becomes the key of the reply.
@@ -26,9 +27,6 @@ pub(super) const HOLD: &str = "odeon-hold";
 pub(crate) const STRICT: &str = "odeon-strict";
 /// Has the identity of a command that a host has written. Its position would differ if it were written again.
 pub(super) const ID: &str = "odeon-id";
-/// Has the sequence number of a held command that is to become a dead letter. An operator's request for a call has it
-/// with 0, which no command has, so that a host of 0.1.2 ignores the request.
-pub(super) const SKIP: &str = "odeon-skip";
 /// Has the host's time, in a record without a key that makes timers fire.
 pub(super) const TICK: &str = "odeon-tick";
 /// Marks the dead letter that has the argument of a call in place of a command.
@@ -170,11 +168,4 @@ pub(crate) fn key_text(key: &[u8]) -> String {
         }
         _ => hexadecimal(&key[..key.len().min(MAX_SHOWN_KEY_BYTES)]),
     }
-}
-
-pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().fold("0x".to_owned(), |mut text, byte| {
-        _ = write!(text, "{byte:02x}");
-        text
-    })
 }

@@ -1,16 +1,25 @@
 //! Lists the pending calls and held commands of all actors of a type, from the changelog of their store `timers`.
+//!
+//! It is apart from `odeon-streams`, so that a node's console does not compile Streams. Not a supported API.
+
+pub mod rows;
 
 use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_client::{ClientError, Isolation, OffsetSpec, Record, TopicPartition};
+use odeon_client::state_reader::{Ends, StateReader};
+use odeon_client::{Client, ClientError, Isolation, OffsetSpec, Record, TopicId, TopicPartition};
 use serde_json::{Value, json};
 
-use super::{Action, reader};
-use crate::durable::rows::{self, CALLS, CallProgress, CallRow, HELD, HeldRow, PROGRESS};
-use crate::durable::wire::{SKIP, hexadecimal};
-use crate::{BoxError, Client};
+use self::rows::{CALLS, CallProgress, CallRow, HELD, HeldRow, PROGRESS};
 
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The header with the sequence number of a held command that is to become a dead letter. An operator's request for
+/// a call has it with 0, which no command has, so that a host of 0.1.2 ignores the request.
+pub const SKIP: &str = "odeon-skip";
 /// The states of pending work, the most urgent first.
 pub const STATES: [&str; 6] = ["held", "waiting", "interrupted", "failing", "running", "pending"];
 /// How much of an argument or a command is listed.
@@ -23,6 +32,42 @@ pub async fn actor_types(client: &Client) -> Result<Vec<String>, ClientError> {
     let types = names.iter().filter_map(|name| name.strip_suffix("-timers-changelog"));
     let types = types.filter(|name| names.contains(&*format!("{name}-commands")));
     Ok(types.map(str::to_owned).collect())
+}
+
+/// Returns a reader of the committed records of a changelog.
+pub fn reader(client: &Client, topic: TopicId, ends: Ends) -> StateReader {
+    let wait = Duration::from_millis(10);
+    StateReader::new(client, topic, ends, Isolation::ReadCommitted, wait)
+}
+
+/// Returns `0x` and two digits for each byte.
+pub fn hexadecimal(bytes: &[u8]) -> String {
+    bytes.iter().fold("0x".to_owned(), |mut text, byte| {
+        _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+/// What an operator requests for a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Ends the delay before its next attempt.
+    Retry,
+    /// Ends it with a final result.
+    Cancel,
+    /// Like `Cancel`, but a host that cannot make the result makes the argument a dead letter.
+    Discard,
+}
+
+impl Action {
+    /// The header of the request. Its value is the key of the call's row.
+    pub fn header(self) -> &'static str {
+        match self {
+            Self::Retry => "odeon-retry",
+            Self::Cancel => "odeon-cancel",
+            Self::Discard => "odeon-discard",
+        }
+    }
 }
 
 /// A pending call or a held command.
@@ -38,35 +83,19 @@ pub struct Item {
     progress: CallProgress,
 }
 
-impl CallProgress {
-    pub(super) fn state(&self) -> &'static str {
-        match self {
-            Self { waits: Some(_), .. } => "waiting",
-            Self { interruptions: 1.., .. } => "interrupted",
-            Self { failures: 1.., .. } => "failing",
-            Self { is_running: true, .. } => "running",
-            _ => "pending",
-        }
-    }
-
-    /// Why the call has not ended.
-    pub(super) fn reason(&self) -> &str {
-        self.waits.as_deref().unwrap_or(&self.last_error)
-    }
-}
-
 impl Item {
     fn decode(partition: i32, key: &[u8], row: &[u8]) -> Result<Self, BoxError> {
         let (actor, call, content, progress) = if key[0] == HELD {
-            let held: HeldRow = rows::decode(row)?;
+            let held: HeldRow<'_> = rows::decode(row)?;
             let actor = Bytes::copy_from_slice(rows::split_key(key)?.0);
             let progress = CallProgress { waits: Some(held.reason), ..CallProgress::default() };
-            (actor, None, String::from_utf8_lossy(&held.command.0).into_owned(), progress)
+            (actor, None, String::from_utf8_lossy(held.command).into_owned(), progress)
         } else {
-            let (call, (name, id)) = (rows::decode::<CallRow>(row)?, rows::split_call_key(key)?);
-            let progress = CallProgress::initial(&call, id);
+            let call: CallRow<'_> = rows::decode(row)?;
+            let name = str::from_utf8(rows::split_key(key)?.0)?;
             let about = (name.to_owned(), call.idempotency_key, call.requested_at);
-            (call.actor.0, Some(about), call.argument, progress)
+            let actor = Bytes::copy_from_slice(call.actor);
+            (actor, Some(about), call.argument.to_owned(), CallProgress::initial(key, row)?)
         };
         let content = match content.floor_char_boundary(SHOWN_BYTES) {
             end if end < content.len() => format!("{}…", &content[..end]),
@@ -159,17 +188,19 @@ impl Listing {
 }
 
 /// The selected rows of one partition, while its changelog is read.
-#[derive(Default)]
-pub(crate) struct Selection {
+#[derive(Debug, Default)]
+pub struct Selection {
     partition: i32,
-    pub(crate) items: BTreeMap<Bytes, Item>,
+    /// By the key of their row.
+    pub items: BTreeMap<Bytes, Item>,
     bytes: usize,
-    pub(crate) has_overflowed: bool,
+    /// Whether an item was left out for lack of memory.
+    pub has_overflowed: bool,
 }
 
 impl Selection {
     /// Applies a record. The row of a call precedes that of its progress, also after compaction.
-    pub(crate) fn apply(
+    pub fn apply(
         &mut self,
         query: &Query<'_>,
         key: &[u8],
