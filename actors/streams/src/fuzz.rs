@@ -12,10 +12,6 @@ pub fn decode(data: &[u8]) {
     _ = timed_value::<(KeyBytes<String>, serde_json::Value)>(data);
     let (first, second) = data.split_at(data.len() / 2);
     _ = crate::inspect::describe(first, second, None);
-    _ = crate::inspect::pending::Selection::default().apply(
-        &Default::default(),
-        first,
-        Some(second),
-    );
+    _ = odeon_streams_pending::Selection::default().apply(&Default::default(), first, Some(second));
     times::Times::decode([&*String::from_utf8_lossy(data)], &[0, 1]);
 }

@@ -1,6 +1,7 @@
 //! Cancels calls for their handler, and retries or cancels them for an operator.
 
 use bytes::Bytes;
+use odeon_streams_pending::Action;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -12,7 +13,6 @@ use super::pending_calls::StoredCall;
 use super::rows::{CALLS, CallRow};
 use crate::engine::program::{Flow, catch, failed};
 use crate::engine::task::Task;
-use crate::inspect::pending::Action;
 
 /// A handler's request to cancel calls of its actor.
 pub(super) struct Cancellation {

@@ -1,17 +1,15 @@
 //! Reads actors from their changelogs for `odeon actor` and the console, without a host. Not a supported API.
 
-pub mod pending;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use odeon_client::state_reader::ends;
 use odeon_client::{Record, TopicPartition};
+use odeon_streams_pending::reader;
+use odeon_streams_pending::rows::CallProgress;
+pub use odeon_streams_pending::{Action, Item, Listing, Query, STATES, actor_types};
 use serde_json::{Value, json};
 
-use self::pending::reader;
-use self::pending::rows::CallProgress;
-pub use self::pending::{Action, Item, Listing, Query, STATES, actor_types};
 use super::OldState;
 use super::rows::{self, CALLS, CallRow, HELD, HeldRow, PROGRESS};
 use super::unknown_fields::Tree;

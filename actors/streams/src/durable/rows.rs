@@ -4,13 +4,13 @@
 //! `odeon-streams-pending` reads some fields of these rows by their names.
 
 use bytes::Bytes;
+pub(super) use odeon_streams_pending::rows::{CALLS, HELD, PROGRESS, call_key_of};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::call::CallError;
 use super::call_queue::RowId;
 use super::json_fields::Unread;
-pub(super) use crate::inspect::pending::rows::{CALLS, HELD, PROGRESS, call_key_of};
 use crate::state::codec::{KeyBytes, Reader, put_sized, put_time};
 use crate::{BoxError, Key, RecordHeader};
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use odeon_client::RecordHeader;
+pub(super) use odeon_streams_pending::{SKIP, hexadecimal};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,6 @@ use super::replies::Pending;
 use crate::engine::Headers;
 use crate::engine::program::{Flow, failed};
 use crate::engine::task::TaskState;
-pub(super) use crate::inspect::pending::{SKIP, hexadecimal};
 use crate::{AskError, BoxError};
 
 /// The header with `PARTITION:TOKEN`. Its value becomes the key of the reply.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use odeon_client::ClientError;
-use odeon_streams::inspect::{Action, Listing, Query, STATES, actor_types};
+use odeon_streams_pending::{Action, Listing, Query, STATES, actor_types};
 use serde::Deserialize;
 use serde_json::json;
 

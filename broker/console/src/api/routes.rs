@@ -1,7 +1,7 @@
 //! From a method and a path to a handler.
 
 use futures_util::future::{FutureExt, LocalBoxFuture};
-use odeon_streams::inspect::Action;
+use odeon_streams_pending::Action;
 
 use super::{
     ApiError, Call, Outcome, acls, cluster, connectors, dead_letters, durable, groups, plugins,

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::engine::Stores;
-use crate::inspect::pending::{Query, Selection};
 use crate::{Attempt, Call, CallError, HOUR, MINUTE, RetryAfter, SECOND};
+use odeon_streams_pending::{Query, Selection};
 
 /// The result is added to the note, and emits a record. A failure adds `R` or `U`, and `>x` makes the call `x`.
 pub(super) const FETCH: Call<Note, String, String> =
