@@ -26,12 +26,12 @@ fn every_record_reads_and_writes_back_to_the_same_bytes() {
 }
 
 #[test]
-fn every_beginning_of_a_record_is_refused() {
+fn every_truncated_record_is_rejected() {
     checks::truncations(&codecs());
 }
 
 #[test]
-fn a_damaged_record_never_panics() {
+fn a_corrupt_record_never_panics() {
     checks::damages(&codecs());
 }
 

@@ -146,7 +146,7 @@ impl TopicPartition {
     }
 }
 
-/// How the names of Connect's control topics start.
+/// The name prefix of Connect's control topics.
 pub const CONTROL_TOPIC_PREFIX: &str = "odeon-connect-";
 
 /// Whether a topic is one that a broker keeps for itself; clients may read it but not write.

@@ -1,6 +1,6 @@
-//! The words that every room shares: ids, offsets, epochs, error codes and the config registry.
+//! The types that all crates share: ids, offsets, epochs, error codes and the config registry.
 //!
-//! No I/O, no protocol, no dependencies on other rooms.
+//! This crate does no I/O, and depends on no other Odeon crate.
 
 pub mod acl;
 mod balancer;

@@ -12,7 +12,7 @@ use crate::{ErrorCode, Offset, TopicId};
 /// The feature whose level 1 permits mirroring into a cluster. Level 2 adds [`COMPACTED`] and [`OVERRIDES`].
 pub const FEATURE: &str = "odeon.mirror.version";
 
-/// How the names of the settings start. Changing one needs Alter on the cluster, and [`FEATURE`].
+/// The name prefix of the mirror's settings. Changing one needs Alter on the cluster, and [`FEATURE`].
 pub const PREFIX: &str = "odeon.mirror.";
 /// The setting of a topic or group that holds its [`MirrorState`].
 pub const STATE: &str = "odeon.mirror.state";
@@ -261,7 +261,7 @@ pub struct MirrorReport {
     pub first_copy_count: u64,
     /// When the last finished round of positions began, in milliseconds since 1970.
     pub last_round_ms: Option<i64>,
-    /// What holds the current round back.
+    /// The problem that blocks the current round.
     pub round_held_by: Option<MirrorProblem>,
     /// At most [`MirrorReport::MAX_PROBLEMS`] problems.
     pub problems: Vec<MirrorProblem>,

@@ -15,7 +15,7 @@ pub struct PropertiesError {
     pub reason: &'static str,
 }
 
-/// Reads a whole text. A key that comes twice has its last value.
+/// Parses a properties file. If a key is repeated, its last value applies.
 ///
 /// # Errors
 /// A `\u` is not followed by four hexadecimal digits.
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backslash_at_the_end_goes_on_in_the_next_line() {
+    fn a_trailing_backslash_continues_the_line() {
         assert_eq!(one("a=1,\\\n   2,\\\r\n\t3"), ("a".to_owned(), "1,2,3".to_owned()));
         assert_eq!(one("a=1\\\\"), ("a".to_owned(), "1\\".to_owned()));
         assert_eq!(one("a=1\\"), ("a".to_owned(), "1".to_owned()));

@@ -1,4 +1,4 @@
-//! A message with its header, and the four bytes before it that say how long both are.
+//! Frames: a four-byte length, a header and a message.
 
 use bytes::Bytes;
 use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message};
@@ -12,15 +12,15 @@ pub struct RequestFrame {
     pub api_key: ApiKey,
     /// The header. Its version may be one that the API does not have.
     pub header: RequestHeader,
-    /// Stands at the request's body.
+    /// A decoder that is positioned at the request's body.
     pub body: Decoder,
 }
 
 /// Reads the header of a request's frame (without the four bytes of its length).
 ///
-/// The version in the header is not checked: a server answers a version it does not have, above all
-/// that of `ApiVersions`. Read the body with [`Message::decode`], which does check, then
-/// [`Decoder::finish`] if nothing may follow.
+/// The version in the header is not checked, because a server must respond to an unsupported version, above all of
+/// `ApiVersions`. Read the body with [`Message::decode`], which does check, then call [`Decoder::finish`] if nothing
+/// may follow.
 ///
 /// # Errors
 ///

@@ -16,8 +16,8 @@ pub use frame::{
 pub use messages::{RequestHeader, ResponseHeader};
 pub use odeon_schema::{DecodeError, Decoder, EncodeError, Encoder, Message, RawTaggedField, Wire};
 
-/// The first version of `Produce` that a server says it has in `ApiVersions`, although those below
-/// the schema's first are refused: librdkafka needs to see them.
+/// The lowest version of `Produce` that `ApiVersions` advertises. Versions below the schema's first are rejected, but
+/// librdkafka needs to see them.
 pub const PRODUCE_ADVERTISED_MIN_VERSION: i16 = 0;
 
 /// A tagged field of Odeon's own: a DescribeCluster request with it asks the broker how often its
@@ -37,6 +37,6 @@ pub const ACL_SETTINGS_TAG: u32 = 20_294;
 pub trait Request: Message {
     /// The API.
     const KEY: ApiKey;
-    /// What answers it, in the same version.
+    /// The response, which has the request's version.
     type Response: Message;
 }

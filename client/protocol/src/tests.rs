@@ -79,14 +79,14 @@ fn the_header_of_a_version_that_does_not_exist_is_read() {
 }
 
 #[test]
-fn a_key_that_does_not_exist_is_refused() {
+fn a_key_that_does_not_exist_is_rejected() {
     let refused = decode_request_header(Bytes::from_static(&[0x10, 0, 0, 0, 0, 0, 0, 0, 0, 0]));
     assert_eq!(refused.unwrap_err(), DecodeError::UnknownApiKey(0x1000));
     assert!(decode_request_header(Bytes::from_static(&[0, 1, 0])).is_err());
 }
 
 #[test]
-fn the_answer_to_api_versions_has_the_header_of_version_0() {
+fn the_api_versions_response_has_header_version_0() {
     let response = ApiVersionsResponse { error_code: 35, ..Default::default() };
     let frame = split_length(&encode_response(7, ApiKey::ApiVersions, 4, &response).unwrap());
     assert_eq!(frame[..6], [0, 0, 0, 7, 0, 35]);
@@ -110,7 +110,7 @@ fn fetched_records_are_written_without_a_copy() {
 }
 
 #[test]
-fn a_null_that_the_version_does_not_allow_is_refused() {
+fn a_null_that_the_version_does_not_allow_is_rejected() {
     let request = MetadataRequest { topics: None, ..Default::default() };
     let error = EncodeError::UnexpectedNull { field: "topics" };
     assert_eq!(request.encode(&mut Encoder::new(), 0), Err(error));
@@ -118,7 +118,7 @@ fn a_null_that_the_version_does_not_allow_is_refused() {
 }
 
 #[test]
-fn bytes_after_a_response_are_refused() {
+fn bytes_after_a_response_are_rejected() {
     let response = ApiVersionsResponse::default();
     let segments = encode_response(7, ApiKey::ApiVersions, 0, &response).unwrap();
     let mut frame = split_length(&segments).to_vec();

@@ -32,12 +32,12 @@ fn every_message_reads_and_writes_back_to_the_same_bytes() {
 }
 
 #[test]
-fn every_beginning_of_a_message_is_refused() {
+fn every_truncated_message_is_rejected() {
     checks::truncations(&codecs());
 }
 
 #[test]
-fn a_damaged_message_never_panics() {
+fn a_corrupt_message_never_panics() {
     checks::damages(&codecs());
 }
 

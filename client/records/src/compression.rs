@@ -168,7 +168,7 @@ impl Codec {
 }
 
 fn gzip(data: &[u8], level: Option<i32>, out: &mut Vec<u8>) -> io::Result<()> {
-    // -1 is Kafka's word for the default.
+    // In Kafka, -1 selects the default level.
     let level = level.filter(|level| *level != -1).unwrap_or(6).clamp(1, 9);
     let mut encoder = GzEncoder::new(out, flate2::Compression::new(level.unsigned_abs()));
     encoder.write_all(data)?;

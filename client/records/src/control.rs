@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::{BatchBuilder, PreparedBatch, RecordsError};
 
-/// What a control record says. Its key is a version (0) and a type, both `i16`.
+/// The content of a control record. Its key is a version (0) and a type, both `i16`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ControlRecord {
     /// The producer's transaction is aborted.

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_checksum_of_the_standard_for_every_length_and_cut() {
+    fn the_checksum_is_crc_32c_for_every_length_and_split() {
         let bytes: Vec<u8> = (0..1_500_u32).map(|i| (i * 31 % 251) as u8).collect();
         assert_eq!(crc(b"123456789"), 0xe306_9283);
         for len in (0..300).chain([511, 512, 1_024, 1_500]) {

@@ -1,4 +1,4 @@
-//! What can be wrong with a batch's bytes.
+//! The errors of decoding a batch.
 
 /// Bytes that are not a readable record batch, or records that do not fit into one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -6,7 +6,7 @@ pub enum RecordsError {
     /// The bytes end before the batch does: a torn write, or a fetch response cut at its limit.
     #[error("the batch needs {needed} bytes, but only {available} are left")]
     Truncated {
-        /// Bytes wanted.
+        /// The number of bytes needed.
         needed: usize,
         /// Bytes there.
         available: usize,
@@ -33,10 +33,10 @@ pub enum RecordsError {
     Compression {
         /// The codec's name.
         codec: &'static str,
-        /// What the codec said.
+        /// The codec's error message.
         reason: String,
     },
-    /// The compressed records unfold to more than the reader allows: perhaps a bomb.
+    /// The records decompress to more than the reader allows, as a decompression bomb does.
     #[error("the decompressed batch exceeds {limit} bytes")]
     DecompressedTooLarge {
         /// The limit, in bytes.
@@ -45,7 +45,7 @@ pub enum RecordsError {
     /// More than a reader or the format allows.
     #[error("{what} must not exceed {limit}")]
     TooLarge {
-        /// What there is too much of.
+        /// The quantity that exceeds its limit.
         what: &'static str,
         /// The limit, in that thing's unit.
         limit: usize,

@@ -30,7 +30,7 @@ pub const HEADER_BYTES: usize = 61;
 /// The timestamp of a record that has none.
 pub const NO_TIMESTAMP: i64 = -1;
 
-/// Where the CRC stands, and where the bytes it covers start.
+/// The positions of the CRC and of the first byte that it covers.
 pub(crate) const CRC_AT: usize = 17;
 pub(crate) const CRC_COVERS_FROM: usize = 21;
 pub(crate) const ATTRIBUTES_AT: usize = 21;
@@ -45,7 +45,7 @@ pub(crate) const TRANSACTIONAL_BIT: i16 = 1 << 4;
 pub(crate) const CONTROL_BIT: i16 = 1 << 5;
 pub(crate) const DELETE_HORIZON_BIT: i16 = 1 << 6;
 
-/// Who gave a batch's records their timestamps (`message.timestamp.type`).
+/// Whether the producer or the broker set a batch's timestamps (`message.timestamp.type`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum TimestampType {
     /// The producer, each record its own.
@@ -70,7 +70,7 @@ pub struct BatchHeader {
     pub attributes: i16,
     /// The last offset less the base offset.
     pub last_offset_delta: i32,
-    /// What the records' timestamp deltas are added to, or the delete horizon; ms since 1970.
+    /// The base of the records' timestamp deltas, or the delete horizon, in milliseconds since 1970.
     pub base_timestamp: i64,
     /// The largest timestamp of a record, or the append time; ms since 1970.
     pub max_timestamp: i64,
@@ -165,12 +165,12 @@ impl BatchHeader {
     /// The records' codec.
     ///
     /// # Errors
-    /// [`RecordsError::UnknownCompression`] for the numbers 5 to 7, which nobody uses.
+    /// [`RecordsError::UnknownCompression`] for the unassigned codes 5 to 7.
     pub fn compression(&self) -> Result<Compression, RecordsError> {
         Compression::from_id((self.attributes & COMPRESSION_MASK) as u8)
     }
 
-    /// Who gave the timestamps.
+    /// Whether the producer or the broker set the timestamps.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & LOG_APPEND_TIME_BIT == 0 {
             TimestampType::CreateTime

@@ -1,5 +1,5 @@
-//! A batch ready to be appended: the header apart, so that the leader can patch it, and the body
-//! as it came, so that nobody copies it.
+//! A batch that is ready to be appended. Its header is separate, so that the leader can patch it without copying the
+//! body.
 
 use bytes::{Bytes, BytesMut};
 
@@ -99,7 +99,7 @@ impl PreparedBatch {
         self.set_max_timestamp(TimestampType::LogAppendTime, now_ms);
     }
 
-    /// Sets who gave the timestamps and the largest one, and the CRC unless nothing changed.
+    /// Sets the timestamp type and the largest timestamp, and recomputes the CRC if either changed.
     pub(crate) fn set_max_timestamp(&mut self, kind: TimestampType, max_timestamp: i64) {
         if self.header.timestamp_type() == kind && self.header.max_timestamp == max_timestamp {
             return;

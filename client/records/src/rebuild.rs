@@ -8,7 +8,7 @@ use crate::{BatchBuilder, BatchHeader, RecordView, RecordsError, TimestampType};
 /// epoch, producer, sequence, flags and codec stay. `delete_horizon_ms`, ms since 1970, is from when on
 /// tombstones and markers in it may go; `None` if they need not.
 ///
-/// Without records a header is left: it tells what the producer wrote, and where the batch ended.
+/// If no records remain, the header is kept: it preserves the producer's state and the batch's last offset.
 ///
 /// # Errors
 /// [`RecordsError::UnknownCompression`], [`RecordsError::TooLarge`] and the codec's errors.
@@ -64,7 +64,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_stays_of_a_batch_is_as_it_was(
+        fn a_rebuilt_batch_keeps_its_remaining_records_unchanged(
             codec in prop::sample::select(Compression::ALL.to_vec()),
             values in prop::collection::vec((any::<bool>(), 0..100_000i64), 1..20),
             horizon in prop::option::of(0..1_000_000i64),

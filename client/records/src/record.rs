@@ -237,7 +237,7 @@ impl Fields<'_> {
         read: impl FnOnce(&mut SliceSource<'_>) -> Result<T, Fault>,
     ) -> Result<T, RecordsError> {
         read(&mut self.source).map_err(|fault| match fault {
-            // The batch goes on, but this record does not.
+            // The record's declared length is too short; the batch itself is not truncated.
             Fault::EndsEarly => BAD_LENGTH,
             other => other.into_error(&Limits::default()),
         })

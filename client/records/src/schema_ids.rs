@@ -22,7 +22,8 @@ pub enum SchemaId {
 /// The schemas of keys (0) and of values (1), each with the index of the first record that names it.
 pub type SchemaIds = BTreeMap<(usize, SchemaId), i32>;
 
-/// Collects the ids of the wanted sides from uncompressed records that were validated. Nulls have no id.
+/// Collects the ids of keys, values or both, as `sides` selects, from validated uncompressed records. Nulls have no
+/// id.
 pub(crate) fn collect(mut records: &[u8], sides: [bool; 2]) -> Result<SchemaIds, RecordsError> {
     let (mut ids, mut index) = (SchemaIds::new(), 0);
     // The last prefix with an id on each side. Most records repeat it.

@@ -1,4 +1,4 @@
-//! What is written reads back, and what is hostile is refused.
+//! Batches round-trip, and malformed ones are rejected.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -67,7 +67,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_batch_never_panics(codec in codecs(), inputs in inputs(), cut: prop::sample::Index) {
+    fn a_truncated_batch_never_panics(codec in codecs(), inputs in inputs(), cut: prop::sample::Index) {
         let batch = build(codec, &inputs);
         let cut = batch.slice(..cut.index(batch.len()));
         prop_assert!(read(&cut).is_err());
@@ -128,7 +128,7 @@ proptest! {
 }
 
 #[test]
-fn batches_are_cut_apart_and_share_their_bytes() {
+fn batches_are_split_without_copying() {
     let one = build(Compression::None, &sample(3));
     let two = build(Compression::Lz4, &sample(2));
     let mut run = one.to_vec();
@@ -179,7 +179,7 @@ fn log_append_time_is_every_record_s_time() {
 }
 
 #[test]
-fn a_bomb_is_refused_by_every_codec() {
+fn a_bomb_is_rejected_by_every_codec() {
     let limits = Limits { max_decompressed_bytes: 100_000, ..Limits::default() };
     for codec in Compression::ALL.into_iter().skip(1) {
         let mut builder = BatchBuilder::new().codec(codec);
@@ -194,7 +194,7 @@ fn a_bomb_is_refused_by_every_codec() {
 }
 
 #[test]
-fn a_count_beyond_the_bytes_is_refused() {
+fn a_count_beyond_the_bytes_is_rejected() {
     let mut batch = build(Compression::None, &sample(1)).to_vec();
     batch[57..61].copy_from_slice(&i32::MAX.to_be_bytes());
     assert!(read(&Bytes::from(batch.clone())).is_err());

@@ -1,4 +1,4 @@
-//! Looks at a producer's batch once, on its way into a log.
+//! Validates a producer's batch in one pass, before it is appended to a log.
 //!
 //! Follows Kafka's `ProduceRequest.validateRecords`, `UnifiedLog.analyzeAndValidateRecords` and
 //! `LogValidator`, in their order. It differs on purpose where Kafka lets bytes through that
@@ -37,14 +37,14 @@ use inspect::{Findings, inspect_body, inspect_slice};
 /// A topic's `compression.type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TargetCompression {
-    /// `producer`: batches stay as they come.
+    /// `producer`: batches keep the producer's codec.
     #[default]
     Producer,
-    /// Batches of another codec are compressed anew; the level of those of this codec stays.
+    /// Batches of another codec are recompressed. Batches of this codec keep their compression level.
     Codec(Codec),
 }
 
-/// What a topic and a request ask of a batch.
+/// The requirements that a topic and a request place on a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ValidationRules {
     /// The broker's time, ms since 1970.
@@ -65,7 +65,7 @@ pub struct ValidationRules {
     pub max_segment_bytes: usize,
     /// The version of the Produce request.
     pub api_version: i16,
-    /// How much one batch may unfold to.
+    /// The limits on one decompressed batch.
     pub limits: Limits,
     /// Whether the schema ids of keys and of values are collected, and how the caller validates them.
     pub schema_validation: [Option<SubjectStrategy>; 2],
@@ -90,7 +90,7 @@ impl Default for ValidationRules {
     }
 }
 
-/// Why a batch is refused: what a partition's Produce response says.
+/// Why a batch is rejected, as reported for its partition in the Produce response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValidationError {
     /// The partition's error.
@@ -119,7 +119,8 @@ impl ValidationError {
     }
 }
 
-/// The CRC has passed when records are looked at: what is wrong in them was so at the producer.
+/// Records are inspected after the CRC has passed, so a fault in them is the producer's, and not corruption in
+/// transit.
 impl From<RecordsError> for ValidationError {
     fn from(error: RecordsError) -> Self {
         let code = match &error {
@@ -250,7 +251,7 @@ fn check_size(size: usize, rules: &ValidationRules) -> Result<(), ValidationErro
     Err(ValidationError::new(ErrorCode::MessageTooLarge, message))
 }
 
-/// What the header says about itself.
+/// Checks that the header is consistent in itself.
 fn check_header(header: &BatchHeader, limits: &Limits) -> Result<(), ValidationError> {
     let invalid = |message| Err(ValidationError::invalid(message));
     if header.last_offset_delta < 0 {

@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_without_an_end_is_refused() {
+    fn a_number_without_an_end_is_rejected() {
         assert!(SliceSource::new(&[0xff; 12]).varint().is_err());
         assert!(SliceSource::new(&[0xff; 12]).varlong().is_err());
         assert!(SliceSource::new(&[0xff; 2]).varint().is_err());

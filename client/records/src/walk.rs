@@ -26,8 +26,7 @@ pub(crate) const BAD_HEADER: RecordsError =
 pub(crate) const BYTES_LEFT: RecordsError =
     RecordsError::Corrupt("bytes follow the last record of the batch");
 
-/// What can go wrong on a walk. One byte, so that results stay in registers: a walk is some ten
-/// results per record.
+/// An error during a walk. It has one byte so that results stay in registers: each record takes about ten results.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     EndsEarly,
@@ -41,7 +40,7 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// The fault in words; [`Fault::Source`] only stands for what the source says.
+    /// Converts the fault to an error. [`Fault::Source`] is only a placeholder for the source's own error.
     #[cold]
     pub(crate) fn into_error(self, limits: &Limits) -> RecordsError {
         match self {
@@ -160,8 +159,8 @@ impl Source for SliceSource<'_> {
     }
 }
 
-/// The first record and what follows it, if all of it is there, in order, and has numbers as small as they
-/// usually are. `None` says nothing about it.
+/// The fast path: returns the first record and the bytes after it, if the record is complete and valid and has only
+/// short varints. `None` does not mean that the record is invalid.
 #[inline(always)]
 fn usual_record<'a>(bytes: &'a [u8], limits: &Limits) -> Option<(RecordShape, &'a [u8])> {
     let (length, rest) = small_number(bytes)?;
@@ -169,8 +168,8 @@ fn usual_record<'a>(bytes: &'a [u8], limits: &Limits) -> Option<(RecordShape, &'
     if length & 1 != 0 || (length >> 1) as usize > limits.max_record_bytes {
         return None;
     }
-    // Where the next one begins depends on nothing else: the processor works on several at once.
-    let (record, behind) = rest.split_at_checked((length >> 1) as usize)?;
+    // The next record's position depends only on this length, so the CPU can overlap the work on several records.
+    let (record, following) = rest.split_at_checked((length >> 1) as usize)?;
     let (_attributes, rest) = record.split_first()?;
     let (timestamp_delta, rest) = small_number(rest)?;
     let (offset_delta, rest) = small_number(rest)?;
@@ -181,7 +180,7 @@ fn usual_record<'a>(bytes: &'a [u8], limits: &Limits) -> Option<(RecordShape, &'
         offset_delta: unzigzag32(offset_delta),
         has_key,
     };
-    (headers == [0] || are_headers(headers, limits)).then_some((shape, behind))
+    (headers == [0] || are_headers(headers, limits)).then_some((shape, following))
 }
 
 /// A varint of up to three bytes, still in zigzag, and what follows it.
@@ -211,7 +210,7 @@ fn are_headers(bytes: &[u8], limits: &Limits) -> bool {
     walk_tail(&mut SliceSource::new(bytes), bytes.len() as u64, limits).is_ok()
 }
 
-/// A source of bytes that are decompressed as the walk comes to them.
+/// A source of bytes that are decompressed on demand.
 pub(crate) struct WindowSource<'a> {
     window: Window<'a>,
     start: usize,
@@ -224,7 +223,7 @@ impl<'a> WindowSource<'a> {
         Self { window, start: 0, end: 0, failure: None }
     }
 
-    /// Goes on to the next piece; `false` at the end of the data.
+    /// Advances to the next piece. Returns `false` at the end of the data.
     fn refill(&mut self) -> Result<bool, Fault> {
         self.start = 0;
         self.end = self.window.advance().map_err(|error| {
@@ -277,7 +276,7 @@ impl Source for WindowSource<'_> {
     }
 }
 
-/// What a walk sees of a record.
+/// The fields of a record that a walk extracts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordShape {
     /// Milliseconds after the batch's base timestamp.
@@ -340,7 +339,7 @@ fn walk_record<S: Source>(source: &mut S, limits: &Limits) -> Result<RecordShape
     Ok(shape)
 }
 
-/// Passes over the headers, behind which the record has to end.
+/// Skips the headers, and checks that the record ends after them.
 #[inline(always)]
 fn walk_tail<S: Source>(source: &mut S, end: u64, limits: &Limits) -> Result<(), Fault> {
     let headers = source.varint()?;

@@ -22,7 +22,7 @@ use odeon_records::{
 
 const NOW: i64 = 1_700_000_000_000;
 
-/// What is in a run of batches, in the words of `RecordsCheck.describe`.
+/// Describes a run of batches in the format of `RecordsCheck.describe`.
 fn describe(run: Bytes) -> String {
     let mut text = String::new();
     for batch in split_batches(run) {

@@ -40,7 +40,7 @@ macro_rules! decode_numbers {
 }
 
 impl Decoder {
-    /// Reads `frame` from its start, in the classic encoding until told otherwise.
+    /// Reads `frame` from its start, initially in the classic (not flexible) encoding.
     pub fn new(frame: Bytes) -> Self {
         Self { frame, position: 0, flexible: false, allowance: Remaining::UNLIMITED }
     }
@@ -72,7 +72,7 @@ impl Decoder {
         self.frame.slice(self.position..)
     }
 
-    /// Says that the message must end here.
+    /// Checks that no bytes follow the message.
     ///
     /// # Errors
     ///
@@ -391,8 +391,8 @@ impl Decoder {
         Ok(fields)
     }
 
-    /// Reads a struct's tagged fields: `read` takes a field it knows and says so; the others are
-    /// kept raw. In the classic encoding, reads nothing.
+    /// Reads a struct's tagged fields. `read` decodes a field that it knows and returns `true`; other fields are kept
+    /// as raw bytes. Reads nothing in the classic encoding.
     ///
     /// # Errors
     ///

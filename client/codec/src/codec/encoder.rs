@@ -53,7 +53,7 @@ macro_rules! encode_numbers {
 }
 
 impl Encoder {
-    /// An empty frame, in the classic encoding until told otherwise.
+    /// Creates an empty frame, initially in the classic (not flexible) encoding.
     pub fn new() -> Self {
         Self::with_capacity(256)
     }
@@ -86,14 +86,14 @@ impl Encoder {
         }
     }
 
-    /// What was written, in order; no segment is empty. Payloads of [`SHARE_FROM_BYTES`] or more
-    /// are shared with the message.
+    /// Returns the encoded segments in order; none is empty. Payloads of [`SHARE_FROM_BYTES`] or more are shared with
+    /// the message.
     pub fn finish(mut self) -> Vec<Bytes> {
         self.seal();
         self.segments.into_iter().map(Segment::freeze).collect()
     }
 
-    /// What was written, in one piece.
+    /// Returns the encoded bytes in one buffer.
     pub fn finish_contiguous(mut self) -> Bytes {
         if self.segments.is_empty() {
             return self.current.freeze();

@@ -1,6 +1,6 @@
 //! Why bytes could not be read, or a value not written.
 
-/// Bytes are not the message that they should be. Whoever sent them is at fault.
+/// The bytes are not a valid message of the expected type. This is the sender's fault.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -12,19 +12,18 @@ pub enum DecodeError {
         /// How many bytes are left.
         remaining: usize,
     },
-    /// An array says it has more elements than [`crate::MAX_ELEMENTS`] or than the bytes left.
+    /// An array declares more elements than [`crate::MAX_ELEMENTS`], or than there are bytes left.
     #[error("an array of {count} elements does not fit in {remaining} bytes")]
     TooManyElements {
-        /// How many elements it says.
+        /// The declared number of elements.
         count: usize,
         /// How many bytes are left.
         remaining: usize,
     },
-    /// A struct says it has more tagged fields than [`crate::MAX_TAGGED_FIELDS`] or than the bytes
-    /// left.
+    /// A struct declares more tagged fields than [`crate::MAX_TAGGED_FIELDS`], or than there are bytes left.
     #[error("{count} tagged fields do not fit in {remaining} bytes")]
     TooManyTaggedFields {
-        /// How many tagged fields it says.
+        /// The declared number of tagged fields.
         count: usize,
         /// How many bytes are left.
         remaining: usize,
@@ -38,7 +37,7 @@ pub enum DecodeError {
     /// A string is longer than [`crate::MAX_STRING_BYTES`].
     #[error("a string of {0} bytes is too long")]
     StringTooLong(usize),
-    /// A varint goes on past its 32 or 64 bits.
+    /// A varint is longer than its 32 or 64 bits allow.
     #[error("a varint is too long")]
     VarintTooLong,
     /// A field that cannot be null is null.
@@ -49,9 +48,9 @@ pub enum DecodeError {
     TagSize {
         /// The field's tag.
         tag: u32,
-        /// How many bytes its size says.
+        /// The declared size in bytes.
         said: usize,
-        /// How many bytes its value took.
+        /// The size of the decoded value in bytes.
         taken: usize,
     },
     /// The message has no such version.

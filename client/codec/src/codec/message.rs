@@ -1,4 +1,4 @@
-//! What every generated struct is.
+//! The traits that generated structs implement.
 
 use std::fmt::Debug;
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::{EncodeError, Encoder};
 
-/// A tagged field that the schema does not know, kept as it came.
+/// A tagged field that the schema does not define, kept as raw bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RawTaggedField {
     /// Its tag.

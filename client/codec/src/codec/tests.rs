@@ -22,7 +22,7 @@ fn written(write: impl FnOnce(&mut Encoder)) -> Bytes {
 }
 
 #[test]
-fn a_hostile_array_count_is_refused_before_room_is_made() {
+fn a_hostile_array_count_is_rejected_before_allocating() {
     let mut classic = decoder(&i32::MAX.to_be_bytes(), false);
     let error = DecodeError::TooManyElements { count: i32::MAX as usize, remaining: 0 };
     assert_eq!(classic.array::<i32>(0), Err(error));
@@ -46,8 +46,8 @@ fn an_array_has_a_million_elements_at_most() {
 }
 
 #[test]
-fn an_array_that_cannot_be_filled_makes_room_for_little() {
-    // 400,000 elements of 24 bytes each are said, and 400,000 bytes are there.
+fn an_array_that_cannot_be_filled_allocates_little() {
+    // The array declares 400,000 elements of 24 bytes each, but only 400,000 bytes follow.
     let mut frame = vec![0xff; 400_004];
     frame[..4].copy_from_slice(&400_000i32.to_be_bytes());
     let refused = decoder(&frame, false).array::<String>(0);
@@ -55,7 +55,7 @@ fn an_array_that_cannot_be_filled_makes_room_for_little() {
 }
 
 #[test]
-fn a_hostile_payload_length_is_refused() {
+fn a_hostile_payload_length_is_rejected() {
     for flexible in [false, true] {
         let refused = decoder(&[0x7f, 0xff, 0xff, 0xff, 1], flexible).nullable_bytes();
         assert!(matches!(refused, Err(DecodeError::Truncated { .. })), "{refused:?}");
@@ -63,7 +63,7 @@ fn a_hostile_payload_length_is_refused() {
 }
 
 #[test]
-fn a_hostile_string_length_is_refused() {
+fn a_hostile_string_length_is_rejected() {
     let refused = decoder(&[0x7f, 0xff, b'a'], false).string();
     assert_eq!(refused, Err(DecodeError::Truncated { wanted: 0x7fff, remaining: 1 }));
     let refused = decoder(&[0x81, 0x80, 0x02, b'a'], true).string();
@@ -71,7 +71,7 @@ fn a_hostile_string_length_is_refused() {
 }
 
 #[test]
-fn more_than_ten_thousand_tagged_fields_are_refused() {
+fn more_than_ten_thousand_tagged_fields_are_rejected() {
     let mut frame = written(|e| e.uvarint(10_001)).to_vec();
     frame.resize(100_000, 0);
     let refused = decoder(&frame, true).unknown_tags();
@@ -95,7 +95,7 @@ fn a_tagged_field_takes_exactly_its_size() {
 }
 
 #[test]
-fn a_varint_that_does_not_end_is_refused() {
+fn a_varint_that_does_not_end_is_rejected() {
     assert_eq!(decoder(&[0xff; 11], true).uvarlong(), Err(DecodeError::VarintTooLong));
     assert_eq!(decoder(&[0xff; 6], true).uvarint(), Err(DecodeError::VarintTooLong));
     assert_eq!(decoder(&[0xff, 0xff, 0xff, 0xff, 0x0f], true).uvarint(), Ok(u32::MAX));
@@ -142,7 +142,7 @@ fn a_payload_first_in_the_frame_leaves_no_empty_segment() {
 }
 
 #[test]
-fn a_field_that_the_version_lacks_is_refused_when_set() {
+fn a_field_that_the_version_lacks_is_rejected_when_set() {
     let record = PartitionRecord {
         eligible_leader_replicas: Some(vec![1]),
         directories: vec![odeon_model::Uuid::ONE],
@@ -177,7 +177,7 @@ fn unknown_tagged_fields_are_kept_and_stay_in_order() {
 }
 
 #[test]
-fn a_version_that_does_not_exist_is_refused() {
+fn a_version_that_does_not_exist_is_rejected() {
     let error = DecodeError::UnsupportedVersion { message: "PartitionRecord", version: 3 };
     assert_eq!(PartitionRecord::decode(&mut Decoder::new(Bytes::new()), 3), Err(error));
     let error = EncodeError::UnsupportedVersion { message: "PartitionRecord", version: -1 };

@@ -1,4 +1,4 @@
-//! What must hold for every message, whichever crate it is in.
+//! The properties that every generated message must have. The tests of `odeon-protocol` share this file.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use crate::sampler::{Random, Schema, schemas};
 /// How many samples are made of each message and version.
 const SAMPLES: u64 = 12;
 
-/// A message's type behind functions, to walk over all of them.
+/// A message type's functions with the type erased, so that tests can iterate over all messages.
 #[derive(Clone, Copy)]
 pub struct Codec {
     /// Kafka's name for it.

@@ -1,4 +1,4 @@
-//! A node's configs, typed: what the file `server.properties` says, with defaults and checks.
+//! A node's typed configuration: the settings of `server.properties`, with defaults and validation.
 //!
 //! Source: `kafka.server.KafkaConfig`.
 

@@ -1,4 +1,4 @@
-//! What the keys of a node must fulfil together.
+//! Checks that a node's settings are consistent with each other.
 //!
 //! Source: `kafka.server.KafkaConfig.validateValues`.
 

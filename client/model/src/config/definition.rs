@@ -1,4 +1,4 @@
-//! What one config key is: its type, default, bounds, and where it may be set.
+//! The definition of a config key: its type, default, bounds, and where it may be set.
 
 use std::fmt;
 
@@ -27,7 +27,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
-    /// The number that `DescribeConfigs` answers with.
+    /// The code in a `DescribeConfigs` response.
     pub const fn code(self) -> i8 {
         self as i8
     }
@@ -54,7 +54,7 @@ impl fmt::Display for ConfigType {
     }
 }
 
-/// What kind of thing a key configures.
+/// The type of resource that a key configures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Scope {
     /// A topic.
@@ -91,10 +91,10 @@ impl UpdateMode {
     }
 }
 
-/// How much a key matters to most people.
+/// The importance of a key for most users.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Importance {
-    /// Look at it before going live.
+    /// Should be reviewed before use in production.
     High,
     /// Good to know.
     Medium,
@@ -102,7 +102,7 @@ pub enum Importance {
     Low,
 }
 
-/// The value of a key that nobody set.
+/// The value of a key that is not set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DefaultValue {
     /// There is none: the key must be set.
@@ -113,7 +113,7 @@ pub enum DefaultValue {
     Text(&'static str),
 }
 
-/// What a value must fulfil beyond its type.
+/// A constraint on a value, in addition to its type.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Validator {
     /// Nothing more.
@@ -173,7 +173,7 @@ pub enum Unit {
 pub struct Synonym {
     /// The broker key's name.
     pub name: &'static str,
-    /// How its value becomes one of the topic's key.
+    /// The conversion of its value to the unit of the topic's key.
     pub unit: Unit,
 }
 
@@ -186,21 +186,21 @@ pub struct ConfigDef {
     pub name: &'static str,
     /// The value's type.
     pub kind: ConfigType,
-    /// The value when nobody set one.
+    /// The value if the key is not set.
     pub default: DefaultValue,
-    /// What the value must fulfil beyond its type.
+    /// The constraint on the value, in addition to its type.
     pub validator: Validator,
     /// What the key configures.
     pub scope: Scope,
     /// Whether it may change at run time.
     pub update: UpdateMode,
-    /// How much it matters.
+    /// The importance for most users.
     pub importance: Importance,
     /// Hidden from `DescribeConfigs` unless it is set.
     pub internal: bool,
     /// Known only as a dynamic setting, so not described unless it is set.
     pub dynamic_only: bool,
-    /// Broker keys that the default comes from, the first one set wins.
+    /// The broker keys that provide the default. The first one that is set applies.
     pub synonyms: &'static [Synonym],
     /// One sentence for people.
     pub doc: &'static str,

@@ -1,5 +1,4 @@
-//! The answers to `DescribeConfigs`: every key with its value, where that comes from, and what
-//! lies behind it.
+//! Builds `DescribeConfigs` results: every key with its value, its source and its synonyms.
 //!
 //! Source: `kafka.server.ConfigHelper`.
 
@@ -11,7 +10,7 @@ use super::registry::{
 };
 use super::value::validate;
 
-/// A place where a value is set, or would come from.
+/// A key and layer that sets a value, or would set it if it were not overridden.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DescribedSynonym {
     /// The key there.
@@ -80,7 +79,7 @@ pub fn describe_topic(overrides: &ConfigMap, broker: BrokerLayers<'_>) -> Vec<De
             let mut synonyms = def
                 .synonyms
                 .first()
-                .map(|first| broker_places(first.name, broker))
+                .map(|first| described_synonyms(first.name, broker))
                 .unwrap_or_default();
             if overrides.contains_key(def.name) {
                 let source = ConfigSource::DynamicTopicConfig;
@@ -106,7 +105,7 @@ pub fn describe_group(overrides: &ConfigMap, broker: BrokerLayers<'_>) -> Vec<De
                 source,
             };
             let mut synonyms = match def.synonyms.first() {
-                Some(first) => broker_places(first.name, broker),
+                Some(first) => described_synonyms(first.name, broker),
                 None => vec![DescribedSynonym {
                     value: def.default_text().map(str::to_owned),
                     ..place(ConfigSource::DefaultConfig)
@@ -168,15 +167,15 @@ fn broker_entry(
         (None, def) => def.and_then(ConfigDef::default_text).map(str::to_owned),
     };
     let dynamic = def.is_some_and(|def| def.name == name && def.update != UpdateMode::ReadOnly);
-    let mut places = broker_places(name, broker);
+    let mut places = described_synonyms(name, broker);
     places.retain(|place| keep(place.source));
     DescribedConfig::new(name, def, value, !dynamic, places)
 }
 
-/// The places behind a broker key, the strongest first, from the first one of exactly this name
-/// on: a weaker key alone, such as `log.retention.hours`, does not count as a place of
-/// `log.retention.ms`. That is Kafka's rule.
-fn broker_places(name: &str, broker: BrokerLayers<'_>) -> Vec<DescribedSynonym> {
+/// Returns a broker key's synonyms in order of precedence, starting at the first one with exactly this name. As in
+/// Kafka, a key of lower precedence alone, such as `log.retention.hours`, is therefore not listed for
+/// `log.retention.ms`.
+fn described_synonyms(name: &str, broker: BrokerLayers<'_>) -> Vec<DescribedSynonym> {
     let hidden = is_sensitive(find_broker_or_listener(name));
     let names = broker_synonyms(name);
     let place = |name: &str, text: &str, source| DescribedSynonym {

@@ -14,7 +14,7 @@ const SHOWN_CHARACTERS: usize = 200;
 pub struct ConfigError {
     /// The key at fault; empty when it is no single one.
     pub key: String,
-    /// The code to answer a client with.
+    /// The error code for the response.
     pub code: ErrorCode,
     /// The sentence for people.
     pub message: String,
@@ -49,7 +49,7 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// Cuts a text that came from outside to a length that fits a message.
+/// Truncates untrusted text to a length that fits in a message.
 pub(super) fn shorten(text: &str) -> String {
     match text.char_indices().nth(SHOWN_CHARACTERS) {
         Some((end, _)) => format!("{}...", &text[..end]),

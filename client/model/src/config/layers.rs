@@ -1,4 +1,4 @@
-//! Which value of a config holds: a resource's own settings come first, then the broker's layers.
+//! Resolves a config's effective value: a resource's own settings take precedence over the broker's layers.
 
 use super::definition::{ConfigDef, Unit};
 use super::registry::{ConfigMap, find_broker};
@@ -16,7 +16,7 @@ pub enum ConfigSource {
     DynamicDefaultBrokerConfig = 3,
     /// Set in the node's properties file.
     StaticBrokerConfig = 4,
-    /// Nobody set it.
+    /// The key is not set.
     DefaultConfig = 5,
     /// The level of a logger.
     DynamicBrokerLoggerConfig = 6,
@@ -27,13 +27,13 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
-    /// The number that `DescribeConfigs` answers with.
+    /// The code in a `DescribeConfigs` response.
     pub const fn code(self) -> i8 {
         self as i8
     }
 }
 
-/// What is set on a broker, the strongest layer first.
+/// A broker's settings, as layers in order of precedence.
 #[derive(Clone, Copy)]
 pub struct BrokerLayers<'a> {
     /// Set for this broker at run time.
@@ -58,7 +58,7 @@ impl<'a> BrokerLayers<'a> {
         Self { statics, ..Self::default() }
     }
 
-    /// What is set under a name, and in which layer.
+    /// Returns the value that is set for a name, and its layer.
     pub fn get(&self, name: &str) -> Option<(&'a str, ConfigSource)> {
         self.layers()
             .into_iter()
@@ -83,8 +83,8 @@ impl<'a> BrokerLayers<'a> {
         merged
     }
 
-    /// The value of a broker key; `None` when it has none. A text that is not valid counts as
-    /// unset: it was refused when it was proposed, so it can only come from another version.
+    /// Returns the value of a broker key, if it has one. An invalid value counts as unset: values are validated when
+    /// they are proposed, so only another version can have stored it.
     pub fn value(&self, name: &str) -> Option<Value> {
         let def = find_broker(name)?;
         let set = self.get(name).and_then(|(text, _)| validate(def, text).ok());
@@ -97,8 +97,8 @@ pub(super) fn default_value(def: &ConfigDef) -> Option<Value> {
     def.default_text().and_then(|text| validate(def, text).ok())
 }
 
-/// The value that holds for a topic's or group's key: its own, or the first of the broker keys
-/// behind it that has one, or its default.
+/// Returns the effective value of a topic's or group's key: its own value, or else that of its first broker synonym
+/// that has one, or else its default.
 pub(super) fn effective(
     def: &ConfigDef,
     own: &ConfigMap,

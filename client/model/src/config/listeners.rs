@@ -117,7 +117,7 @@ impl fmt::Display for HostPortText<'_> {
 pub struct Voter {
     /// Its node id.
     pub id: NodeId,
-    /// Where its controller listener is.
+    /// The address of its controller listener.
     pub address: HostPort,
 }
 

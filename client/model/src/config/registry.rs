@@ -72,14 +72,14 @@ pub fn find_broker(name: &str) -> Option<&'static ConfigDef> {
     BROKER.binary_search_by_key(&name, |def| def.name).ok().map(|index| BROKER[index])
 }
 
-/// The broker key that a name stands for: itself, or the key behind a listener's prefix such as
+/// Finds a broker key by its name, which may have a listener prefix, as in
 /// `listener.name.internal.ssl.keystore.location`.
 pub fn find_broker_or_listener(name: &str) -> Option<&'static ConfigDef> {
     find_broker(name).or_else(|| find_broker(without_listener_prefix(name)?))
 }
 
-/// The key behind `listener.name.<listener>.`, and behind a SASL mechanism's prefix if there is
-/// one; `None` when the name carries no listener's prefix.
+/// Strips `listener.name.<listener>.` and any SASL mechanism prefix from a name. Returns `None` if the name has no
+/// listener prefix.
 pub fn without_listener_prefix(name: &str) -> Option<&str> {
     let (listener, key) = name.strip_prefix("listener.name.")?.split_once('.')?;
     if listener.is_empty() || key.is_empty() {

@@ -163,7 +163,7 @@ fn review_unknown(key: &str, nearest: Option<String>, security: &SecurityInUse) 
     ignored(if may_be_secret { "[hidden]" } else { key }, reason, is_rejected)
 }
 
-/// Whether the value only says that a feature is not wanted, which Odeon honours by lacking it.
+/// Whether the value only disables a feature, which Odeon honours by not having it.
 fn is_off(def: &ConfigDef, text: &str) -> bool {
     let is_switch = def.default_text() == Some("false");
     text.trim().is_empty() || is_switch && validate(def, text) == Ok(Value::Boolean(false))

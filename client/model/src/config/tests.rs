@@ -1,6 +1,6 @@
-//! Tests of the registry. The files under `tests/` are what a Kafka 4.4.0 broker answered to
-//! `DescribeConfigs`: name, value, source, rw or ro, secret, type, synonyms. One value is changed:
-//! Kafka showed `log.retention.hours` as 168 although its file said 100.
+//! Tests of the registry. The files under `tests/` are a Kafka 4.4.0 broker's `DescribeConfigs` responses: name,
+//! value, source, rw or ro, secret, type, synonyms. One value is changed: Kafka showed `log.retention.hours` as 168
+//! although its file set it to 100.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ fn map(entries: &[(&str, &str)]) -> ConfigMap {
     entries.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect()
 }
 
-/// What was set on the broker that gave the answers.
+/// The settings of the broker whose responses were recorded.
 struct Golden {
     dynamic_broker: ConfigMap,
     dynamic_default: ConfigMap,
@@ -185,7 +185,7 @@ fn every_key_has_a_valid_default_and_a_sentence() {
 }
 
 #[test]
-fn topic_values_are_accepted_and_refused_as_by_kafka() {
+fn topic_values_are_accepted_and_rejected_as_by_kafka() {
     let accepted = [
         ("cleanup.policy", ""),
         ("cleanup.policy", " "),

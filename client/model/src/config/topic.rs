@@ -39,7 +39,7 @@ pub enum TopicCompression {
     Zstd(i32),
 }
 
-/// Whose clock the timestamps of a topic's records come from.
+/// Whether the producer or the broker sets the timestamps of a topic's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum TimestampType {
     /// The producer's.
@@ -49,7 +49,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// What happens to a topic's old records; both may hold, or neither.
+/// Whether a topic's old records are deleted, compacted, both or neither.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct CleanupPolicy {
     /// Old segments are deleted.
@@ -87,15 +87,15 @@ pub struct TopicConfig {
     pub compaction_limits: Option<std::sync::Arc<[Offset]>>,
     /// How batches are stored.
     pub compression: TopicCompression,
-    /// Whose clock timestamps come from.
+    /// Whether the producer or the broker sets timestamps.
     pub message_timestamp_type: TimestampType,
-    /// How far a timestamp may lie behind the broker's clock.
+    /// How much earlier than the broker's clock a timestamp may be.
     pub message_timestamp_before_max_ms: i64,
-    /// How far a timestamp may lie ahead of the broker's clock.
+    /// How much later than the broker's clock a timestamp may be.
     pub message_timestamp_after_max_ms: i64,
     /// How long tombstones stay readable.
     pub delete_retention_ms: i64,
-    /// How long a deleted segment's files still lie on disk.
+    /// How long a deleted segment's files remain on disk.
     pub file_delete_delay_ms: i64,
     /// Sync after this many records, in page-cache mode; `i64::MAX` is never.
     pub flush_messages: i64,

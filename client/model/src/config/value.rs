@@ -91,7 +91,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// Reads a text as the key's type, without a look at its bounds.
+/// Parses text as the key's type, without checking its bounds.
 ///
 /// # Errors
 /// The text is no value of that type.

@@ -9,7 +9,7 @@ use crate::{checks, codecs};
 const NOT_THEIRS: [(&str, i16); 3] =
     [("InitProducerIdRequest", 6), ("OffsetCommitRequest", 10), ("OffsetFetchRequest", 10)];
 
-/// What the other implementation reads and writes again; none if it lacks the version.
+/// Decodes and encodes a message with the other implementation. Returns `None` if that lacks the version.
 fn theirs(
     category: &str,
     key: i16,

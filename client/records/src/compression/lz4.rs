@@ -23,7 +23,7 @@ const INDEPENDENT_BLOCKS: u8 = 1 << 5;
 const BLOCK_CHECKSUMS: u8 = 1 << 4;
 const CONTENT_SIZE: u8 = 1 << 3;
 const CONTENT_CHECKSUM: u8 = 1 << 2;
-/// What a frame may choose; the other flags are as they must be.
+/// The optional flags of a frame. All other flags have fixed values.
 const CHOICES: u8 = BLOCK_CHECKSUMS | CONTENT_SIZE | CONTENT_CHECKSUM;
 
 const BLOCKS_OF_64_KIB: u8 = 4 << 4;

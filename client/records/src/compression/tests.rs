@@ -1,4 +1,4 @@
-//! What a codec writes it reads, and so do others; what is cut or changed is refused.
+//! Each codec round-trips and works with other implementations. Truncated or corrupt data is rejected.
 
 use std::io::{Read, Write};
 
@@ -79,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn an_lz4_frame_without_its_end_is_refused(data in data(), cut: prop::sample::Index) {
+    fn an_lz4_frame_without_its_end_is_rejected(data in data(), cut: prop::sample::Index) {
         let frame = compress(Compression::Lz4.into(), &data);
         let cut = frame.slice(..cut.index(frame.len()));
         prop_assert!(Compression::Lz4.decompress(&cut, LIMIT).is_err());
@@ -178,7 +178,7 @@ fn raw_snappy_is_read_too() {
 }
 
 #[test]
-fn lz4_frames_that_java_cannot_read_are_refused() {
+fn lz4_frames_that_java_cannot_read_are_rejected() {
     let linked = FrameInfo::new().block_mode(BlockMode::Linked);
     let linked = frame(linked.block_size(BlockSize::Max64KB), &[7; 1000]);
     // Another magic, and nothing but blocks.
@@ -191,7 +191,7 @@ fn lz4_frames_that_java_cannot_read_are_refused() {
 }
 
 #[test]
-fn lz4_frames_may_say_how_large_they_are() {
+fn lz4_frames_may_declare_their_content_size() {
     let info = FrameInfo::new().block_mode(BlockMode::Independent);
     let frame = Bytes::from(frame(info.content_size(Some(200_000)), &[7; 200_000]));
     let opened = Compression::Lz4.decompress(&frame, LIMIT).unwrap();

@@ -11,7 +11,7 @@ use crate::{BatchHeader, Compression, TimestampType};
 
 pub(super) const MAX_RECORD_ERRORS: usize = 1_000;
 
-/// What a look at the records gives.
+/// The result of inspecting a batch's records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Findings {
     pub(super) max_timestamp: i64,
@@ -41,7 +41,7 @@ pub(super) fn inspect_body(
     inspector.finish(records.position())
 }
 
-/// Walks over records that came in the codec `source` and are not compressed now.
+/// Inspects uncompressed records that the producer sent with the codec `source`.
 pub(super) fn inspect_slice(
     payload: &[u8],
     header: &BatchHeader,
@@ -126,7 +126,7 @@ impl<'a> Inspector<'a> {
         timestamp: i64,
     ) -> Result<(), ValidationError> {
         if offset_delta as usize != index {
-            // Whatever follows is at the wrong place too: not worth a list.
+            // All later records would have a wrong offset too, so only the first is reported.
             let message = format!("record {index} has the offset delta {offset_delta}");
             let record_errors = vec![(index as i32, message.clone())];
             return Err(ValidationError { record_errors, ..ValidationError::invalid(message) });
@@ -135,8 +135,8 @@ impl<'a> Inspector<'a> {
             self.note(index, || "a record of a compacted topic needs a key".to_owned());
             return Ok(());
         }
-        // Kafka looks at the claimed time alone, and then drops the claim: the records' own times
-        // come to light, so they are judged too.
+        // If a producer claims log-append time, Kafka checks only the batch's timestamp and then clears the claim.
+        // That exposes the records' own timestamps, so they are checked here too.
         let create_time = self.rules.timestamp_type == TimestampType::CreateTime;
         let claimed = self.stamped.unwrap_or(timestamp);
         if self.stamped.is_some() && (!create_time || claimed == NO_TIMESTAMP) {

@@ -65,7 +65,7 @@ fn a_validated_batch_reports_its_decompressed_size() {
 }
 
 #[test]
-fn records_that_are_alike_are_each_refused_and_the_newest_is_found_among_them() {
+fn records_that_are_alike_are_each_rejected_and_the_newest_is_found_among_them() {
     let refused = validate(batch(&[NOW + 7_200_000; 70]), &rules()).unwrap_err();
     assert!(refused.record_errors.iter().map(|(at, _)| *at).eq(0..70));
     let mut timestamps = [NOW; 200];
@@ -75,7 +75,7 @@ fn records_that_are_alike_are_each_refused_and_the_newest_is_found_among_them() 
 }
 
 #[test]
-fn what_is_not_one_whole_batch_of_format_2_is_refused() {
+fn what_is_not_one_whole_batch_of_format_2_is_rejected() {
     let good = batch(&[NOW]);
     let twice = Bytes::from([&good[..], &good[..]].concat());
     let tail = Bytes::from([&good[..], &[0][..]].concat());
@@ -107,7 +107,7 @@ fn a_wrong_crc_is_a_corrupt_message() {
 }
 
 #[test]
-fn a_header_that_contradicts_itself_is_refused() {
+fn a_header_that_contradicts_itself_is_rejected() {
     let good = batch(&[NOW, NOW]);
     for bytes in [
         set(&good, 23, (-1i32).to_be_bytes()),
@@ -175,7 +175,7 @@ fn a_compacted_topic_names_the_records_without_a_key() {
 }
 
 #[test]
-fn timestamps_outside_the_limits_are_refused_by_record() {
+fn timestamps_outside_the_limits_are_rejected_by_record() {
     let rules = ValidationRules { before_max_ms: 100, after_max_ms: 10, ..rules() };
     assert!(validate(batch(&[NOW - 100, NOW + 10, -1]), &rules).is_ok());
     let error = validate(batch(&[NOW - 101, NOW, NOW + 11]), &rules).unwrap_err();
@@ -208,7 +208,7 @@ fn log_append_time_is_stamped() {
 }
 
 #[test]
-fn a_producer_s_log_append_time_is_judged_as_kafka_judges_it() {
+fn a_producer_s_log_append_time_is_validated_as_in_kafka() {
     let stamped = |time| Bytes::from(builder(&[NOW]).log_append_time(time).build().unwrap());
     let append_time = ValidationRules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
     assert_eq!(refusal(stamped(NOW), &append_time), ErrorCode::InvalidTimestamp);
@@ -225,7 +225,7 @@ fn a_producer_s_log_append_time_is_judged_as_kafka_judges_it() {
 }
 
 #[test]
-fn a_wrong_max_timestamp_is_put_right() {
+fn a_wrong_max_timestamp_is_corrected() {
     let sent = set(&batch(&[NOW - 1, NOW]), 35, 99i64.to_be_bytes());
     let prepared = validate(sent, &rules()).unwrap();
     assert_eq!(prepared.header().max_timestamp, NOW);
@@ -280,7 +280,7 @@ fn a_topic_s_codec_replaces_the_producer_s() {
 }
 
 #[test]
-fn bombs_are_refused_without_being_unfolded() {
+fn bombs_are_rejected_without_full_decompression() {
     for codec in Compression::ALL.into_iter().skip(1) {
         let mut builder = BatchBuilder::new().codec(codec);
         builder.push(NOW, None, Some(&vec![0; 5_000_000]), &[]).unwrap();
@@ -292,7 +292,7 @@ fn bombs_are_refused_without_being_unfolded() {
 }
 
 #[test]
-fn a_record_that_unfolds_too_far_is_invalid() {
+fn a_record_that_decompresses_beyond_the_limit_is_invalid() {
     for codec in Compression::ALL {
         let sent = Bytes::from(builder(&[NOW]).codec(codec).build().unwrap());
         let limits = Limits { max_record_bytes: 50, ..Limits::default() };
@@ -309,9 +309,9 @@ fn a_record_that_unfolds_too_far_is_invalid() {
 }
 
 proptest! {
-    /// Bytes behind a right CRC are as hostile as those behind a wrong one.
+    /// A correct CRC does not make a batch's bytes trustworthy.
     #[test]
-    fn what_passes_can_be_read(
+    fn a_batch_that_passes_validation_can_be_read(
         codec in proptest::sample::select(Compression::ALL.to_vec()),
         changes in proptest::collection::vec((any::<prop::sample::Index>(), 0u8..), 0..4),
     ) {

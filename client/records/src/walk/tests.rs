@@ -38,7 +38,7 @@ fn a_walk_visits_every_record_and_rejects_a_wrong_count() {
 
 proptest! {
     #[test]
-    fn usual_records_are_seen_as_such(
+    fn usual_records_take_the_fast_path(
         deltas in [0..1 << 20, 0..1 << 20],
         key in proptest::option::of(0usize..20_000),
         value_bytes in 0usize..20_000,
@@ -53,7 +53,7 @@ proptest! {
     }
 
     #[test]
-    fn a_record_with_a_wrong_byte_is_the_same_to_both_ways(
+    fn the_fast_and_general_paths_agree_on_a_corrupt_record(
         deltas in [0..300, 0..300],
         key in proptest::option::of(0usize..5),
         value_bytes in 0usize..80,
@@ -62,10 +62,10 @@ proptest! {
     ) {
         let mut bytes = record(deltas, key, value_bytes);
         *at.get_mut(&mut bytes) = byte;
-        if let Some((shape, behind)) = usual_record(&bytes, &Limits::default()) {
+        if let Some((shape, following)) = usual_record(&bytes, &Limits::default()) {
             let mut general = SliceSource::new(&bytes);
             prop_assert_eq!(walk_record(&mut general, &Limits::default()), Ok(shape));
-            prop_assert_eq!(behind, general.at_hand());
+            prop_assert_eq!(following, general.at_hand());
         }
     }
 }

@@ -1,4 +1,4 @@
-//! How the typed configs of a node are read out of its layers.
+//! Reads a node's typed configuration from its config layers.
 
 use super::{
     GroupSettings, LogSettings, NetworkSettings, OffsetsSettings, QuorumSettings,

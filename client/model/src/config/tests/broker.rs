@@ -42,7 +42,7 @@ fn the_smallest_file_makes_a_node() {
 }
 
 #[test]
-fn a_wrong_file_is_refused_with_the_key_at_fault() {
+fn a_wrong_file_is_rejected_with_the_key_at_fault() {
     for (change, key) in [
         ("node.id=UNSET", "node.id"),
         ("node.id=-1", "node.id"),
@@ -110,7 +110,7 @@ fn a_broker_alone_finds_its_quorum_elsewhere() {
 }
 
 #[test]
-fn run_time_settings_are_laid_over_the_file() {
+fn dynamic_settings_override_the_file() {
     let config = read("max.connections=5").unwrap();
     let (own, all) = (map(&[("max.connections", "7")]), map(&[("background.threads", "3")]));
     let changed = config.with_dynamic(&own, &all).unwrap();
