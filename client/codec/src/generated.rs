@@ -7,16 +7,8 @@
 pub mod consumer_protocol;
 /// The group coordinator's records in `__consumer_offsets`.
 pub mod group;
-/// Control records, and the files beside a log's segments.
-pub mod log;
 /// The records of the metadata log.
 pub mod metadata;
-/// A principal, as forwarded requests carry it.
-pub mod principal;
-/// The quorum's control records and state.
-pub mod raft;
-/// The records of the remote log's metadata topic.
-pub mod remote;
 /// The share coordinator's records in `__share_group_state`.
 pub mod share;
 /// The transaction coordinator's records in `__transaction_state`.

@@ -1,9 +1,8 @@
 //! Kafka's wire codec, and the records that Kafka keeps in its own logs and files.
 //!
-//! [`Decoder`] and [`Encoder`] are the primitives; every struct under [`metadata`], [`group`],
-//! [`transaction`], [`share`], [`consumer_protocol`], [`log`], [`raft`], [`remote`] and
-//! [`principal`], like every request and response of `odeon-protocol`, is generated from Kafka's
-//! message schemas by `cargo xtask codegen`.
+//! [`Decoder`] and [`Encoder`] are the primitives. Every struct under [`metadata`], [`group`], [`transaction`],
+//! [`share`] and [`consumer_protocol`], like every request and response of `odeon-protocol`, is generated from
+//! Kafka's message schemas by `cargo xtask codegen`.
 //!
 //! A decoder trusts nothing: each length and count is checked against the bytes that remain
 //! before anything is allocated. Payloads (`bytes` and `records` fields) are slices of the frame,
@@ -20,6 +19,4 @@ pub use codec::message::{Message, Record, Wire};
 pub use codec::tagged::{RawTaggedField, TagWriter};
 #[doc(hidden)]
 pub use codec::{decode_nullable, encode_nullable};
-pub use generated::{
-    consumer_protocol, group, log, metadata, principal, raft, remote, share, transaction,
-};
+pub use generated::{consumer_protocol, group, metadata, share, transaction};

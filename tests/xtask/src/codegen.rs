@@ -39,7 +39,8 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     find_schemas(&folder, &mut paths)?;
     paths.sort();
     let mut files = BTreeMap::new();
-    let specs = spec::read_all(&paths)?;
+    let mut specs = spec::read_all(&paths)?;
+    specs.retain(|spec| !layout::is_unused(spec));
     layout::generate(&specs, &mut files)?;
     write_all(&files)?;
     println!("{} messages in {} files", specs.len(), files.len());

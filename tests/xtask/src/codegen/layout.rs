@@ -21,29 +21,41 @@ const TABLE: &str = "client/codec/tests/wire/schemas.txt";
 const RECORD_LIST: &str = "client/codec/tests/wire/records.rs";
 
 /// The record modules and what they are about.
-const GROUPS: [(&str, &str); 9] = [
+const GROUPS: [(&str, &str); 5] = [
     (
         "consumer_protocol",
         "What consumers of the classic protocol tell each other through a group.",
     ),
     ("group", "The group coordinator's records in `__consumer_offsets`."),
-    ("log", "Control records, and the files beside a log's segments."),
     ("metadata", "The records of the metadata log."),
-    ("principal", "A principal, as forwarded requests carry it."),
-    ("raft", "The quorum's control records and state."),
-    ("remote", "The records of the remote log's metadata topic."),
     ("share", "The share coordinator's records in `__share_group_state`."),
     ("transaction", "The transaction coordinator's records in `__transaction_state`."),
 ];
 
+/// The records that Odeon does not use, or encodes by hand. Those of the remote log are also omitted.
+const UNUSED_RECORDS: [&str; 11] = [
+    "AbortedTxn",
+    "ControlRecordTypeSchema",
+    "DefaultPrincipalData",
+    "EndTxnMarker",
+    "KRaftVersionRecord",
+    "LeaderChangeMessage",
+    "ProducerSnapshot",
+    "QuorumStateData",
+    "SnapshotFooterRecord",
+    "SnapshotHeaderRecord",
+    "VotersRecord",
+];
+
+/// Whether a schema needs no code. Every API gets code, even if no node serves it, because `odeon_client::raw` can send
+/// any request to Kafka.
+pub(super) fn is_unused(spec: &MessageSpec) -> bool {
+    UNUSED_RECORDS.contains(&spec.name.as_str()) || spec.name.starts_with("Remote")
+}
+
 fn group_of(spec: &MessageSpec) -> Option<&'static str> {
     Some(match spec.name.as_str() {
         "ConsumerProtocolAssignment" | "ConsumerProtocolSubscription" => "consumer_protocol",
-        "AbortedTxn" | "ControlRecordTypeSchema" | "EndTxnMarker" | "ProducerSnapshot" => "log",
-        "KRaftVersionRecord" | "LeaderChangeMessage" | "QuorumStateData" => "raft",
-        "SnapshotFooterRecord" | "SnapshotHeaderRecord" | "VotersRecord" => "raft",
-        "DefaultPrincipalData" => "principal",
-        name if name.starts_with("Remote") => "remote",
         _ if spec.source.contains("kafka-group-coordinator") => "group",
         _ if spec.source.contains("kafka-share-coordinator") => "share",
         _ if spec.source.contains("kafka-transaction-coordinator") => "transaction",
