@@ -3,6 +3,8 @@
 
 #[path = "../../codec/tests/wire/checks.rs"]
 mod checks;
+#[path = "wire/frames.rs"]
+mod frames;
 #[cfg(feature = "kafka-protocol")]
 #[path = "wire/other_implementation.rs"]
 mod other_implementation;

@@ -1,10 +1,11 @@
-use bytes::{BufMut, Bytes, BytesMut};
+//! API keys, headers and frames.
 
-use crate::messages::{
+use bytes::{BufMut, Bytes, BytesMut};
+use odeon_protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse, MetadataRequest,
     fetch_response::{FetchableTopicResponse, PartitionData},
 };
-use crate::{
+use odeon_protocol::{
     ApiKey, DecodeError, EncodeError, Encoder, Message, Request, decode_request_header,
     decode_response, encode_request, encode_response,
 };
