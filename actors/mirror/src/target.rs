@@ -10,7 +10,7 @@ use odeon_client::{Client, ClientError, ConfigDetails, ConfigSource, OpenTransac
 use odeon_kernel::locks;
 use odeon_model::config::ConfigMap;
 use odeon_model::mirror::{self, MirrorAppend, MirrorSource, MirrorState};
-use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
+use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use odeon_protocol::messages::{MetadataRequest, ProduceRequest};
@@ -219,7 +219,7 @@ impl Target {
                 index: append.partition.partition,
                 records: Some(append.batches.clone()),
                 unknown_tagged_fields: vec![RawTaggedField {
-                    tag: mirror::TAG,
+                    tag: tags::MIRROR,
                     value: append.tag.encode().into(),
                 }],
             });

@@ -23,9 +23,9 @@ pub struct BalancerStatus {
 }
 
 impl BalancerStatus {
-    /// Odeon's tagged field in DescribeLogDirs. It is empty in a request, and has this status as JSON in a response.
+    /// The released name of [`crate::tags::BALANCER`].
     #[doc(hidden)]
-    pub const TAG: u32 = 0x0DBA;
+    pub const TAG: u32 = crate::tags::BALANCER;
     /// The setting that lists the nodes that the Balancer leaves alone.
     pub const EXCLUDED_NODES: &str = "odeon.balancer.excluded.nodes";
 }

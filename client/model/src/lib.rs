@@ -10,6 +10,7 @@ mod ids;
 mod loss;
 pub mod mirror;
 mod properties;
+pub mod tags;
 mod tiered;
 mod topic_name;
 

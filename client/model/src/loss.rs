@@ -44,10 +44,9 @@ pub struct RecordLoss {
 }
 
 impl RecordLoss {
-    /// Odeon's tagged field, far above those that Kafka assigns. In a DescribeLogDirs result, it lists losses. In an
-    /// ElectLeaders request, it makes the receiving broker accept its losses instead of electing.
+    /// The released name of [`crate::tags::RECORD_LOSS`].
     #[doc(hidden)]
-    pub const TAG: u32 = 0x0DE0;
+    pub const TAG: u32 = crate::tags::RECORD_LOSS;
 
     /// Describes a loss.
     pub fn new(partition: TopicPartition, kind: LossKind, offsets: Range<Offset>) -> Self {

@@ -44,12 +44,6 @@ const REMEDY_SEPARATOR: &str = ". Remedy: ";
 /// The target's compacted topic, with one partition, in which each mirror keeps its latest [`MirrorReport`].
 pub const REPORT_TOPIC: &str = "__odeon_mirror";
 
-/// The tagged field that marks a mirror's write, which needs Alter on the cluster.
-///
-/// In a partition of Produce (version 9 and later), it holds a [`MirrorAppend`]. At the top level of OffsetCommit
-/// (version 8 and later) and of AlterShareGroupOffsets, it holds [`MirrorState::encode`] of the expected state.
-pub const TAG: u32 = 0x0D31;
-
 /// Rejects a mirror's write to a topic or group that has another state or source than expected. Nothing was written.
 ///
 /// A broker learns of a new state shortly after the controller does, so a writer that has just set it should retry.
@@ -96,7 +90,7 @@ impl MirrorState {
         !matches!(self, Self::Promoted)
     }
 
-    /// Encodes the state for [`TAG`].
+    /// Encodes the state for [`crate::tags::MIRROR`].
     pub fn encode(self) -> Vec<u8> {
         self.name().into()
     }
@@ -201,7 +195,7 @@ impl MirrorAppend {
         Self { state, source, expected_end: None, advance_to: 0, log_start: 0 }
     }
 
-    /// Encodes the value of [`TAG`]: `STATE EXPECTED_END ADVANCE_TO LOG_START SOURCE`, with -1 for any end.
+    /// Encodes [`crate::tags::MIRROR`]: `STATE EXPECTED_END ADVANCE_TO LOG_START SOURCE`, with -1 for any end.
     pub fn encode(&self) -> Vec<u8> {
         let (state, end) = (self.state, self.expected_end.unwrap_or(-1));
         format!("{state} {end} {} {} {}", self.advance_to, self.log_start, self.source).into()

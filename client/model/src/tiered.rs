@@ -31,8 +31,7 @@ pub struct TieredStats {
 }
 
 impl TieredStats {
-    /// Odeon's tagged field for tiered storage, which holds JSON. In a partition of a DescribeLogDirs result, it has
-    /// these values. In CreateTopics, it has a request of `odeon topic restore` or its response.
+    /// The released name of [`crate::tags::TIERED_STORAGE`].
     #[doc(hidden)]
-    pub const TAG: u32 = 0x0DF5;
+    pub const TAG: u32 = crate::tags::TIERED_STORAGE;
 }

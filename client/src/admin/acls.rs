@@ -1,14 +1,14 @@
 //! Admin calls for ACLs, and for the client's own identity.
 
 use bytes::Bytes;
-use odeon_model::ErrorCode;
 use odeon_model::acl::{Acl, AclFilter, InvalidAcl};
+use odeon_model::{ErrorCode, tags};
+use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::create_acls_request::AclCreation;
 use odeon_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use odeon_protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
 };
-use odeon_protocol::{ACL_SETTINGS_TAG, IDENTITY_TAG, RawTaggedField};
 
 use super::Admin;
 use crate::ClientError;
@@ -166,7 +166,10 @@ impl Admin {
     pub async fn identity(&self) -> Result<Option<Identity>, ClientError> {
         let request = DescribeClusterRequest {
             endpoint_type: 1,
-            unknown_tagged_fields: vec![RawTaggedField { tag: IDENTITY_TAG, value: Bytes::new() }],
+            unknown_tagged_fields: vec![RawTaggedField {
+                tag: tags::IDENTITY,
+                value: Bytes::new(),
+            }],
             ..Default::default()
         };
         let fields = self.client.call_any(&request).await?.unknown_tagged_fields;
@@ -174,11 +177,11 @@ impl Admin {
             let field = fields.iter().find(|field| field.tag == tag)?;
             str::from_utf8(&field.value).ok()
         };
-        let identity = text(IDENTITY_TAG).and_then(|text| text.split_once(' '));
+        let identity = text(tags::IDENTITY).and_then(|text| text.split_once(' '));
         Ok(identity.map(|(host, principal)| Identity {
             principal: principal.to_owned(),
             host: host.to_owned(),
-            acl_settings: text(ACL_SETTINGS_TAG).and_then(acl_settings),
+            acl_settings: text(tags::ACL_SETTINGS).and_then(acl_settings),
         }))
     }
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use odeon_kernel::clock::timeout;
 use odeon_model::config::HostPort;
-use odeon_model::{ErrorCode, NodeId, Offset, PartitionId, TopicPartition};
+use odeon_model::{ErrorCode, NodeId, Offset, PartitionId, TopicPartition, tags};
+use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -17,7 +18,6 @@ use odeon_protocol::messages::{
     AlterPartitionReassignmentsRequest, DescribeClusterRequest, DescribeQuorumRequest,
     UnregisterBrokerRequest,
 };
-use odeon_protocol::{RESTARTS_TAG, RawTaggedField};
 
 use super::{Admin, ElectionType};
 use crate::error::{check, check_complete};
@@ -121,7 +121,10 @@ impl Admin {
     pub async fn restarts(&self, node: NodeId, limit: Duration) -> Option<u64> {
         let request = DescribeClusterRequest {
             endpoint_type: 1,
-            unknown_tagged_fields: vec![RawTaggedField { tag: RESTARTS_TAG, value: Bytes::new() }],
+            unknown_tagged_fields: vec![RawTaggedField {
+                tag: tags::RESTARTS,
+                value: Bytes::new(),
+            }],
             ..Default::default()
         };
         let ask = async {
@@ -131,7 +134,7 @@ impl Admin {
         let answer = timeout(&**self.client.clock(), limit, ask).await.ok()??;
         let own = answer.brokers.iter().find(|one| one.broker_id == node)?;
         let mut fields = own.unknown_tagged_fields.iter();
-        let field = fields.find(|field| field.tag == RESTARTS_TAG)?;
+        let field = fields.find(|field| field.tag == tags::RESTARTS)?;
         Some(u64::from_be_bytes(field.value.as_ref().try_into().ok()?))
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join_all, join3};
 use odeon_kernel::clock::timeout;
-use odeon_model::{ErrorCode, NodeId, Offset, RecordLoss, TieredStats, TopicPartition};
+use odeon_model::{ErrorCode, NodeId, Offset, RecordLoss, TieredStats, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use odeon_protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
@@ -68,7 +68,8 @@ const OFFSET_ATTEMPTS: usize = 4;
 impl LogDir {
     /// Returns `None` if one of Odeon's tagged fields is malformed.
     fn read(result: DescribeLogDirsResult) -> Option<Self> {
-        let losses = result.unknown_tagged_fields.iter().find(|field| field.tag == RecordLoss::TAG);
+        let losses =
+            result.unknown_tagged_fields.iter().find(|field| field.tag == tags::RECORD_LOSS);
         let losses = str::from_utf8(losses.map_or(&[], |field| &field.value)).ok()?;
         let (mut replica_sizes, mut tiered) = (BTreeMap::new(), BTreeMap::new());
         for topic in result.topics {
@@ -94,7 +95,7 @@ impl LogDir {
 }
 
 fn tiering_field(fields: &[RawTaggedField]) -> Option<Bytes> {
-    let field = fields.iter().find(|field| field.tag == TieredStats::TAG)?;
+    let field = fields.iter().find(|field| field.tag == tags::TIERED_STORAGE)?;
     Some(field.value.clone())
 }
 
@@ -179,7 +180,7 @@ impl Admin {
             topic_partitions: Some(topics.collect()),
             timeout_ms: self.timeout_ms(),
             unknown_tagged_fields: vec![RawTaggedField {
-                tag: RecordLoss::TAG,
+                tag: tags::RECORD_LOSS,
                 value: Default::default(),
             }],
         };
@@ -197,7 +198,7 @@ impl Admin {
         limit: Duration,
     ) -> Result<Option<Bytes>, ClientError> {
         let request = CreateTopicsRequest {
-            unknown_tagged_fields: vec![RawTaggedField { tag: TieredStats::TAG, value: json }],
+            unknown_tagged_fields: vec![RawTaggedField { tag: tags::TIERED_STORAGE, value: json }],
             ..Default::default()
         };
         let attempt = || async {

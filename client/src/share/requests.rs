@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use odeon_model::{NodeId, TopicId};
+use odeon_model::{NodeId, TopicId, tags};
 use odeon_protocol::messages::{
     ShareAcknowledgeRequest, ShareFetchRequest, share_acknowledge_request as ack,
     share_fetch_request as fetch,
@@ -29,8 +29,6 @@ const VERSION: i16 = 2;
 const RECORD_LIMIT: i8 = 1;
 /// The size limit of a response. A broker exceeds it for a single larger batch.
 const MAX_BYTES: i32 = 8 << 20;
-/// Odeon's tagged field in an acknowledgement batch, with which a release does not count as a delivery.
-const UNCOUNTED_TAG: u32 = 20_340;
 
 /// Runs until it is dropped.
 pub(super) async fn run(shared: &Shared) {
@@ -240,7 +238,7 @@ fn acknowledge_types(range: &AckRange) -> Vec<i8> {
 fn tagged_fields(range: &AckRange) -> Vec<RawTaggedField> {
     Vec::from_iter(
         (range.kind == GIVE_BACK)
-            .then(|| RawTaggedField { tag: UNCOUNTED_TAG, value: bytes::Bytes::new() }),
+            .then(|| RawTaggedField { tag: tags::UNCOUNTED_RELEASE, value: bytes::Bytes::new() }),
     )
 }
 

@@ -9,7 +9,7 @@ use odeon_kernel::Rng;
 use odeon_kernel::sim::{self, SimClock};
 use odeon_log::Log;
 use odeon_model::mirror::{self, MirrorAppend, MirrorSource, MirrorState};
-use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition};
+use odeon_model::{ErrorCode, NodeId, Offset, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages as m;
 use odeon_records::{BatchBuilder, PreparedBatch};
@@ -75,7 +75,7 @@ impl World {
     async fn write(&self, append: MirrorAppend, batches: &[Bytes]) -> (ErrorCode, Offset) {
         let mut request = produce_request(TOPIC, 0, batches.concat().into());
         request.topic_data[0].partition_data[0].unknown_tagged_fields =
-            vec![RawTaggedField { tag: mirror::TAG, value: append.encode().into() }];
+            vec![RawTaggedField { tag: tags::MIRROR, value: append.encode().into() }];
         let mut client = self.cluster.client("copier");
         for _ in 0..1_000 {
             if let Ok(response) = client.call(self.topic.leader(0).await, 12, &request).await {

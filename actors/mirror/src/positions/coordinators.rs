@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use odeon_client::{ClientError, CommittedOffset};
 use odeon_kernel::locks;
 use odeon_model::mirror::{self, MirrorState};
-use odeon_model::{ErrorCode, NodeId, TopicPartition};
+use odeon_model::{ErrorCode, NodeId, TopicPartition, tags};
 use odeon_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -328,7 +328,7 @@ fn committed(group: OffsetFetchResponseGroup) -> Result<Positions, ClientError> 
 }
 
 fn tag(expected: MirrorState) -> Vec<RawTaggedField> {
-    vec![RawTaggedField { tag: mirror::TAG, value: expected.encode().into() }]
+    vec![RawTaggedField { tag: tags::MIRROR, value: expected.encode().into() }]
 }
 
 fn offset_commit(id: &str, positions: &Positions, expected: MirrorState) -> OffsetCommitRequest {

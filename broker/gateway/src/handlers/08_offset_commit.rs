@@ -10,7 +10,7 @@
 //! | 9 | member epochs (KIP-848): a classic member's generation stands in the same place |
 //! | 10 | topics by id (KIP-848) |
 //!
-//! Deviations: a mirror's commit has the tag `odeon_model::mirror::TAG`.
+//! Deviations: a mirror's commit has the tag `odeon_model::tags::MIRROR`.
 
 use std::ops::RangeInclusive;
 

@@ -21,7 +21,7 @@ use odeon_actors::balancer;
 use odeon_actors::broker::peer_reports;
 use odeon_actors::node::NodeHandle;
 use odeon_log::Log;
-use odeon_model::{BalancerStatus, ErrorCode, RecordLoss, TieredStats};
+use odeon_model::{ErrorCode, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use odeon_protocol::messages::describe_log_dirs_response::{
@@ -48,7 +48,7 @@ pub async fn handle(
         let error_code = ErrorCode::ClusterAuthorizationFailed.code();
         return DescribeLogDirsResponse { error_code, ..Default::default() };
     }
-    let tag = BalancerStatus::TAG;
+    let tag = tags::BALANCER;
     if request.unknown_tagged_fields.iter().any(|one| one.tag == tag) {
         let report = Box::pin(balancer::report(context.node())).await;
         let value = serde_json::json!(report).to_string().into();
@@ -58,7 +58,7 @@ pub async fn handle(
         };
     }
     let mut fields = request.unknown_tagged_fields.into_iter();
-    let Some(field) = fields.find(|field| field.tag == TieredStats::TAG) else {
+    let Some(field) = fields.find(|field| field.tag == tags::NODE_PROBLEMS) else {
         return directories(context, request.topics).await;
     };
     let gateway = context.gateway.clone();
@@ -98,7 +98,7 @@ async fn directories(
                     .flat_map(|log| peer_reports::list(&node.image.get(), &node.routing, log));
                 let lost: String = lost.take(MAX_LOSSES).map(|loss| loss.to_line()).collect();
                 let lost = (has_tags && !lost.is_empty())
-                    .then(|| RawTaggedField { tag: RecordLoss::TAG, value: lost.into() });
+                    .then(|| RawTaggedField { tag: tags::RECORD_LOSS, value: lost.into() });
                 let mine = mine.map(|log| (log, None));
                 let coming = moves.iter().filter(|one| {
                     Arc::ptr_eq(&one.future.directory(), dir) && !is_here(&one.current)
@@ -135,7 +135,7 @@ fn tiered_field(node: &NodeHandle, log: &Log) -> Option<RawTaggedField> {
     let topic_id = node.image.get().topic(&name.topic)?.id;
     let stats = tiering.stats(&node.routing.get(topic_id, name.partition)?.view)?;
     Some(RawTaggedField {
-        tag: TieredStats::TAG,
+        tag: tags::TIERED_STORAGE,
         value: serde_json::json!(stats).to_string().into(),
     })
 }

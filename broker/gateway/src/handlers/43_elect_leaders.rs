@@ -15,7 +15,7 @@ use odeon_actors::controller::{Election, ElectionResult};
 use odeon_actors::partition::{log_error_code, losses};
 use odeon_actors::schemas_topic;
 use odeon_log::Log;
-use odeon_model::{ErrorCode, LossKind, PartitionId, RecordLoss, TopicPartition};
+use odeon_model::{ErrorCode, LossKind, PartitionId, TopicPartition, tags};
 use odeon_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use odeon_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 
@@ -49,7 +49,7 @@ pub async fn handle(
     if !context.allows_cluster(Operation::Alter) {
         return failed(ErrorCode::ClusterAuthorizationFailed);
     }
-    if request.unknown_tagged_fields.iter().any(|field| field.tag == RecordLoss::TAG) {
+    if request.unknown_tagged_fields.iter().any(|field| field.tag == tags::RECORD_LOSS) {
         return accept_losses(context, partitions.unwrap_or_default()).await;
     }
     let election = match request.election_type {

@@ -6,15 +6,15 @@
 //! | 1 | endpoint type: brokers or controllers (KIP-919) |
 //! | 2 | fenced brokers on request (KIP-1073) |
 //!
-//! Deviations: only controllers that are voters are listed. A request with the tagged field [`RESTARTS_TAG`] also
+//! Deviations: only controllers that are voters are listed. A request with the tagged field [`tags::RESTARTS`] also
 //! gets the restarts of this broker's actors.
 
 use std::ops::RangeInclusive;
 
-use odeon_model::ErrorCode;
+use odeon_model::{ErrorCode, tags};
+use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use odeon_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use odeon_protocol::{RESTARTS_TAG, RawTaggedField};
 
 use super::controllers::Controllers;
 use super::{lookup, metadata};
@@ -90,7 +90,8 @@ fn controllers(
 
 fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     let image = context.node().image.get();
-    let asks_restarts = request.unknown_tagged_fields.iter().any(|field| field.tag == RESTARTS_TAG);
+    let asks_restarts =
+        request.unknown_tagged_fields.iter().any(|field| field.tag == tags::RESTARTS);
     let brokers = image
         .brokers()
         .filter(|broker| request.include_fenced_brokers || !broker.fenced)
@@ -130,5 +131,5 @@ fn brokers(context: &RequestContext, request: &DescribeClusterRequest) -> Descri
 /// How often this node's actors were restarted.
 fn restarts(context: &RequestContext) -> RawTaggedField {
     let restarts = context.node().actors.now().restarts;
-    RawTaggedField { tag: RESTARTS_TAG, value: restarts.to_be_bytes().to_vec().into() }
+    RawTaggedField { tag: tags::RESTARTS, value: restarts.to_be_bytes().to_vec().into() }
 }

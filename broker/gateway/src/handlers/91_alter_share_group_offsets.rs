@@ -5,7 +5,7 @@
 //! | 0 | the only one (KIP-932) |
 //!
 //! Deviations: a start offset below -1 gets OFFSET_OUT_OF_RANGE. A mirror's request has the tag
-//! `odeon_model::mirror::TAG`.
+//! `odeon_model::tags::MIRROR`.
 
 use std::ops::RangeInclusive;
 

@@ -4,8 +4,8 @@
 use odeon_actors::group::message::{CommitTopic, TopicErrors};
 use odeon_actors::group::{GroupHandle, mirrored_state};
 use odeon_metadata::MetadataImage;
-use odeon_model::mirror::{self, MirrorState};
-use odeon_model::{ErrorCode, Uuid};
+use odeon_model::mirror::MirrorState;
+use odeon_model::{ErrorCode, Uuid, tags};
 use odeon_protocol::RawTaggedField;
 
 use super::repeats::retain_first;
@@ -44,7 +44,7 @@ pub fn expected_mirror_state(
     context: &RequestContext,
     fields: &[RawTaggedField],
 ) -> Result<Option<MirrorState>, ErrorCode> {
-    let Some(field) = fields.iter().find(|field| field.tag == mirror::TAG) else {
+    let Some(field) = fields.iter().find(|field| field.tag == tags::MIRROR) else {
         return Ok(None);
     };
     if !context.allows_cluster(Operation::Alter) {

@@ -10,7 +10,7 @@ use odeon_kernel::{SharedClock, spawn};
 use odeon_metadata::{ConfigResource, TopicImage};
 use odeon_model::config::{AlterOp, ConfigSource, DescribedConfig};
 use odeon_model::mirror::{self, MirrorAppend, MirrorState};
-use odeon_model::{ErrorCode, Offset};
+use odeon_model::{ErrorCode, Offset, tags};
 use odeon_protocol::messages::produce_request::PartitionProduceData;
 use tokio::sync::oneshot;
 
@@ -29,7 +29,7 @@ pub(super) const NEEDS_ALTER: &str =
 /// Returns the value of the tagged field that marks a mirror's write.
 pub(super) fn tag(partition: &PartitionProduceData) -> Option<&[u8]> {
     let mut fields = partition.unknown_tagged_fields.iter();
-    Some(&fields.find(|field| field.tag == mirror::TAG)?.value[..])
+    Some(&fields.find(|field| field.tag == tags::MIRROR)?.value[..])
 }
 
 /// Checks a mirror's write, and sends it to the partition's leader.

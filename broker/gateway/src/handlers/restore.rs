@@ -7,7 +7,7 @@ use bytes::Bytes;
 use odeon_actors::controller::{owner_of, writer_of};
 use odeon_actors::tiering::SharedStore;
 use odeon_actors::tiering::restore::{self, RestoreOptions, RestoreRequest, StoredTopic};
-use odeon_model::{TieredStats, TopicId};
+use odeon_model::{TopicId, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use odeon_registry::SavedSchemas;
@@ -24,14 +24,14 @@ const NO_SCHEMAS: &str = "the store has no schemas for this topic; if its record
 /// Returns the JSON of a request to restore.
 pub(super) fn requested(request: &CreateTopicsRequest) -> Option<Bytes> {
     let mut fields = request.unknown_tagged_fields.iter();
-    Some(fields.find(|field| field.tag == TieredStats::TAG)?.value.clone())
+    Some(fields.find(|field| field.tag == tags::TIERED_STORAGE)?.value.clone())
 }
 
 pub(super) async fn handle(context: &RequestContext, json: &[u8]) -> CreateTopicsResponse {
     let result = respond(context, json).await;
     CreateTopicsResponse {
         unknown_tagged_fields: vec![RawTaggedField {
-            tag: TieredStats::TAG,
+            tag: tags::TIERED_STORAGE,
             value: json!(result).to_string().into(),
         }],
         ..Default::default()

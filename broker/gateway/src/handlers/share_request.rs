@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use odeon_actors::controller::Refusal;
 use odeon_actors::share_partition::{AcknowledgeType, Acknowledgement, Delivery, ShareMember};
 use odeon_metadata::TopicImage;
-use odeon_model::{ErrorCode, NodeId, TopicId};
+use odeon_model::{ErrorCode, NodeId, TopicId, tags};
 use odeon_protocol::RawTaggedField;
 
 use super::lookup::{self, Leader};
@@ -20,9 +20,6 @@ use crate::context::RequestContext;
 use crate::share_sessions::{
     CLOSE_EPOCH, MAX_SESSION_PARTITIONS, PartitionKey, ShareSession, too_many_partitions,
 };
-
-/// Odeon's tagged field in an acknowledgement batch, with which a release does not count as a delivery.
-const UNCOUNTED_TAG: u32 = 20_340;
 
 /// One partition of a request, and its results.
 #[derive(Debug, Default)]
@@ -48,7 +45,7 @@ impl Part {
         fields: &[RawTaggedField],
         may_renew: bool,
     ) {
-        let is_uncounted = fields.iter().any(|field| field.tag == UNCOUNTED_TAG);
+        let is_uncounted = fields.iter().any(|field| field.tag == tags::UNCOUNTED_RELEASE);
         if let Err(message) = self.try_add_batch(first, last, types, is_uncounted, may_renew) {
             self.acknowledge_error = Some(Refusal::new(ErrorCode::InvalidRequest, message));
         }

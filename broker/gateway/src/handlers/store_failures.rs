@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use odeon_actors::limits::LimitWarning;
 use odeon_kernel::stalls::StallReport;
-use odeon_model::{PartitionId, TieredStats};
+use odeon_model::{PartitionId, TieredStats, tags};
 use odeon_protocol::RawTaggedField;
 use serde_json::{Value, json};
 
@@ -58,7 +58,7 @@ pub(super) fn describe(gateway: &GatewayState, request: &RawTaggedField) -> Opti
     }
     let mut json = failures?.into_json();
     json.as_array_mut()?.extend(others);
-    Some(RawTaggedField { tag: TieredStats::TAG, value: json.to_string().into() })
+    Some(RawTaggedField { tag: tags::NODE_PROBLEMS, value: json.to_string().into() })
 }
 
 fn of_limit(warning: &LimitWarning) -> Value {

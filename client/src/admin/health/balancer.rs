@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use odeon_model::{BalancerStatus, NodeId};
+use odeon_model::{BalancerStatus, NodeId, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::DescribeLogDirsRequest;
 use serde::de::DeserializeOwned;
@@ -66,7 +66,7 @@ impl Admin {
         let request = DescribeLogDirsRequest {
             topics: Some(Vec::new()),
             unknown_tagged_fields: vec![RawTaggedField {
-                tag: BalancerStatus::TAG,
+                tag: tags::BALANCER,
                 value: Bytes::new(),
             }],
         };
@@ -83,7 +83,7 @@ impl Admin {
         let response = self.within(limit, what, to_the_end(Box::pin(call))).await?;
         check(|| format!("describe {}", what()), response.error_code, None)?;
         let mut fields = response.unknown_tagged_fields.iter();
-        let Some(field) = fields.find(|field| field.tag == BalancerStatus::TAG) else {
+        let Some(field) = fields.find(|field| field.tag == tags::BALANCER) else {
             return Ok(None);
         };
         serde_json::from_slice(&field.value).map_err(|_| ClientError::Malformed {

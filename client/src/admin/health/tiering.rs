@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use odeon_model::{NodeId, PartitionId, TieredStats, TopicPartition};
+use odeon_model::{NodeId, PartitionId, TopicPartition, tags};
 use odeon_protocol::RawTaggedField;
 use odeon_protocol::messages::DescribeLogDirsRequest;
 use serde::Deserialize;
@@ -94,7 +94,7 @@ impl Admin {
         let request = DescribeLogDirsRequest {
             topics: Some(Vec::new()),
             unknown_tagged_fields: vec![RawTaggedField {
-                tag: TieredStats::TAG,
+                tag: tags::NODE_PROBLEMS,
                 value: Bytes::from(topic.unwrap_or_default().to_owned()),
             }],
         };
@@ -111,7 +111,7 @@ impl Admin {
         let response = self.within(limit, what, to_the_end(Box::pin(call))).await?;
         check(|| format!("describe {}", what()), response.error_code, None)?;
         let mut fields = response.unknown_tagged_fields.iter();
-        let Some(field) = fields.find(|field| field.tag == TieredStats::TAG) else {
+        let Some(field) = fields.find(|field| field.tag == tags::NODE_PROBLEMS) else {
             return Ok(Vec::new());
         };
         serde_json::from_slice(&field.value).map_err(|_| ClientError::Malformed {
