@@ -1,10 +1,10 @@
 //! Mover: moves replicas from one log directory of this node to another.
 //!
-//! - **Supervised by** `Ground`; permanent. A restart finds what is to be moved in the log directories.
-//! - **Owns** nothing: what is to be moved is there as copies that grow, which [`LogManager`] knows.
-//! - **Receives** only its own message: go on.
+//! - **Supervised by** `Ground`; permanent. A restart finds the unfinished moves in the log directories.
+//! - **Owns** nothing: the [`LogManager`] tracks each move and its growing copy.
+//! - **Receives** only its own message, which triggers the next step.
 //!
-//! Leaders and followers notice nothing but the moment in which their log changes its directory.
+//! Leaders and followers are affected only at the moment when their log switches directories.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use crate::partition::{Event, Summaries};
 use crate::quota::BrokerQuota;
 
-/// Bytes that are copied of one log before it is the next one's turn.
+/// The bytes that one step copies of each log.
 const STEP_BYTES: usize = 256 << 10;
-/// Until a writer is tried again that was busy.
+/// The backoff while a log's writer is busy.
 const BUSY: Duration = Duration::from_millis(1);
-/// Until a move is tried again that failed.
+/// The backoff after a failed step.
 const RETRY: Duration = Duration::from_secs(1);
 
 static MOVING: StallKind = StallKind {
@@ -34,22 +34,22 @@ static MOVING: StallKind = StallKind {
 #[derive(Debug)]
 pub struct Mover;
 
-/// What it is started with.
+/// The actor's arguments, which are reused for each restart.
 #[derive(Debug, Clone)]
 pub struct MoverArguments {
     /// The log directories.
     pub logs: Arc<LogManager>,
-    /// Bounds what is copied.
+    /// The rate limit for copying.
     pub quota: Arc<BrokerQuota>,
     /// Where moves that keep failing are reported.
     pub stalls: Stalls,
-    /// Where copying is done.
+    /// The pool for blocking I/O.
     pub blocking: Blocking,
-    /// Time.
+    /// The node's clock.
     pub clock: SharedClock,
 }
 
-/// What it understands: only its own message.
+/// The actor's message, which it sends to itself.
 #[derive(Debug)]
 pub enum MoverMsg {
     /// There may be something to move.
@@ -112,7 +112,7 @@ impl Actor for Mover {
 }
 
 impl MoverState {
-    /// Moves each log a little further. How long to wait with the next step; `None` when nothing moves.
+    /// Advances each move. Returns the delay until the next step, or `None` if no move is left.
     async fn step(&mut self) -> Option<Duration> {
         let mut pause = None;
         let moves = self.arguments.logs.moves();

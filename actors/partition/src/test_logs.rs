@@ -26,7 +26,7 @@ pub(crate) fn manager(disk: &SimDisk, clock: &SharedClock) -> Arc<LogManager> {
     Arc::new(LogManager::open(config, Arc::new(disk.clone()), clock.clone(), rng).unwrap())
 }
 
-/// Of a new log `t-0`.
+/// Returns the writer of a new log `t-0`.
 pub(crate) fn new_writer(logs: &LogManager) -> LogWriter {
     let partition = TopicPartition::new("t", 0);
     let log = logs.create(&partition, Uuid::ONE, LogConfig::default());

@@ -1,20 +1,19 @@
-//! Before the first entry: how the configured voters find each other, and found one cluster.
+//! Lets the configured voters find each other and bootstrap exactly one cluster.
 //!
-//! A configuration names voters by node id. A vote belongs to a directory, so the others' directory
-//! ids must be learned first, and the cluster must be founded once. On a first boot every node asks
-//! the configured voters how they stand, again and again, until one of these holds:
+//! The configuration names voters by node id, but a vote belongs to a directory, so the others' directory ids must be
+//! learned first. On its first start, every node queries the state of the configured voters in rounds:
 //!
-//! | what the voters of one round say | what this node does |
+//! | the responses of one round | what this node does |
 //! |---|---|
 //! | one has entries in its log | it joins that cluster, with a vote if its directory has one |
-//! | all answer, none has entries, and this is the one with the lowest id | it founds the cluster |
-//! | anything else | it asks again |
+//! | all respond, none has entries, and this is the one with the lowest id | it bootstraps the cluster |
+//! | anything else | it queries again |
 //!
-//! Why there is one cluster: a node belongs to one cluster id for good, written down before it
-//! takes part; and every founding needs a majority of the same directories to commit anything. A
-//! founder that crashes before its first entry is durable has founded nothing: it, or what comes in
-//! its place, asks again. One that lost its disk comes back as another replica, and founds only if
-//! none of the others has an entry, so nothing was ever committed with them.
+//! Only one cluster can result. A node permanently stores one cluster id before it takes part, and every bootstrap
+//! needs a majority of the same directories to commit anything. If the bootstrapping node crashes before its first
+//! entry is durable, no cluster exists, and it or its replacement queries again. If it loses its disk, it returns as
+//! another replica. It then bootstraps only if none of the others has an entry, in which case nothing was ever
+//! committed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -42,9 +41,9 @@ pub use crate::network::announce_loading;
 pub use crate::store::verify;
 use decision::{Verdict, decide};
 
-/// How long a voter may take to answer.
+/// The timeout for a voter's response.
 const ANSWER: Duration = Duration::from_millis(500);
-/// Between two rounds of asking.
+/// The interval between two rounds of queries.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A node that looks for its cluster.
@@ -52,13 +51,13 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub struct Applicant {
     /// This node's id.
     pub node_id: i32,
-    /// The id of the directory that will hold the log; it must outlive a crash already.
+    /// The id of the directory that will hold the log. It must already be stored durably.
     pub directory_id: Uuid,
     /// The cluster that the node's directories belong to, if they were formatted.
     pub cluster_id: Option<String>,
     /// The configured voters and where each is reached. The node is an observer unless it is listed.
     pub voters: Vec<(i32, String)>,
-    /// Where the quorum's log lies, or will.
+    /// The directory of the quorum's log, which may not exist yet.
     pub dir: PathBuf,
     /// The disk.
     pub disk: SharedDisk,
@@ -66,7 +65,7 @@ pub struct Applicant {
     pub clock: SharedClock,
     /// For the id of a new cluster.
     pub rng: Arc<Rng>,
-    /// The way to the voters.
+    /// The transport to the voters.
     pub peers: Arc<dyn Peers>,
     /// Where blocking work goes.
     pub blocking: Blocking,
@@ -74,20 +73,20 @@ pub struct Applicant {
     pub missing: watch::Sender<Vec<i32>>,
 }
 
-/// What a [`Quorum`](crate::Quorum) is to be started with.
+/// The cluster id and the initial voters for starting a [`Quorum`](crate::Quorum).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Founding {
     /// The cluster's id. It has to be on disk, with the directory's id, before the quorum starts.
     pub cluster_id: String,
-    /// The voters, if this node founds the cluster; none if it joins, or did already.
+    /// The voters, if this node bootstraps the cluster. Empty if it joins one or is already a member.
     pub voters: Vec<Voter>,
 }
 
-/// Finds out which cluster a node belongs to: from its log, or by asking the configured voters for
-/// as long as it takes. A sole voter founds its own at once.
+/// Determines a node's cluster from its log, or by querying the configured voters without a timeout. A sole voter
+/// bootstraps its own cluster immediately.
 ///
-/// Others that ask meanwhile are answered; a quorum started on the same peers goes on with it.
-/// Dropping the future leaves nothing behind but that answer.
+/// The node responds to other nodes' queries meanwhile, until a quorum starts on the same peers. Dropping the future
+/// leaves only that handler registered.
 ///
 /// # Errors
 /// When the node and the others were formatted for different clusters, or the log cannot be read.
@@ -135,12 +134,12 @@ impl Applicant {
         }
     }
 
-    /// One round: how every configured voter stands, as far as they answer.
+    /// Runs one round of queries, and returns the state of each configured voter that responds.
     async fn ask_all(&self, own: &Standing) -> BTreeMap<i32, Standing> {
         let others = own.voters.iter().filter(|id| **id != self.node_id);
         let calls = others.map(|id| async move {
             let answer = ask(&*self.peers, *id, ANSWER).await;
-            // Somebody else may be found at a voter's address.
+            // Another node may have a voter's address.
             let answer = answer.filter(|standing| standing.node_id == *id);
             (*id, answer)
         });

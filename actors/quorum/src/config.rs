@@ -1,4 +1,4 @@
-//! What a quorum is started with.
+//! The configuration of a quorum replica.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub struct Voter {
     pub node_id: i32,
     /// The id of its metadata log directory.
     pub directory_id: Uuid,
-    /// Where it is reached, for whoever asks; the quorum itself reaches nodes by their id.
+    /// Its address. The quorum passes it on, and itself addresses nodes by their id.
     pub endpoint: String,
 }
 
@@ -33,16 +33,15 @@ impl Voter {
     }
 }
 
-/// How fast a quorum reacts.
+/// A quorum's intervals and timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timers {
-    /// How often a leader tells that it lives.
+    /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// A follower that heard nothing until the leader's lease ended, and then for a random time
-    /// between this ...
+    /// The minimum of the random election timeout, which starts when the leader's lease has expired.
     pub election_min: Duration,
-    /// ... and this, stands for election. It is also how long a leader's lease lasts: a majority
-    /// that heard of a leader elects no other for so long, unless that leader is proved to be dead.
+    /// The maximum of the election timeout, and the length of a leader's lease. For this long after a leader's message,
+    /// a majority elects no other, unless the leader's process is confirmed to have exited.
     pub election_max: Duration,
     /// How long a proposal may wait: for the lease to be renewed, and for its commit. After that
     /// its outcome is [unknown](crate::ProposeError::Unknown).
@@ -67,17 +66,18 @@ pub struct Limits {
     pub snapshot_entries: u64,
     /// ... or after this many bytes of entries, whichever comes first.
     pub snapshot_bytes: u64,
-    /// Entries kept behind a snapshot, so that a replica that lags a little needs none.
+    /// The number of entries kept although a snapshot covers them, so that a slightly lagging replica needs no
+    /// snapshot.
     pub kept_entries: u64,
     /// A log segment is closed once it has this many bytes.
     pub segment_bytes: u64,
     /// Bytes of the newest entries kept in memory.
     pub cache_bytes: usize,
-    /// The largest snapshot that is taken from another replica, in bytes.
+    /// The largest snapshot that is accepted from another replica, in bytes.
     pub max_snapshot_bytes: u64,
-    /// Proposals that may wait at once.
+    /// The maximum number of queued proposals.
     pub queued_proposals: usize,
-    /// Bytes of proposals that may wait at once.
+    /// The maximum size of all queued proposals, in bytes.
     pub queued_bytes: usize,
 }
 
@@ -96,38 +96,36 @@ impl Default for Limits {
     }
 }
 
-/// All a quorum is started with.
+/// The arguments of [`Quorum::start`](crate::Quorum::start).
 pub struct QuorumConfig {
     /// This node's id.
     pub node_id: i32,
     /// The id of the directory that holds the log.
     pub directory_id: Uuid,
-    /// The cluster's id; a log of another cluster is refused.
+    /// The cluster's id. A log of another cluster is rejected.
     pub cluster_id: String,
-    /// The voters of the first boot. Later the log knows better, and this list is ignored.
+    /// The voters at the first start. After that, the log defines them and this list is ignored.
     pub voters: Vec<Voter>,
-    /// The node ids that are configured as voters: where a replica that has lost its leader, or
-    /// never had one, asks.
+    /// The node ids of the configured voters, which a replica queries if it knows no leader.
     pub contacts: Vec<i32>,
     /// Where this node is reached.
     pub endpoint: String,
-    /// Whether a replica without a vote asks for one as soon as it has caught up. One that is
-    /// among the `contacts` does so on its first boot: it has lost its disk.
+    /// Whether a learner requests to become a voter once it has caught up. One that is among the `contacts` also does
+    /// so if its log is empty, because it has then lost its disk.
     pub auto_join: bool,
-    /// Where log and snapshots lie; made when missing.
+    /// The directory of the log and the snapshots. It is created if it is missing.
     pub dir: PathBuf,
     /// The disk.
     pub disk: SharedDisk,
     /// The clock.
     pub clock: SharedClock,
-    /// The way to the other voters.
+    /// The transport to the other replicas.
     pub peers: Arc<dyn Peers>,
-    /// How fast it reacts.
+    /// The intervals and timeouts.
     pub timers: Timers,
-    /// Sizes.
+    /// The sizes of files and queues.
     pub limits: Limits,
-    /// Where blocking work goes. Anything but the pool means that
-    /// the log is written on the caller's thread too.
+    /// Where blocking I/O runs. The log has its own writer thread only with [`Blocking::Pool`].
     pub blocking: Blocking,
     /// What the entries are applied to.
     pub state_machine: Box<dyn StateMachine>,
@@ -187,7 +185,7 @@ impl QuorumConfig {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The configuration makes no sense.
+    /// The configuration is invalid.
     #[error("the quorum is misconfigured: {0}")]
     Config(String),
     /// The log belongs to another cluster, node or directory.
@@ -196,7 +194,7 @@ pub enum StartError {
     /// The log cannot be read or written, or lost what had been durable.
     #[error("the quorum's log cannot be opened: {0}")]
     Log(#[from] std::io::Error),
-    /// The Raft engine refused to start.
+    /// The Raft engine failed to start.
     #[error("the quorum cannot start: {0}")]
     Engine(String),
 }

@@ -1,9 +1,8 @@
-//! Agreement between nodes: Raft over opaque bytes, for one voter or many.
+//! Raft consensus over opaque bytes, for one voter or many.
 //!
-//! A [`Quorum`] keeps a log that a majority of voters agrees on, and feeds its committed entries
-//! to a [`StateMachine`] on every replica, in the same order. What the entries mean is not known
-//! here. This is the only crate that names the Raft library, and nothing else is in it: the
-//! library's generic core is compiled with every change of this crate.
+//! A [`Quorum`] keeps a log that a majority of voters agrees on, and applies its committed entries to a
+//! [`StateMachine`] on every replica, in the same order. It does not interpret the entries. This is the only crate that
+//! uses the Raft library. It contains nothing else, because each change to it recompiles the library's generic core.
 //!
 //! ```text
 //! propose ─► Proposer ─► one batch at a time ─► Raft engine ─► log store, its own writer thread:
@@ -11,12 +10,12 @@
 //!               └─ index, once applied ◄─ StateMachine::apply ◄─ committed
 //! ```
 //!
-//! What is promised:
+//! Guarantees:
 //! - A proposal that succeeded is on the disks of a majority and was applied here.
 //! - Proposals of one [`Proposer`] are in the log in their order, without gaps.
 //! - An entry is applied only if it was appended in the term it was decided in.
-//! - A broken log is refused, never cut where it had been durable; a failed write ends the
-//!   replica ([`Quorum::failed`]), and is never tried again.
+//! - A log whose durable part is corrupt is rejected, never truncated. A failed write stops the replica
+//!   ([`Quorum::failed`]) and is not retried, unless it only lacked disk space.
 //! - A restarted replica compares its log and term with the other voters before it votes.
 //! - Nothing is purged that a durable snapshot does not cover.
 //!

@@ -1,4 +1,4 @@
-//! What the log is for: the state machine that its entries are applied to.
+//! The replicated state machine, and its adapter to the Raft library.
 
 use std::any::Any;
 use std::fmt;
@@ -23,35 +23,34 @@ type Snapshot = openraft::type_config::alias::SnapshotOf<Types, Bytes>;
 /// Encodes a frozen state; runs on the blocking pool.
 pub type SnapshotJob = Box<dyn FnOnce() -> Bytes + Send>;
 
-/// The state that the quorum replicates. It sees the same entries in the same order on every
-/// replica, and has to come to the same state from them: no clock, no randomness.
+/// The state that the quorum replicates. It receives the same entries in the same order on every replica, and must be
+/// deterministic, so it must not use a clock or randomness.
 ///
-/// Calls come from the quorum's runtime, one at a time; none may block. A panic stops the replica
-/// and shows in [`Quorum::failed`](crate::Quorum::failed) with its message: the way to refuse an
-/// entry of an unknown kind.
+/// Calls come from the quorum's runtime, one at a time, and must not block. A panic stops the replica, and
+/// [`Quorum::failed`](crate::Quorum::failed) reports its message. That is how to reject an entry of an unknown kind.
 pub trait StateMachine: Send + 'static {
-    /// Takes the committed entry `index`, appended in `term`. Each index is seen once, ascending by
-    /// one. `entry` is empty where the quorum itself wrote (a new leader's first entry, a change of
-    /// the voters, a proposal that came too late): then only the position moves.
+    /// Applies the committed entry `index`, which was appended in `term`. Indexes are consecutive, and each is applied
+    /// once. `entry` is empty for a new leader's first entry, a membership change and a proposal of an earlier term.
+    /// Those advance only the position.
     fn apply(&mut self, index: u64, term: u64, entry: &[u8]);
 
     /// The whole state after the last applied entry.
     fn snapshot(&self) -> Bytes;
 
-    /// A job that encodes the state as it is now. Override it where freezing the state is cheap
-    /// and encoding it is not; as it stands, it encodes at once by [`StateMachine::snapshot`].
+    /// Returns a job that encodes the current state. The default encodes it immediately with
+    /// [`StateMachine::snapshot`]. Override it if freezing the state is cheap and encoding it is not.
     fn snapshot_job(&self) -> SnapshotJob {
         let bytes = self.snapshot();
         Box::new(move || bytes)
     }
 
-    /// Replaces the state by what [`StateMachine::snapshot`] gave after entry `index` of `term`.
+    /// Replaces the state with the result of [`StateMachine::snapshot`] after entry `index` of `term`.
     fn restore(&mut self, index: u64, term: u64, snapshot: &[u8]);
 }
 
 /// The state machine as the Raft library drives it.
 pub(crate) struct Machine {
-    /// Locked by nobody else: it makes the box shareable, as the library's trait asks.
+    /// Never contended. The mutex only makes the box `Sync`, which the library's trait requires.
     inner: Mutex<Box<dyn StateMachine>>,
     applied: Option<LogId>,
     membership: MembershipAt,
@@ -60,7 +59,7 @@ pub(crate) struct Machine {
     blocking: Blocking,
     snapshot_bytes: u64,
     bytes_since_snapshot: u64,
-    /// Told when enough bytes were applied for a snapshot.
+    /// Notified when enough bytes were applied for a snapshot.
     wanted: Arc<Notify>,
 }
 
@@ -70,7 +69,7 @@ impl fmt::Debug for Machine {
     }
 }
 
-/// Runs foreign code; a panic becomes an error with its message.
+/// Runs the state machine's code, and turns a panic into an error with its message.
 fn guarded<T>(what: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let message = panic_message(panic.as_ref());
@@ -208,7 +207,7 @@ impl RaftStateMachine<Types> for Machine {
 /// A snapshot about to be encoded and written.
 pub(crate) struct Builder {
     meta: SnapshotMeta,
-    /// Taken by the first build; in a lock for the library's sake.
+    /// Taken by the first build. The mutex makes it `Sync`, which the library requires.
     job: Mutex<Option<io::Result<SnapshotJob>>>,
     snapshots: SnapshotStore,
     space: Arc<Space>,

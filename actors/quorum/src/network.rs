@@ -1,8 +1,7 @@
 //! Messages between the replicas of a quorum.
 //!
-//! Every message says which cluster and which replica it is for, so that a node which came back
-//! with an empty disk, or another cluster's node at an old address, refuses it. Nothing relies on
-//! a message to arrive, to arrive once, or to arrive in order.
+//! Every Raft message names its cluster and its target replica, so that a node which returned with an empty disk, or
+//! another cluster's node at an old address, rejects it. Messages may be lost, duplicated or reordered.
 
 use std::fmt::Debug;
 use std::future::Future;
@@ -27,7 +26,7 @@ pub(crate) use wire::{Answer, Inquiry, Question, Standing};
 /// The future of a call.
 pub type CallFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// A call to another node was not answered.
+/// A call to another node got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("no response from node {to}: {why}")]
 pub struct CallError {
@@ -39,7 +38,7 @@ pub struct CallError {
     pub timed_out: bool,
 }
 
-/// Answers what other replicas send: a request in, a reply out.
+/// Returns the response to another replica's request.
 pub type Handler = Arc<dyn Fn(Bytes) -> CallFuture<Bytes> + Send + Sync>;
 
 /// How a quorum reaches the nodes of its other replicas. Messages are at most 512 KiB.
@@ -53,19 +52,19 @@ pub trait Peers: Send + Sync + Debug + 'static {
         deadline: Duration,
     ) -> CallFuture<Result<Bytes, CallError>>;
 
-    /// Has requests that reach this node answered by `handler`, from now on.
+    /// Makes `handler` serve all further requests to this node.
     fn serve(&self, handler: Handler);
 
-    /// Hears where a node is reached, as the quorum's members know it.
+    /// Records a node's address, as the quorum's membership has it.
     fn learn(&self, node: i32, endpoint: &str) {
         let _ = (node, endpoint);
     }
 
-    /// Has nothing answered any more: the replica has ended.
+    /// Stops serving requests, because the replica has stopped.
     fn retire(&self);
 }
 
-/// For a quorum of one voter: there is nobody to reach.
+/// The transport of a quorum with a single node. Every call fails.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoPeers;
 

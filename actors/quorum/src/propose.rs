@@ -1,13 +1,12 @@
-//! The way of a proposal: a bounded queue, one batch at a time into the log, answers in order.
+//! Queues proposals up to a limit, appends them one batch at a time, and reports their results in order.
 //!
-//! An actor decides on a state that already holds what it proposed before. So within a
-//! [`Proposer`] either all earlier proposals come first in the log, or none of the later ones
-//! does: the first that fails breaks the proposer, and every later one fails with it. Two things
-//! keep that promise: a batch is appended as a whole or not at all, and the next batch is sent
-//! only when the last one has been applied.
+//! An actor decides on a state that already includes its earlier proposals. A [`Proposer`]'s entry may therefore be in
+//! the log only if all its earlier ones are: after the first failure, every later proposal fails too. To guarantee
+//! that, a batch is appended as a whole or not at all, and the next batch is sent only after the previous one has been
+//! applied.
 //!
-//! An entry carries the term it was decided in. Should it still be appended in another one (the
-//! leader lost and regained its office in between), every replica skips it.
+//! An entry carries the term in which it was decided. If it is appended in another term, because the node lost and
+//! regained the leadership in between, every replica skips it.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -43,19 +42,19 @@ pub enum ProposeError {
     /// The entry is larger than [`MAX_ENTRY_BYTES`]. Nothing was written.
     #[error("an entry of {0} bytes is larger than {MAX_ENTRY_BYTES}")]
     TooLarge(usize),
-    /// Too many proposals wait already. Nothing was written.
+    /// Too many proposals are pending. Nothing was written.
     #[error("too many proposals are pending")]
     Overloaded,
     /// It may or may not be committed, now or later. Before deciding anything again in the same
     /// term, propose an empty entry and wait until it is applied.
     #[error("the outcome is unknown")]
     Unknown,
-    /// The quorum has ended. Nothing was written.
+    /// The quorum has stopped. Nothing was written.
     #[error("the quorum has stopped")]
     Stopped,
 }
 
-/// What a proposal came to: the index of its entry, committed and applied.
+/// The result of a proposal: the index of its entry, which is committed and applied.
 pub type Proposed = Result<u64, ProposeError>;
 
 type Done = Box<dyn FnOnce(Proposed) + Send>;
@@ -68,7 +67,7 @@ struct Queued {
 }
 
 impl Drop for Queued {
-    /// Whoever waits hears of it even when the runtime ends under the pump.
+    /// Notifies the caller even if the runtime shuts down and drops the pump.
     fn drop(&mut self) {
         if let Some(done) = self.done.take() {
             done(Err(self.session.breaks(ProposeError::Unknown)));
@@ -78,13 +77,13 @@ impl Drop for Queued {
 
 struct Session {
     term: u64,
-    /// What broke it.
+    /// The first failure, after which all proposals fail.
     failure: OnceLock<ProposeError>,
     /// The index of its last applied proposal.
     applied: AtomicU64,
 }
 
-/// Where proposals are handed in. Clones share it.
+/// The sending side of the proposal queue. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Inbox {
     queue: mpsc::Sender<Queued>,
@@ -92,11 +91,11 @@ pub(crate) struct Inbox {
     max_bytes: usize,
 }
 
-/// Proposals that were decided one upon the other in one term. In the log they have the order in
-/// which they were handed in, without gaps: the first that fails breaks the proposer, and every
-/// later one fails with it. To go on after that, reload what was decided upon and make another.
+/// Proposes entries of one term, each of which may depend on the earlier ones. They are appended in order and without
+/// gaps: after the first failure, every later proposal fails too. To continue, reload the state and create a new
+/// proposer.
 ///
-/// Clones are the same proposer: what breaks one breaks all.
+/// Clones share the order and the failure.
 #[derive(Clone)]
 pub struct Proposer {
     session: Arc<Session>,
@@ -127,15 +126,15 @@ impl Proposer {
         self.session.term
     }
 
-    /// What broke this proposer, if anything did.
+    /// The first failure of this proposer, if any.
     pub fn failure(&self) -> Option<ProposeError> {
         self.session.failure.get().cloned()
     }
 
-    /// Proposes an entry and returns at once. `done` is called exactly once: with the entry's
-    /// index when it is committed and applied on this node, or with what went wrong, which then
-    /// breaks this proposer. It runs on a task of the quorum, or within this call when the entry
-    /// is refused at once, and must not block: let it send a message.
+    /// Proposes an entry and returns immediately. `done` is called exactly once: with the entry's index when it is
+    /// committed and applied on this node, or with an error, which also fails the proposer. It runs on a task of the
+    /// quorum, or within this call if the entry is rejected immediately. It must not block, so it should only send a
+    /// message.
     ///
     /// Proposals take effect in the order of the calls.
     pub fn propose(&self, entry: Bytes, done: impl FnOnce(Proposed) + Send + 'static) {
@@ -171,7 +170,7 @@ impl Proposer {
 impl Session {
     /// Notes a failure and returns it.
     fn breaks(&self, failure: ProposeError) -> ProposeError {
-        // Only the first one broke it; each proposal hears its own.
+        // The session keeps only the first failure, but each proposal receives its own.
         let _ = self.failure.set(failure.clone());
         failure
     }
@@ -190,11 +189,11 @@ impl Queued {
     }
 }
 
-/// Bytes of proposals appended together at most, unless one alone is larger.
+/// The maximum size of a batch, unless its only proposal is larger.
 const MAX_BATCH_BYTES: usize = 1024 * 1024;
-/// Proposals appended together at most.
+/// The maximum number of proposals in a batch.
 const MAX_BATCH: usize = 512;
-/// Between two attempts while the leader's lease is not renewed yet.
+/// The backoff while the leader's lease is not renewed yet.
 const LEASE_RETRY: Duration = Duration::from_millis(5);
 
 /// Takes proposals from the inbox to the log. Owned by one task.
@@ -222,7 +221,7 @@ pub(crate) fn inbox(
 }
 
 impl Pump {
-    /// Runs until all inboxes are gone, the engine has ended, or a stop is asked for.
+    /// Runs until all inboxes are dropped, the engine stops, or a stop is requested.
     pub(crate) async fn run(mut self, mut stopping: watch::Receiver<bool>) {
         let mut held = None;
         loop {
@@ -250,7 +249,7 @@ impl Pump {
         }
     }
 
-    /// What waits behind `first`, as far as it fits in one batch; `held` gets the next one.
+    /// Batches `first` with the queued proposals that fit. The first one that does not fit goes into `held`.
     fn gather(&mut self, first: Queued, held: &mut Option<Queued>) -> Vec<Queued> {
         let mut bytes = first.entry.len();
         let mut batch = vec![first];
@@ -277,7 +276,7 @@ impl Pump {
         sound
     }
 
-    /// Why an entry is not even tried.
+    /// Returns the reason to reject an entry without trying to append it, if any.
     fn refusal(&self, queued: &Queued) -> Option<ProposeError> {
         if let Some(failure) = queued.session.failure.get() {
             return Some(failure.clone());
@@ -291,7 +290,7 @@ impl Pump {
         (metrics.current_term != queued.session.term).then_some(ProposeError::TermChanged)
     }
 
-    /// Gets a batch appended, committed and applied; false when the engine has ended.
+    /// Appends a batch and waits until it is applied or has failed. Returns false if the engine has stopped.
     async fn deliver(&self, batch: Vec<Queued>) -> bool {
         if batch.is_empty() {
             return true;
@@ -339,7 +338,7 @@ impl Pump {
         for queued in batch {
             let written = match next.take() {
                 Some(written) => written,
-                // The engine has ended: its answers are over.
+                // The engine has stopped, so no more results follow.
                 None if !alive => None,
                 None => {
                     let left = end.saturating_sub(self.clock.monotonic());

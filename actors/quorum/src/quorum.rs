@@ -37,8 +37,8 @@ pub use deprecated::ReadError;
 #[error("the quorum has stopped")]
 pub struct Stopped;
 
-/// A replica of the quorum. Clones are the same replica; it runs until [`Quorum::shutdown`], or
-/// until [`Quorum::failed`] says otherwise.
+/// A replica of the quorum. Clones share it. It runs until [`Quorum::shutdown`], or until [`Quorum::failed`] reports a
+/// failure.
 #[derive(Clone)]
 pub struct Quorum {
     shared: Arc<Shared>,
@@ -81,7 +81,7 @@ impl fmt::Debug for Quorum {
     }
 }
 
-/// How long a leader that stops waits for another to take over.
+/// How long a resigning leader waits for its successor's election.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
 impl Quorum {
@@ -94,8 +94,7 @@ impl Quorum {
     /// Call it on the runtime that shall run the engine. Not cancel safe.
     ///
     /// # Errors
-    /// When the configuration is wrong, or the log is another replica's, cannot be read, or lost
-    /// what had been durable.
+    /// The configuration is invalid, or the log belongs to another replica, cannot be read, or has lost durable data.
     // The body of an `async fn` is compiled in the crate that awaits it. Boxing keeps the Raft engine here.
     #[inline(never)]
     pub fn start(config: QuorumConfig) -> BoxFuture<'static, Result<Self, StartError>> {
@@ -231,7 +230,7 @@ impl Quorum {
     /// Proposes an entry that was decided in `expected_term`; returns its index once it is
     /// committed and applied on this node.
     ///
-    /// Dropping the future does not take the proposal back.
+    /// Dropping the future does not cancel the proposal.
     ///
     /// # Errors
     /// See [`ProposeError`]; only [`ProposeError::Unknown`] leaves open whether it was applied.
@@ -256,8 +255,8 @@ impl Quorum {
         self.shared.role.clone()
     }
 
-    /// The leader that this replica followed last, and when it was last heard, on the clock that the
-    /// quorum was given; `None` if it never followed one.
+    /// The leader that this replica followed last, and the time of its last message on the quorum's monotonic clock.
+    /// `None` if it has never followed one.
     pub fn leader_last_heard(&self) -> Option<(i32, Duration)> {
         self.shared.parts.heard.last()
     }
@@ -281,7 +280,7 @@ impl Quorum {
     /// Starts a snapshot regardless of the limits, without waiting for it.
     ///
     /// # Errors
-    /// When the replica has ended.
+    /// The replica has stopped.
     pub async fn take_snapshot(&self) -> Result<(), Stopped> {
         self.shared.parts.raft.trigger().snapshot().await.map_err(|_| Stopped)
     }
@@ -340,7 +339,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// How far every replica is, as the leader knows it.
+    /// Requests the progress of all replicas from the leader.
     ///
     /// # Errors
     /// [`MemberError::NoLeader`].
@@ -357,7 +356,7 @@ impl Quorum {
         self.shared.members.add_contact(node, address);
     }
 
-    /// Gives a vote to a replica that follows and has caught up. Any node may ask for it.
+    /// Makes a learner that has caught up a voter. It can be called on any node.
     ///
     /// # Errors
     /// See [`MemberError`].
@@ -365,10 +364,10 @@ impl Quorum {
         self.change(Question::AddVoter { replica }).await
     }
 
-    /// Takes a replica's vote; it goes on as an observer. Any node may ask for it.
+    /// Removes a voter, which continues as an observer. It can be called on any node.
     ///
     /// # Errors
-    /// See [`MemberError`]. The last voter stays.
+    /// See [`MemberError`]. The last voter cannot be removed.
     pub async fn remove_voter(&self, replica: ReplicaId) -> Result<(), MemberError> {
         self.change(Question::RemoveVoter { replica }).await
     }
@@ -380,17 +379,17 @@ impl Quorum {
         }
     }
 
-    /// Offers the lead to another voter, so that a planned stop costs no election time-out.
-    /// Returns at once; watch [`Quorum::role`].
+    /// Starts a leadership transfer to another voter, so that a planned stop costs no election timeout. Returns
+    /// immediately; [`Quorum::role`] shows the outcome.
     ///
     /// # Errors
-    /// When the replica has ended.
+    /// The replica has stopped.
     pub async fn transfer_leader(&self, to: ReplicaId) -> Result<(), Stopped> {
         self.shared.parts.raft.trigger().transfer_leader(to).await.map_err(|_| Stopped)
     }
 
-    /// Offers the lead, if this node has it, to the voter that is furthest, and waits a little for it
-    /// to be taken. Cancel safe.
+    /// If this node leads, transfers the leadership to the voter with the longest log, and waits up to a second for its
+    /// election. Cancel safe.
     pub async fn resign(&self) {
         let own = self.shared.parts.own;
         if !self.shared.role.borrow().ready {
@@ -430,8 +429,8 @@ async fn take_snapshots(raft: Raft, wanted: Arc<Notify>, mut stopping: watch::Re
     }
 }
 
-/// Opens log and snapshots, and checks that they fit together. The future holds nothing of
-/// `config`, so that it may move between threads.
+/// Opens the log and the snapshots, and checks that they are consistent. The future does not borrow `config`, so that
+/// it can move between threads.
 fn open(
     config: &QuorumConfig,
 ) -> impl Future<Output = Result<(LogStore, SnapshotStore), StartError>> + Send + use<> {
@@ -470,8 +469,8 @@ fn engine_config(cluster_id: &str, timers: &Timers, limits: &Limits) -> Result<C
         election_timeout_min: millis(timers.election_min),
         election_timeout_max: election_max,
         enable_pre_vote: Some(true),
-        // Off by default in the library: without it a majority that is cut off from part of the
-        // voters may never find a leader.
+        // The library disables this by default. Without it, a majority that is partitioned from some of the voters may
+        // never elect a leader.
         quorum_loss_probe_interval: Some(election_max.saturating_mul(2)),
         // A restarted leader must win a new term, which fences its previous incarnation.
         enable_leader_restore: Some(false),
@@ -480,7 +479,7 @@ fn engine_config(cluster_id: &str, timers: &Timers, limits: &Limits) -> Result<C
         snapshot_policy: SnapshotPolicy::LogsSinceLast(limits.snapshot_entries.max(1)),
         max_in_snapshot_log_to_keep: limits.kept_entries,
         replication_lag_threshold: limits.snapshot_entries.max(limits.kept_entries).max(1),
-        // Per chunk, and for the receiver to install the whole with its last one.
+        // Applies to each chunk. The last chunk's time includes installing the snapshot.
         install_snapshot_timeout: 10_000,
         max_payload_entries: 1_024,
         ..Config::default()

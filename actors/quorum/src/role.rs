@@ -1,4 +1,4 @@
-//! Who leads, and how far everybody is.
+//! The quorum's leader and the progress of its replicas, as this node knows them.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -18,7 +18,7 @@ use crate::types::{ReplicaId, Types, uuid_bytes};
 pub(crate) type Metrics = openraft::RaftMetrics<Types>;
 pub(crate) type MetricsReceiver = openraft::type_config::alias::WatchReceiverOf<Types, Metrics>;
 
-/// Who leads the quorum, as this node knows it.
+/// The quorum's leadership, as this node knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct QuorumRole {
     /// The leader's node id, if there is a leader.
@@ -30,7 +30,7 @@ pub struct QuorumRole {
     pub ready: bool,
 }
 
-/// How far a replica is, as the leader knows it.
+/// A replica's progress, as the leader knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaProgress {
     /// The replica's node id.
@@ -38,15 +38,14 @@ pub struct ReplicaProgress {
     /// The id of its metadata log directory.
     #[serde(with = "uuid_bytes")]
     pub directory_id: Uuid,
-    /// Where it is reached, as `host:port`; empty when it does not say.
+    /// Its address as `host:port`; empty if it has reported none.
     #[serde(default)]
     pub endpoint: String,
-    /// One behind the last entry known to be on its disk; -1 when not known.
+    /// The index after the last entry that is known to be on its disk; -1 if unknown.
     pub log_end_offset: i64,
-    /// When it last answered the leader, milliseconds since the Unix epoch; -1 when not known.
+    /// When it last responded to the leader, in milliseconds since the Unix epoch; -1 if unknown.
     pub last_fetch_timestamp_ms: i64,
-    /// When it last held everything the leader had, milliseconds since the Unix epoch; -1 when
-    /// not known.
+    /// When it last had all the leader's entries, in milliseconds since the Unix epoch; -1 if unknown.
     pub last_caught_up_timestamp_ms: i64,
 }
 
@@ -57,7 +56,7 @@ pub struct QuorumStatus {
     pub leader_id: i32,
     /// The term.
     pub leader_epoch: u64,
-    /// One behind the last committed entry.
+    /// The index after the last committed entry.
     pub high_watermark: i64,
     /// The voters, this node's own progress included. Only a leader knows that of others.
     pub voters: Vec<ReplicaProgress>,
@@ -85,7 +84,7 @@ pub(crate) fn role(metrics: &Metrics, own: ReplicaId) -> QuorumRole {
     }
 }
 
-/// When each replica last held all the leader had.
+/// When each replica last had all the leader's entries.
 pub(crate) type CaughtUp = BTreeMap<ReplicaId, i64>;
 
 /// Keeps role and failure up to date from the engine's metrics; ends with the engine.
@@ -97,9 +96,9 @@ pub(crate) struct Observer {
     pub(crate) role: watch::Sender<QuorumRole>,
     pub(crate) caught_up: watch::Sender<CaughtUp>,
     pub(crate) failed: watch::Sender<Option<String>>,
-    /// A leader that no majority answered for so long does not count as one.
+    /// A leader without a response from a majority for this long is no longer reported as the leader.
     pub(crate) patience: Duration,
-    /// A stop was asked for: its end is no failure.
+    /// Whether a stop was requested, so that the end of the engine is not a failure.
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
@@ -126,7 +125,7 @@ impl Observer {
         if let Err(fatal) = &metrics.running_state {
             return Some(fatal.to_string());
         }
-        // Nobody hears the heartbeats of a leader without followers, and nobody else can be elected.
+        // A sole member needs no timers: it has no follower to send heartbeats to, and no other can be elected.
         let members = metrics.membership_config.nodes().count();
         let is_alone = is_leader_in(&metrics, self.own) && members == 1;
         self.raft.runtime_config().tick(!is_alone);
@@ -153,7 +152,7 @@ impl Observer {
         None
     }
 
-    /// Cut off from the others, a leader learns of its successor only once it hears from them.
+    /// A partitioned leader does not learn of its successor, so it relies on a timeout.
     fn is_deserted(&self, metrics: &Metrics) -> bool {
         let alone = metrics.membership_config.voter_ids().eq([self.own]);
         let answered = metrics.last_quorum_acked.as_ref();
@@ -225,7 +224,7 @@ pub(crate) fn status(
     }
 }
 
-/// The leader that spoke last, and when.
+/// The leader that last contacted this replica, and the monotonic time of that contact.
 #[derive(Debug, Default)]
 pub(crate) struct Heard(Mutex<Option<(i32, Duration)>>);
 

@@ -1,8 +1,8 @@
 //! The runtime that the Raft library runs on: tokio's tasks and channels, the kernel's time and
 //! randomness.
 //!
-//! The library reaches its runtime through a type, so what a simulation wants to own is taken from
-//! the [`Ambient`] of the thread.
+//! The library selects its runtime by a type, without an instance. The clock and the randomness that a simulation
+//! controls therefore come from the thread's [`Ambient`].
 
 use std::fmt;
 use std::future::Future;
@@ -70,7 +70,7 @@ impl Sub for Instant {
 
 type Sleep = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Work that has until its sleep ends; work that is ready then wins.
+/// A future with a deadline. If both are ready, the future wins.
 pub(crate) struct Timeout<F> {
     work: Pin<Box<F>>,
     sleep: Sleep,

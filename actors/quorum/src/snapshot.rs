@@ -87,7 +87,7 @@ impl SnapshotStore {
         disk.create_dir_all(dir)?;
         let mut names: Vec<String> =
             disk.read_dir(dir)?.into_iter().map(|entry| entry.name).collect();
-        // Ascending by index, as the names are padded: the newest comes first.
+        // The names are zero-padded, so this puts the newest snapshot first.
         names.sort_unstable();
         names.reverse();
         let mut current = None;

@@ -1,7 +1,7 @@
 //! The Raft log on disk.
 //!
 //! ```text
-//! DIR/raft-state               whose log this is, the vote, how far it was purged (hard_state.rs)
+//! DIR/raft-state               the log's owner, the vote, the last purged entry (hard_state.rs)
 //! DIR/raft-end                 the last entry that was synced (end_mark.rs)
 //! DIR/.reserve-N               space for writes on a full disk (space.rs)
 //! DIR/%020d.raft               segments, named by the index of their first entry
@@ -16,7 +16,7 @@
 //!                                       p: "b" | { p: { x: expected term, e: bytes } } | { m: membership } } }
 //! ```
 //!
-//! Appends queue to one writer thread, which writes all it finds in one go and syncs once.
+//! Appends queue to one writer thread, which writes all queued entries together and syncs once.
 //! Segments are rolled by size and dropped whole once purged.
 //!
 //! **Recovery.** Only the tail of the last segment can be torn. An invalid frame there is truncated, unless a later
@@ -130,7 +130,7 @@ fn read_state(disk: &SharedDisk, dir: &Path) -> io::Result<Option<HardState>> {
 }
 
 impl LogStore {
-    /// Opens the log in `dir`, making it when there is none. Blocks.
+    /// Opens the log in `dir`, and creates it if there is none. Blocks.
     pub(crate) fn open(
         disk: SharedDisk,
         dir: &Path,
@@ -205,7 +205,7 @@ impl LogStore {
         index.vote.is_none() && index.last().is_none()
     }
 
-    /// Completes when everything handed over before is on disk.
+    /// Completes when all earlier changes are on disk.
     pub(crate) async fn drain(&self) -> io::Result<()> {
         self.change(Change::Barrier).await
     }

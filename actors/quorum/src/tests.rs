@@ -100,7 +100,7 @@ pub(crate) fn alone(dir: &Path, recorder: &Recorder) -> QuorumConfig {
     config(1, &[1], dir, Arc::new(NoPeers), recorder)
 }
 
-/// Waits until the role is as wanted.
+/// Waits until the role satisfies `wanted`.
 pub(crate) async fn until(quorum: &Quorum, wanted: impl FnMut(&QuorumRole) -> bool) -> QuorumRole {
     let mut role = quorum.role();
     let found = tokio::time::timeout(Duration::from_secs(20), role.wait_for(wanted));

@@ -34,9 +34,9 @@ pub(crate) type Membership = openraft::Membership<ReplicaId, Endpoint>;
 pub(crate) type MembershipAt = openraft::type_config::alias::StoredMembershipOf<Types>;
 pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<Types>;
 
-/// A replica of the quorum's log: a node, and the directory that holds the log. A node that lost
-/// its disk comes back with another directory id and is thereby another replica: it cannot vote
-/// as the one that had promised something.
+/// A replica of the quorum's log: a node, and the directory that holds the log. A node that lost its disk returns with
+/// another directory id, and so as another replica. It cannot vote in place of the old one, whose votes and
+/// acknowledgements it has forgotten.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub struct ReplicaId {
     /// The node's id.
@@ -120,7 +120,7 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// What became of a committed entry.
+/// The outcome of a committed entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     /// The state machine saw it.
@@ -274,7 +274,7 @@ impl StoredEntry {
     }
 }
 
-/// The stored form of a membership with the place in the log where it was decided.
+/// The stored form of a membership, with the id of its log entry.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct StoredSnapshotMeta {
     #[serde(rename = "l")]

@@ -1,11 +1,11 @@
-//! Who may begin a transaction in a partition (KIP-890).
+//! Verification guards, which decide whether a batch may open a transaction in a partition (KIP-890).
 //!
-//! A transactional batch that is the first of its transaction here is appended only if somebody has asked
-//! the transaction's coordinator whether it goes on. He takes a [`Guard`] before he asks, and the append
-//! brings it back: a marker that ended the transaction in between makes it void, or the batch would open
-//! one that nobody ever ends.
+//! A transaction's first batch in a partition is appended only after its coordinator has confirmed that the transaction
+//! is ongoing. The Produce handler takes a [`Guard`] before that request, and passes it with the append. A marker that
+//! ends the transaction in between makes the guard stale. The batch would otherwise open a transaction that no
+//! coordinator ever ends.
 //!
-//! Pure. Handlers take guards without the leader's mailbox; the leader says what became of transactions.
+//! Pure. Handlers take guards without using the leader's mailbox, and the leader records batches and markers.
 
 use std::collections::HashMap;
 
@@ -13,28 +13,27 @@ use odeon_log::ProducerStates;
 use odeon_model::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
 use odeon_records::BatchHeader;
 
-/// The most batches that are remembered as asked for and not appended.
+/// The maximum number of remembered verifications whose batches have not been appended.
 const MAX_ASKED: usize = 10_000;
 /// Transactions of this version and later each have an epoch of their own (KIP-890).
 pub(crate) const EPOCH_A_TRANSACTION: i8 = 2;
 
-/// Says when a transaction's coordinator was asked. Void after a marker of its producer, and for another
-/// leader.
+/// Records when a verification began. It is invalid after a marker of its producer, and at another leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Guard {
     leader_epoch: LeaderEpoch,
     given_at: u64,
 }
 
-/// What a guard is worth.
+/// The result of checking a guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Worth {
     /// The batch may begin a transaction.
     Valid,
-    /// A marker came in between: it may not.
+    /// A marker came in between, so the batch may not begin a transaction.
     Void,
-    /// Another leader gave it, or an earlier batch of the producer was refused meanwhile: all is to be sent
-    /// again.
+    /// Another leader issued the guard, or an earlier batch of the producer was rejected meanwhile. The producer must
+    /// resend its batches.
     Unknown,
 }
 
@@ -43,7 +42,7 @@ struct Producer {
     /// The newest epoch in the log.
     epoch: ProducerEpoch,
     is_open: bool,
-    /// Guards given before that are void.
+    /// Guards that were issued earlier are stale.
     valid_from: u64,
 }
 
@@ -52,9 +51,9 @@ struct Producer {
 pub(crate) struct Guards {
     leader_epoch: LeaderEpoch,
     producers: HashMap<ProducerId, Producer>,
-    /// The first sequence for which a coordinator was asked, until a batch begins the transaction.
+    /// The first sequence that is being verified, until a batch begins the transaction.
     asked: HashMap<(ProducerId, ProducerEpoch), i32>,
-    /// Counts the events that make guards void.
+    /// Counts the events that invalidate guards.
     now: u64,
     valid_from: u64,
 }
@@ -64,7 +63,7 @@ impl Guards {
         Self { leader_epoch, ..Self::default() }
     }
 
-    /// A leader begins with what its log says. What others have been given is void.
+    /// Starts from the log's producer state, and invalidates all earlier guards.
     pub(crate) fn begin(&mut self, known: &ProducerStates) {
         self.now += 1;
         self.valid_from = self.now;
@@ -72,7 +71,7 @@ impl Guards {
         self.correct(known);
     }
 
-    /// Takes over what the log says: staged batches were taken back, or producers forgotten.
+    /// Reloads the log's producer state, after staged batches were discarded or producers expired.
     pub(crate) fn correct(&mut self, known: &ProducerStates) {
         let transactional = known.iter().filter(|(_, entry)| {
             entry.coordinator_epoch >= 0 || entry.current_txn_first_offset.is_some()
@@ -122,7 +121,7 @@ impl Guards {
         Ok(Some(Guard { leader_epoch: self.leader_epoch, given_at: self.now }))
     }
 
-    /// What a guard is worth that a batch brings back.
+    /// Checks the guard that accompanies a batch.
     pub(crate) fn judge(&self, guard: Guard, batch: &BatchHeader) -> Worth {
         let (id, epoch) = (batch.producer_id, batch.producer_epoch);
         let known = self.producers.get(&id);
@@ -151,8 +150,8 @@ impl Guards {
     pub(crate) fn ended(&mut self, marker: &BatchHeader, transaction_version: i8) {
         let (id, epoch) = (marker.producer_id, marker.producer_epoch);
         let mut valid_from = self.producers.get(&id).map_or(0, |known| known.valid_from);
-        // A marker's own epoch is that of the producer's next transaction: whoever has asked for that one
-        // may go on, and older epochs are refused anyway.
+        // From version 2 on, a marker has the epoch of the producer's next transaction. Guards for that one stay valid,
+        // and older epochs are rejected anyway.
         let over = if transaction_version >= EPOCH_A_TRANSACTION {
             epoch.saturating_sub(1)
         } else {

@@ -1,4 +1,4 @@
-//! IsrChanger: takes what the leaders of this node ask for to the controller, many in one request.
+//! IsrChanger: sends the ISR changes of this node's leaders to the controller, batched in AlterPartition requests.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -10,22 +10,22 @@ use odeon_model::{ErrorCode, NodeId, TopicId};
 
 use crate::controller::{AlterPartition, AlteredPartition, ControllerHandle, PartitionAlteration};
 
-/// Between two attempts to reach a controller.
+/// The backoff after a failed request.
 const RETRY: Duration = Duration::from_millis(50);
-/// Alterations in one request.
+/// The maximum number of alterations in one request.
 const MAX_ALTERATIONS: usize = 1_000;
 
-/// What became of an alteration: the controller's answer, or why nobody knows.
+/// The result of an alteration. An error may leave its outcome unknown.
 pub(crate) type Altered = Result<AlteredPartition, ErrorCode>;
 
-/// An alteration and whom to tell.
+/// An alteration and the callback for its result.
 struct Waiting {
     alteration: PartitionAlteration,
     reply: Box<dyn FnOnce(Altered) + Send>,
 }
 
-/// Sends alterations, one request at a time; leaders ask at their own pace, each for one at a time.
-/// Clones are the same.
+/// Sends alterations with at most one request in flight. Leaders queue theirs independently, each one at a time. Clones
+/// share the queue.
 #[derive(Clone)]
 pub struct IsrChanger {
     inner: Arc<Inner>,
@@ -87,8 +87,7 @@ impl IsrChanger {
         image.partition_by_id(topic_id, partition).cloned()
     }
 
-    /// Asks the controller; `reply` is called once. An error of [`ErrorCode::RequestTimedOut`] leaves
-    /// open whether it happened.
+    /// Queues an alteration; `reply` is called once. After [`ErrorCode::RequestTimedOut`], the outcome is unknown.
     pub(crate) fn alter(
         &self,
         alteration: PartitionAlteration,
@@ -155,7 +154,7 @@ impl IsrChanger {
         let failed = answers.as_ref().err().map(|refusal| refusal.code);
         let mut answers = answers.unwrap_or_default().into_iter();
         for one in waiting {
-            // Refused as a whole, or answered short: whether it happened is not known.
+            // If the whole request failed or the response lacks this partition, the outcome is unknown.
             let unknown = || Err(ErrorCode::RequestTimedOut);
             (one.reply)(answers.next().unwrap_or_else(unknown));
         }

@@ -1,4 +1,4 @@
-//! The newest settings of a replica, for an actor that starts again: what it was started with is old.
+//! The latest settings of a replica. A restarted actor needs them, because its arguments are out of date.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,7 +8,7 @@ use odeon_model::config::TopicConfig;
 /// A topic's settings and `producer.id.expiration.ms`.
 type Newest = (Arc<TopicConfig>, i64);
 
-/// What these are, once they have changed. Clones are the same.
+/// Holds the settings once they have changed. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct Settings(Arc<Mutex<Option<Newest>>>);
 

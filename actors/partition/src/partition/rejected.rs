@@ -20,7 +20,7 @@ const RETRIED_WITHIN: Duration = Duration::from_secs(30);
 const MAX_ENTRIES: usize = 10_000;
 const MAX_TOPIC_BYTES: usize = 249;
 
-/// The place of a batch in its producer's order.
+/// The position of a batch in its producer's sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchId {
     pub(crate) producer_id: ProducerId,
@@ -43,7 +43,7 @@ impl From<&BatchHeader> for BatchId {
     }
 }
 
-/// A leader's question about the batch of a producer that its log does not know.
+/// A batch of a producer that the leader's log does not know.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FirstBatch<'a> {
     pub(crate) topic: &'a str,

@@ -9,11 +9,11 @@
 //!                                   |--replica-progress-> |            while a fetch waits
 //! ```
 //!
-//! - One [`fetcher`] for each node that leads partitions followed here, one fetch of it at a time.
-//! - Only what changed is sent: the [`server`] keeps a session that knows where each follower is.
-//!   A lost answer costs a new session, which says everything again.
-//! - A partition that was sent is not sent again before its follower says how far it got.
-//! - A view rings the queues of those who follow it, so that an idle partition costs nothing.
+//! - There is one [`fetcher`] for each node that leads partitions followed here, with one fetch in flight.
+//! - Only changes are sent, because the [`server`] keeps a session with each follower's position. After a lost
+//!   response, a new session resends all positions.
+//! - A partition is not sent again until its follower has reported its position.
+//! - A view wakes the sessions that follow it, so that an idle partition costs nothing.
 
 pub mod fetcher;
 pub mod server;
@@ -26,5 +26,5 @@ mod tests;
 
 use odeon_model::{PartitionId, TopicId};
 
-/// Which partition.
+/// Identifies a partition.
 pub type Key = (TopicId, PartitionId);

@@ -1,6 +1,7 @@
 //! Logs an event that affects many partitions as one line, with their number and a few examples.
 //!
-//! Callers log each partition's details at debug level. Data loss and corruption are never summarized.
+//! Callers log each partition's details at debug level. Data loss and the detection of corruption are logged for each
+//! partition; only the resulting ISR changes are summarized.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,33 +1,35 @@
-//! When a log that settles for the page cache goes to disk, though nobody asks for it. Pure.
+//! Decides when a log with `page-cache` durability is synced although no setting requires it. Pure.
 //!
-//! A disk that is given a whole segment at once answers nothing else for up to seconds, and an append that needs
-//! one block of the file system's own waits that long, with every partition of its thread. So a flow goes to disk
-//! in small steps. A burst is left to the page cache, which is faster than any disk. A trickle is no
-//! burst: the partitions of a topic fill alike, and their whole steps would all come to the disk at once.
+//! A disk that receives a whole segment in one sync serves nothing else for up to seconds. An append that needs a block
+//! of file system metadata waits that long, and so does every partition of its thread. A steady load is therefore
+//! synced in small steps. A burst is left to the page cache, which is faster than any disk. A trickle is synced before
+//! it fills a step, because the partitions of a topic fill at the same rate, and their full steps would reach the disk
+//! together.
 
 use std::time::Duration;
 
 use odeon_log::Backlog;
 
-/// A disk takes some milliseconds for this.
+/// The size of a step, which a disk writes in a few milliseconds.
 const STEP_BYTES: u64 = 8 << 20;
-/// What gathers no step in this time is a trickle,
+/// A load that does not fill a step in this time is a trickle.
 const TRICKLE: Duration = Duration::from_secs(1);
-/// and goes to disk from this size on: smaller syncs keep a disk busier than they help.
+/// A trickle is synced from this size on. Smaller syncs cost the disk more than they help.
 const TRICKLE_BYTES: u64 = 2 << 20;
-/// What lasts longer is a flow; it ends with a pause as long.
+/// A load that lasts longer than this is steady, until it pauses for as long.
 const BURST: Duration = Duration::from_secs(3);
-/// How long the rest waits: less than Kafka's interval of retention checks, with which its owner looks at it.
+/// The age at which any remainder is synced. It is below Kafka's default retention check interval, at which the replica
+/// checks it.
 const LAZY: Duration = Duration::from_secs(240);
 
-/// Of one log. Times are monotonic.
+/// The write-behind state of one log. Times are monotonic.
 #[derive(Debug)]
 pub(super) struct WriteBehind {
     /// When a sync last began.
     synced_at: Duration,
     /// When the first write since then came.
     written_at: Option<Duration>,
-    /// When the first step of this burst or flow had gathered.
+    /// When the current burst or steady load filled its first step.
     busy_since: Option<Duration>,
 }
 
@@ -42,7 +44,7 @@ impl WriteBehind {
         self.written_at = None;
     }
 
-    /// Whether what has gathered is worth a sync now; to be asked behind each write.
+    /// Whether the backlog needs a sync now. To be called after each write.
     pub(super) fn is_due(&mut self, backlog: Backlog, now: Duration) -> bool {
         let has_step = backlog.size_bytes >= STEP_BYTES;
         if !has_step && now >= self.synced_at + BURST {
@@ -54,7 +56,7 @@ impl WriteBehind {
         flows || trickles || backlog.has_closed
     }
 
-    /// Whether even a little has waited long enough.
+    /// Whether even a small backlog is due.
     pub(super) fn is_overdue(&self, now: Duration) -> bool {
         now >= self.synced_at + LAZY
     }
@@ -64,7 +66,7 @@ impl WriteBehind {
 mod tests {
     use super::*;
 
-    /// The seconds in which a sync begins, where so many MiB are written in each, one by one.
+    /// Returns the seconds in which a sync begins. `written` has the number of 1 MiB writes in each second.
     fn synced_in(written: &[u64]) -> Vec<u64> {
         let mut behind = WriteBehind::new(Duration::ZERO);
         let mut backlog = Backlog::default();
@@ -90,7 +92,7 @@ mod tests {
             (&[16; 6], &[3, 3, 4, 4, 5, 5]),
             // Bursts do not pile up.
             (&[500, 0, 0, 0, 0, 1], &[5]),
-            // Behind a pause a flow begins as a burst again.
+            // After a pause, a steady load counts as a burst again.
             (&[8, 8, 8, 1, 0, 0, 0, 16, 16, 16, 1], &[3, 10]),
         ];
         for (written, seconds) in cases {
@@ -102,7 +104,7 @@ mod tests {
     fn a_trickle_goes_to_disk_before_it_has_a_step_and_once_a_second_at_most() {
         assert_eq!(synced_in(&[1, 0, 0, 0, 1, 1, 1]), [4, 6]);
         assert_eq!(synced_in(&[5; 5]), [1, 2, 3, 4]);
-        // Having been idle does not make a burst one.
+        // An idle period does not turn a burst into a trickle.
         assert_eq!(synced_in(&[0, 0, 500, 500]), [0; 0]);
     }
 

@@ -4,7 +4,7 @@ use odeon_kernel::{Blocking, SharedClock};
 use odeon_log::{Deferral, Lane, Log, LogError, LogWriter, Written};
 use odeon_model::config::{Durability, TopicConfig};
 
-/// Writes what is staged. Not cancel safe: it may be written all the same.
+/// Writes the staged batches. Not cancel safe: a cancelled call may still write them.
 ///
 /// # Errors
 /// As [`LogWriter::write`].
@@ -17,7 +17,7 @@ pub(super) async fn write(
     let dir = writer.log().directory();
     let began = clock.monotonic();
     if dir.stalls().is_likely(began) {
-        // Boxed, or each message of an actor would carry its room.
+        // Boxed, so that it does not enlarge the future of every message that the actor handles.
         return Box::pin(aside(writer.clone(), deferral, blocking, clock.clone())).await;
     }
     let written = writer.write_with(deferral);

@@ -1,4 +1,4 @@
-//! Writes and syncs the segments behind the log directories' journals at a steady pace.
+//! Writes and syncs the segments that the log directories' journals cover, at a steady pace.
 
 use std::sync::Arc;
 use std::time::Duration;

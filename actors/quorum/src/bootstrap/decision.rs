@@ -1,4 +1,4 @@
-//! What one round of answers means.
+//! Decides from one round of responses whether to wait, join a cluster or bootstrap one. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +7,17 @@ use crate::network::Standing;
 /// What to do after a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// These are missing, or it is for another node to act: ask again.
+    /// Query again, because these voters are missing or another node must bootstrap.
     Wait(Vec<i32>),
-    /// This cluster is there.
+    /// Join the existing cluster with this id.
     Join(String),
-    /// There is none: found it, under the id that some were formatted with, if any.
+    /// Bootstrap a cluster, with the id that some nodes were formatted with, if any.
     Found(Option<String>),
-    /// It cannot come to one cluster.
+    /// The nodes disagree on their cluster id or their voters.
     Conflict(String),
 }
 
-/// Decides on the answers of one round, this node's own included if it is configured as a voter.
+/// Decides on the responses of one round, which include this node's own if it is configured as a voter.
 pub(super) fn decide(own: &Standing, answers: &BTreeMap<i32, Standing>) -> Verdict {
     let founded = answers.values().filter(|standing| standing.founded);
     match one_cluster(founded.chain([own])) {
@@ -33,7 +33,7 @@ pub(super) fn decide(own: &Standing, answers: &BTreeMap<i32, Standing>) -> Verdi
         return Verdict::Wait(missing);
     }
     for standing in answers.values() {
-        // One that has joined a cluster in vain knows none.
+        // A replica that has started, but has no entry yet, reports no voters.
         if !standing.voters.is_empty() && sorted(&standing.voters) != sorted(&own.voters) {
             return Verdict::Conflict(format!(
                 "node {} is configured with the voters {:?}, node {} with {:?}",
@@ -51,7 +51,7 @@ fn sorted(voters: &[i32]) -> BTreeSet<i32> {
     voters.iter().copied().collect()
 }
 
-/// The cluster that all belong to who belong to any.
+/// Returns the nodes' cluster id, if any of them has one. Fails if two differ.
 fn one_cluster<'a>(
     standings: impl Iterator<Item = &'a Standing>,
 ) -> Result<Option<String>, String> {

@@ -1,4 +1,4 @@
-//! One cluster, whatever happens while it is founded.
+//! Exactly one cluster results, whatever happens during the bootstrap.
 
 use super::*;
 

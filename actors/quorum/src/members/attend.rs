@@ -167,7 +167,7 @@ impl Attendant {
             let acked = metrics.heartbeat.as_ref();
             let acked = acked.and_then(|known| known.get(&learner));
             let age = acked.and_then(|at| at.as_ref()).map(|at| at.elapsed());
-            // Before the first answer in this term, the wait begins with the term.
+            // Until the learner's first response in this term, the timeout counts from the start of the term.
             let last = age.map_or(Duration::ZERO, |age| now.saturating_sub(age));
             let heard = self.heard.entry(learner).or_insert(now);
             *heard = last.max(*heard);

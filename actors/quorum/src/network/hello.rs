@@ -74,7 +74,7 @@ pub(crate) async fn inquire(
     }
 }
 
-/// Answers for a node that has no replica yet.
+/// Responds for a node that has no replica yet.
 pub(crate) fn answer_with(standing: Standing) -> Handler {
     answer_hello(move || Reply::Standing(standing.clone()))
 }
@@ -93,7 +93,7 @@ fn answer_hello(hello: impl Fn() -> Reply + Send + Sync + 'static) -> Handler {
             }
             Err(why) => Reply::Refused(why),
         };
-        // Nothing in a reply can fail to encode; an empty one is refused by the sender.
+        // Encoding a reply cannot fail, and the caller would reject an empty one.
         Box::pin(std::future::ready(encode(&reply).unwrap_or_default()))
     })
 }

@@ -85,7 +85,7 @@ impl Server {
                 Reply::Refused(why)
             }
         };
-        // Nothing in a reply can fail to encode; an empty one is refused by the sender.
+        // Encoding a reply cannot fail, and the caller would reject an empty one.
         encode(&reply).unwrap_or_default()
     }
 

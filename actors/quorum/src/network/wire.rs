@@ -1,4 +1,4 @@
-//! What is sent, as MessagePack maps.
+//! The quorum's messages, which are encoded as MessagePack maps. Variant names are part of the encoding.
 
 use bytes::Bytes;
 use odeon_model::Uuid;
@@ -16,21 +16,21 @@ use crate::types::{
     uuid_bytes,
 };
 
-/// The largest message: the largest entry or chunk, and what surrounds it.
+/// The maximum size of a message, which fits the largest entry or chunk and its envelope.
 pub(super) const MAX_MESSAGE_BYTES: usize = odeon_mesh::MAX_MESSAGE_BYTES;
 
-/// Whatever reaches a node.
+/// Any request to a node.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Message {
     /// From one replica of a cluster to another.
     Replica(Envelope),
-    /// Asks how the node stands.
+    /// Requests the node's state.
     Hello,
-    /// Asks the leader something that is not about entries.
+    /// A membership request to the leader.
     Ask(Inquiry),
 }
 
-/// A question to a cluster's leader, from a replica of the cluster or one that wants to be.
+/// A request to a cluster's leader, from a member or from a replica that wants to join.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Inquiry {
     #[serde(rename = "c")]
@@ -39,22 +39,22 @@ pub(crate) struct Inquiry {
     pub(crate) question: Question,
 }
 
-/// What a leader is asked.
+/// A membership request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Question {
-    /// To let a replica follow, in place of others of the same node that have no vote.
+    /// Adds a learner, which replaces other learners of the same node.
     Follow { replica: ReplicaId, endpoint: String },
-    /// To let a follower vote, in place of another one of the same node.
+    /// Makes a learner a voter, which replaces another voter of the same node.
     Join { replica: ReplicaId },
-    /// To let a follower vote.
+    /// Makes a learner a voter.
     AddVoter { replica: ReplicaId },
-    /// To take a replica's vote.
+    /// Removes a voter.
     RemoveVoter { replica: ReplicaId },
-    /// How far everybody is.
+    /// Requests the progress of all replicas.
     Describe,
 }
 
-/// What the leader says.
+/// The leader's response to a membership request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Done,
@@ -62,7 +62,7 @@ pub(crate) enum Answer {
     No(MemberError),
 }
 
-/// How a node stands, for those that found or find a cluster.
+/// A node's state, for nodes that bootstrap or look for a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Standing {
     #[serde(rename = "n")]
@@ -86,7 +86,7 @@ pub(crate) struct Standing {
     pub(crate) is_learner: bool,
 }
 
-/// A request and whom it is for.
+/// A request with its sender and its target.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Envelope {
     #[serde(rename = "c")]
@@ -144,7 +144,7 @@ pub(super) enum Reply {
         granted: bool,
         last: Option<StoredLogId>,
     },
-    /// The next byte of the snapshot that is wanted.
+    /// The offset of the snapshot that the receiver expects next.
     Wanted {
         offset: u64,
     },
@@ -156,7 +156,7 @@ pub(super) enum Reply {
     },
     Standing(Standing),
     Answer(Answer),
-    /// The request is not for this replica, or it cannot answer.
+    /// The request is not for this replica, or the replica cannot handle it.
     Refused(String),
     /// The response to `Hello` of a node that is still looking for its cluster. Release 0.1.0-alpha cannot decode it,
     /// and treats it as no response.
@@ -175,7 +175,7 @@ pub(super) fn encode(message: &impl Serialize) -> Result<Bytes, String> {
     odeon_mesh::encode(message, MAX_MESSAGE_BYTES).map_err(|error| error.to_string())
 }
 
-/// Errors on bytes that are no such message, or too many.
+/// Fails if the message is malformed or too large.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     odeon_mesh::decode(bytes, MAX_MESSAGE_BYTES).map_err(|error| error.to_string())
 }
@@ -197,7 +197,7 @@ pub(super) fn append_request(
     entries: Vec<StoredEntry>,
     commit: Option<StoredLogId>,
 ) -> Result<AppendEntriesRequest<Types>, String> {
-    // The log takes consecutive entries only, from whomever they come.
+    // The log accepts only consecutive entries, so the sender is not trusted with that.
     let mut expected = prev.map(|prev| prev.index.saturating_add(1));
     for entry in &entries {
         if expected.is_some_and(|expected| expected != entry.log_id.index) {

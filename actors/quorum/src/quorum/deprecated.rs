@@ -21,7 +21,7 @@ pub enum ReadError {
     /// No majority confirmed that this node still leads.
     #[error("a majority of voters did not confirm this node's leadership")]
     NoQuorum,
-    /// The quorum has ended.
+    /// The quorum has stopped.
     #[error("the quorum has stopped")]
     Stopped,
 }

@@ -56,8 +56,8 @@ impl Quorum {
     }
 }
 
-/// How many voters stand before this one, and how many there are without the dead node; `None`
-/// without a vote.
+/// Returns how many voters stand before this one, and the number of voters without the exited node. Returns `None` if
+/// this replica is not a voter.
 fn turn(voters: impl Iterator<Item = ReplicaId>, own: ReplicaId, dead: i32) -> Option<(u32, u32)> {
     let mut living: Vec<ReplicaId> = voters.filter(|voter| voter.node_id != dead).collect();
     living.sort_unstable();

@@ -14,16 +14,16 @@ pub(crate) const MAX_BODY_BYTES: usize = 1024 * 1024;
 /// A frame's body.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Body {
-    /// Bytes at the start of this file that were durable when this frame was written. A broken
-    /// frame before that point was once whole: the disk lost it, no crash did.
+    /// Bytes at the start of this file that were durable when this frame was written. An invalid frame before that
+    /// point is therefore corruption, not a torn write.
     #[serde(rename = "s")]
     pub(super) synced: u64,
     #[serde(rename = "e")]
     pub(super) entry: StoredEntry,
 }
 
-/// The checksum covers the place as well, so that bytes left over from an older use of the file,
-/// or an entry that contains a frame, are not taken for a frame.
+/// The checksum covers the position too, so that bytes left over from an older use of the file, or an entry that
+/// contains a frame, are not taken for a frame.
 fn checksum(base: u64, position: u64, body: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&base.to_le_bytes());
@@ -32,8 +32,8 @@ fn checksum(base: u64, position: u64, body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Appends a frame to `out`, as it will lie at `position` of the segment `base`; returns its size
-/// in bytes. Errors when the body is larger than [`MAX_BODY_BYTES`].
+/// Appends to `out` a frame for `position` of the segment `base`, and returns its size in bytes. Fails if the body is
+/// larger than [`MAX_BODY_BYTES`].
 pub(super) fn encode(out: &mut Vec<u8>, base: u64, position: u64, body: &Body) -> io::Result<u32> {
     let start = out.len();
     out.extend_from_slice(&[0; HEAD_BYTES]);
@@ -52,8 +52,7 @@ pub(super) fn encode(out: &mut Vec<u8>, base: u64, position: u64, body: &Body) -
     u32::try_from(out.len() - start).map_err(io::Error::other)
 }
 
-/// The frame at `position` of the file that starts with `file`, and its size in bytes; or why
-/// there is none.
+/// Decodes the frame at `position` of `file`, and returns it with its size in bytes.
 pub(super) fn decode(file: &[u8], base: u64, position: u64) -> Result<(Body, u32), &'static str> {
     let start = usize::try_from(position).map_err(|_| "a position past the end of the file")?;
     let rest = file.get(start..).ok_or("a position past the end of the file")?;
@@ -80,7 +79,7 @@ pub(super) fn decode_frame(
     Ok((decoded, (HEAD_BYTES + len) as u32))
 }
 
-/// Whether something behind `position` proves that the bytes at `position` had been synced.
+/// Whether a frame after `position` proves that the bytes at `position` had been synced.
 pub(super) fn was_durable(file: &[u8], base: u64, position: u64) -> bool {
     let last = (file.len() as u64).saturating_sub(HEAD_BYTES as u64);
     (position + 1..=last).any(|candidate| {

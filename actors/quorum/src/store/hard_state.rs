@@ -1,10 +1,10 @@
-//! The small file that says whose log this is, what was voted, and how far it was purged.
+//! The file that stores the log's owner, the vote, and the last purged entry.
 //!
 //! ```text
 //! raft-state := magic "ODNRAFTS" | body length u32 LE | crc32 of the body u32 LE | body (MessagePack map)
 //! ```
 //!
-//! It is replaced as a whole: written beside, synced, renamed, the directory synced.
+//! It is replaced atomically: a temporary file is written, synced and renamed, and the directory is synced.
 
 use std::io;
 use std::path::{Path, PathBuf};

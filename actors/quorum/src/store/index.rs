@@ -1,5 +1,4 @@
-//! What the log holds, in memory: the id of every entry, where it lies, and the newest entries
-//! themselves.
+//! The log's index in memory: the id and location of every entry, and a cache of the newest entries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -11,7 +10,7 @@ use odeon_kernel::disk::DiskFile;
 use super::frame;
 use crate::types::{Entry, LogId, Vote};
 
-/// Where a written entry lies.
+/// The location of a written entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     /// The segment.
@@ -42,7 +41,7 @@ pub(super) struct Index {
     max_cached_bytes: usize,
 }
 
-/// An entry to be had: at once, or from a file.
+/// An entry from the cache, or the location to read it from.
 #[derive(Debug)]
 pub(super) enum Located {
     Cached(Entry),
@@ -77,7 +76,7 @@ impl Index {
         self.slots.back().map(|slot| slot.id)
     }
 
-    /// Adds an entry behind the last. Errors when that would leave a hole.
+    /// Appends an entry. Fails if that would leave a gap.
     pub(super) fn push(&mut self, entry: Entry, place: Option<Place>) -> io::Result<()> {
         let id = entry.log_id;
         if let Some(last) = self.slots.back().map(|slot| slot.id.index)
@@ -103,7 +102,7 @@ impl Index {
         }
     }
 
-    /// Where an entry lies, once it is written.
+    /// The location of an entry, once it is written.
     pub(super) fn place(&self, index: u64) -> Option<Place> {
         let offset = index.checked_sub(self.first_held()?)?;
         self.slots.get(usize::try_from(offset).ok()?)?.place
@@ -129,7 +128,7 @@ impl Index {
         }
     }
 
-    /// Forgets all entries behind `last`; all of them when it is `None`.
+    /// Removes the entries after `last`, or all entries for `None`.
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
         while let Some(slot) = self.slots.back() {
             if last.is_some_and(|last| slot.id.index <= last) {
@@ -199,7 +198,7 @@ impl Index {
 }
 
 impl Located {
-    /// The entry, read from its file if need be. Blocks then.
+    /// Returns the entry. Blocks if it has to be read from its file.
     pub(super) fn load(self) -> io::Result<Entry> {
         let (id, place, file) = match self {
             Self::Cached(entry) => return Ok(entry),

@@ -1,4 +1,4 @@
-//! Power cuts at every disk operation, against a model of what was promised.
+//! Power losses at every disk operation, checked against a model of the acknowledged changes.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -149,8 +149,8 @@ fn read_back(store: &mut LogStore) -> Held {
     }
 }
 
-/// Lets the disk die at its operation `death`, cuts the power, and looks what is there; again and
-/// again on one disk. `Ok(false)` when the last life came to its end before the disk died.
+/// Fails the disk at a given operation, simulates a power loss and checks the log, repeatedly on one disk. Returns
+/// `Ok(false)` if the last incarnation finished before the disk failed.
 fn live(seed: u64, death: u64, bug: Option<IgnoredSync>) -> Result<bool, String> {
     let disk = SimDisk::new(Arc::new(SimClock::new(0)));
     if let Some(bug) = bug {

@@ -1,4 +1,4 @@
-//! Replicas that come, vote and go.
+//! Membership changes: replicas that join, become voters and leave.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn replica(node_id: i32) -> ReplicaId {
 }
 
 impl Cluster {
-    /// What the leader says once it is as wanted.
+    /// Waits until the leader reports the expected status, and returns it.
     async fn described(
         &self,
         through: i32,
@@ -67,7 +67,7 @@ async fn a_replica_without_a_vote_follows_and_is_listed_by_everybody() {
         assert_eq!(voters(&status), NODES.map(|id| (id, directory(id))));
         assert_eq!(observers(&status), [4]);
     }
-    // A majority of the voters decides, whoever else follows.
+    // A majority of the voters commits, regardless of the learners.
     cluster.write("entry 5", &[4]).await;
     cluster.settle(4, &texts(0..6)).await;
     cluster.stop().await;
@@ -84,13 +84,13 @@ async fn a_voter_that_lost_its_disk_votes_as_another_and_only_once_it_has_caught
     cluster.quorums.remove(&lost).unwrap().shutdown().await;
     let new = Uuid([99; 16]);
     cluster.boot_as(lost, new, &[]).await;
-    // In place of its old self.
+    // It replaces the node's previous replica.
     let is_new =
         |status: &QuorumStatus| voters(status).contains(&(lost, new)) && status.voters.len() == 3;
     let status = cluster.described(lost, is_new).await;
     assert_eq!(observers(&status), [0_i32; 0]);
     cluster.settle(lost, &texts(0..5)).await;
-    // And its vote counts: with another one gone, it is needed.
+    // Its vote counts: with another voter down, the majority needs it.
     let gone = NODES.into_iter().find(|node| ![leader, lost].contains(node)).unwrap();
     cluster.quorums.remove(&gone).unwrap().shutdown().await;
     cluster.write("entry 5", &[gone]).await;
@@ -127,7 +127,7 @@ async fn voters_are_added_and_removed_by_node_and_directory() {
     let status = cluster.described(4, |status| status.voters.len() == 4).await;
     assert_eq!(observers(&status), [0_i32; 0]);
 
-    // The leader itself: it goes on without a vote, and another leads.
+    // A leader that is removed continues as a learner, and another voter leads.
     ask.remove_voter(replica(leader)).await.unwrap();
     let status = cluster.described(follower, |status| observers(status) == [leader]).await;
     assert_ne!(status.leader_id, leader);

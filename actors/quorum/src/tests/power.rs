@@ -37,7 +37,7 @@ async fn write(quorum: &Quorum, term: u64, acknowledged: &mut Vec<String>, count
     true
 }
 
-/// Everything acknowledged is there, in order; besides it at most what was under way.
+/// Asserts that all acknowledged entries are present in order, and otherwise only entries that were in flight.
 fn assert_kept(found: &[String], acknowledged: &[String]) {
     let mut rest = found.iter();
     for text in acknowledged {

@@ -43,7 +43,7 @@ impl Cluster {
         self.boot_as(node, directory(node), &NODES).await;
     }
 
-    /// Starts a node with a directory, and voters to found the cluster with or none to join it.
+    /// Starts a node with a directory. It bootstraps the cluster with `voters`, or joins it if there are none.
     pub(super) async fn boot_as(&mut self, node: i32, directory_id: Uuid, voters: &[i32]) {
         let recorder = Recorder::default();
         let dir = self.dir.path().join(format!("{node}-{directory_id}"));
@@ -69,7 +69,7 @@ impl Cluster {
         (node, term)
     }
 
-    /// Proposes through whoever leads until it is applied.
+    /// Proposes an entry at the current leader, and retries until it is applied.
     pub(super) async fn write(&self, text: &str, without: &[i32]) -> i32 {
         loop {
             let (node, term) = self.leader(without).await;
@@ -222,7 +222,7 @@ async fn a_restarted_cluster_has_everything() {
 
 #[tokio::test]
 async fn a_majority_in_a_chain_finds_a_leader() {
-    // 1 - 2 - 3: 1 and 3 do not hear each other; whoever led, a leader must come that commits.
+    // 1 - 2 - 3: 1 and 3 cannot reach each other. Whichever node led before, a leader must emerge that commits.
     let cluster = Cluster::start(|_| {}).await;
     let first = cluster.write("entry 0", &[]).await;
     let others: Vec<i32> = NODES.into_iter().filter(|node| *node != first).collect();

@@ -1,5 +1,5 @@
-//! What the Raft library needs of a statistics crate, without any statistics: it counts the sizes of its
-//! batches, and shows them only with a feature that is not asked for.
+//! A stub of the statistics crate that the Raft library uses for its batch sizes. The library shows them only with a
+//! feature that Odeon does not enable.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -12,7 +12,7 @@ pub struct Histogram<T = ()> {
 }
 
 impl<T> Histogram<T> {
-    /// Of nothing.
+    /// Creates an empty value.
     #[expect(clippy::new_without_default, reason = "as in the crate this stands in for")]
     pub fn new() -> Self {
         Self { samples: 0, slots: PhantomData }
@@ -28,7 +28,7 @@ impl<T> Histogram<T> {
         self.samples += count;
     }
 
-    /// How many there were; nothing else is known.
+    /// Returns the number of values; all percentiles are 0.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats { samples: self.samples, ..PercentileStats::default() }
     }
@@ -56,24 +56,24 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// A picture of distributions: their names.
+/// A chart of distributions, of which only the names are kept.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart(Vec<String>);
 
 impl AsciiChart {
-    /// Of nothing.
+    /// Creates an empty value.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// With one more.
+    /// Adds a distribution.
     #[must_use]
     pub fn add<T>(mut self, name: &str, _histogram: Histogram<T>) -> Self {
         self.0.push(name.to_owned());
         self
     }
 
-    /// With all there is to tell.
+    /// Selects the detailed form.
     #[must_use]
     pub fn detailed(self) -> Self {
         self

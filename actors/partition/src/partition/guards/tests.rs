@@ -60,7 +60,7 @@ fn a_marker_with_the_epoch_of_the_next_transaction_does_not_touch_that_one() {
     guards.ended(&batch(5, -1), 2);
     assert_eq!(guards.judge(next, &batch(5, 0)), Worth::Valid);
     assert_eq!(guards.give(&batch(4, 1), 2), Err(ErrorCode::InvalidProducerEpoch));
-    // The log refuses the epoch, whatever the guard is worth.
+    // The log rejects the old epoch, even with a valid guard.
     assert_eq!(old, next);
 }
 

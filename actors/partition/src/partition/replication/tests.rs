@@ -72,7 +72,7 @@ fn a_follower_is_sent_nothing_while_it_works_and_told_offsets_once() {
 
 #[test]
 fn a_follower_with_a_divergent_log_does_not_count_until_it_truncates() {
-    // It has more of epoch 4 than the leader, who begins epoch 5 at 12.
+    // It has more of epoch 4 than the leader, whose epoch 5 begins at 12.
     assert!(!Follower::new(at(16, 4)).agrees(&leader(Some((4, 12)))));
     assert!(Follower::new(at(12, 4)).agrees(&leader(Some((4, 12)))));
     assert!(Follower::new(at(20, 5)).agrees(&leader(Some((5, 20)))));

@@ -12,7 +12,7 @@ use odeon_log::LogManager;
 use super::*;
 use crate::test_logs::{manager, new_writer, stage};
 
-/// A clock by which all takes as long as it is told, and that knows who looked last.
+/// A clock on which each operation takes a set time, and which records the thread that read it last.
 #[derive(Debug, Default)]
 struct Stopwatch {
     time: SimClock,
@@ -36,7 +36,7 @@ impl Clock for Stopwatch {
     }
 }
 
-/// The writer of a new log, and who has that open.
+/// The writer of a new log, and the manager that keeps the log open.
 fn writer() -> (LogWriter, Arc<LogManager>) {
     let clock: SharedClock = Arc::new(SimClock::default());
     let logs = manager(&SimDisk::new(clock.clone()), &clock);

@@ -1,4 +1,4 @@
-//! Three nodes that lose power, and one of them its disk, while they found their cluster.
+//! Three nodes that lose power, and one of them its disk, while they bootstrap their cluster.
 
 use std::path::Path;
 
@@ -14,17 +14,17 @@ use crate::{MeshPeers, Quorum, QuorumConfig};
 const NODES: [i32; 3] = [1, 2, 3];
 const DIR: &str = "/meta";
 
-/// What all lives of all nodes share.
+/// The state that all incarnations of all nodes share.
 #[derive(Clone)]
 struct World {
     clock: SimClock,
     rng: Arc<Rng>,
     network: LocalNetwork,
-    /// Entries that were acknowledged, by anybody.
+    /// The entries that any node has acknowledged.
     acknowledged: Arc<std::sync::Mutex<Vec<String>>>,
 }
 
-/// A node: its disk, and its life.
+/// A node's disk and its running incarnation.
 struct Machine {
     disk: SimDisk,
     life: Option<TaskGuard<()>>,
@@ -106,7 +106,7 @@ impl World {
         machine.life = Some(TaskGuard::spawn(life));
     }
 
-    /// The power goes; what the old life still does, it does on a disk that nobody sees again.
+    /// Simulates a power loss. Later writes of the old incarnation go to a disk that is never read again.
     fn crash(&self, node: i32, machine: &mut Machine, loses_disk: bool) {
         self.network.crash(node);
         machine.life = None;
@@ -167,7 +167,7 @@ async fn found_under_fire(world: World) -> usize {
     let clusters: Vec<_> = machines.values().filter_map(World::cluster_of).collect();
     assert_eq!(clusters.len(), 3, "all have joined");
     assert!(clusters.windows(2).all(|two| two[0] == two[1]), "{clusters:?}");
-    // Time for the others to hear of them, and for whoever lost its disk to vote again.
+    // Allows time for the entries to replicate, and for a node that lost its disk to become a voter again.
     for _ in 0..200 {
         world.clock_sleep(50).await;
         if lacking(&machines, &acknowledged).is_empty() {

@@ -18,7 +18,7 @@ fn fetch(state: &mut FetcherState<()>) -> Progress {
     }
 }
 
-/// The first fetch, which is answered; the next one waits.
+/// Completes the first fetch, and leaves the next one waiting.
 fn first_fetch(state: &mut FetcherState<()>) -> Progress {
     let first = fetch(state);
     state.fetched();
