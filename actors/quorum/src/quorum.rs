@@ -444,6 +444,8 @@ fn open(
         ..StoreOptions::default()
     };
     let work = move || {
+        // The log is opened first, because that syncs the directory. A snapshot that was renamed just before a crash is
+        // then durable before older ones are removed.
         let mut store = LogStore::open(Arc::clone(&disk), &dir, &cluster_id, own, options)?;
         let snapshots = SnapshotStore::open(disk, &dir)?;
         check_covers(&dir, snapshots.last_log_id(), store.purged())?;

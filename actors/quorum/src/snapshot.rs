@@ -105,6 +105,7 @@ impl SnapshotStore {
             }
             match read(&disk, &path) {
                 Ok((meta, _)) => current = Some((meta, path)),
+                // The log may still have its entries. If it does not, `check_covers` fails the start.
                 Err(error) => tracing::error!(%error, "ignoring an unusable metadata snapshot"),
             }
         }
@@ -148,6 +149,7 @@ impl SnapshotStore {
         if self.is_closed.load(Ordering::Relaxed) {
             return Err(io::Error::other("the replica has stopped"));
         }
+        // A local snapshot is built in the background, and a newer one from the leader may be installed meanwhile.
         if current.as_ref().is_some_and(|(newest, _)| newest.last_log_id > meta.last_log_id) {
             return Ok(());
         }

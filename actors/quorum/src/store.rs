@@ -19,6 +19,8 @@
 //! Appends queue to one writer thread, which writes all queued entries together and syncs once.
 //! Segments are rolled by size and dropped whole once purged.
 //!
+//! The commit index is not stored. After a restart, entries beyond the snapshot are applied once a leader commits them.
+//!
 //! **Recovery.** Only the tail of the last segment can be torn. An invalid frame there is truncated, unless a later
 //! frame (`s`) shows that it had been durable: then the log does not open. A node first calls [`verify()`], which
 //! also compares the log with `raft-end`, the vote and the snapshot.
@@ -262,6 +264,7 @@ fn checked(
         let (found, expected) = (state.replica.node_id, replica.node_id);
         return foreign("node", found.to_string(), expected.to_string());
     }
+    // Votes and acknowledgements belong to a directory id, so a replica must not use those of another.
     if state.replica != replica {
         let (found, expected) = (state.replica.directory_id, replica.directory_id);
         return foreign("directory", found.to_string(), expected.to_string());
@@ -316,6 +319,8 @@ impl RaftLogStorage<Types> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        // The library requires the entries to be readable on return, so that it can replicate them during the sync.
+        // They count towards a commit only after `done`.
         let entries: Vec<Entry> = entries.into_iter().collect();
         {
             let mut index = lock(&self.index);

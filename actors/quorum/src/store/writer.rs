@@ -246,6 +246,7 @@ impl Writer {
 
     /// Truncates from the end backward, so that a crash leaves no gap.
     fn truncate(&mut self, after: Option<u64>) -> io::Result<()> {
+        // First, because after a crash a mark beyond the new end would look like a loss of synced entries.
         end_mark::remove(&self.disk, &self.dir)?;
         while let Some(segment) = self.segments.back_mut() {
             if after.is_some_and(|after| segment.last <= after) {

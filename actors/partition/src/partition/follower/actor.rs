@@ -184,7 +184,7 @@ impl Actor for PartitionFollower {
             is_saving_start: false,
             maintenance_running: false,
             write_behind: WriteBehind::new(now),
-            // Far from the numbers of earlier incarnations.
+            // Far from the numbers of earlier incarnations, so that the leader's node resends a part that they lost.
             heard: (lease.incarnation as u32).wrapping_mul(0x9e37_79b9),
             refuses: false,
         };
@@ -192,6 +192,8 @@ impl Actor for PartitionFollower {
         following.arguments.view.publish_high_watermark(known);
         // Its predecessor may have changed the log and not reported it.
         following.arguments.view.signal.notify();
+        // The log must not be truncated to this high watermark. It lags the leader's, so acknowledged records may lie
+        // above it. Only the leader's epochs show where the logs diverge (KIP-101).
         if is_planted(Bug::CutToWatermark) {
             following.writer.truncate_to(known)?;
         }
@@ -387,6 +389,7 @@ impl Following {
         }
         let first = batches.first().map(|batch| batch.header().base_offset);
         if let Some(base) = first.filter(|base| *base < self.arguments.log.view().log_end()) {
+            // This discards no record: `FollowerState` accepts such a batch only for an empty log.
             self.start_at(base).await?;
         }
         self.writer.shed_producers(|| self.arguments.is_copied(&batches))?;

@@ -149,5 +149,6 @@ fn truncation(epoch: LeaderEpoch, end: Offset, own: LocalLog) -> Offset {
         Some((_, own_end)) => own_end,
         None => end,
     };
+    // A bound that removes nothing would get the same response again, so the leader's end of the epoch applies then.
     if common < own.log_end { common } else { end.min(own.log_end) }
 }

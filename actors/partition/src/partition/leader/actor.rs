@@ -180,6 +180,7 @@ impl Actor for PartitionLeader {
             recovery::record_election(&arguments, &writer).await?;
         }
         writer.begin_epoch()?;
+        // This log now defines the history, so it conflicts with no leader and continues no other replica's log.
         log.set_conflict(None)?;
         writer.continue_from(odeon_log::Provenance::default())?;
         recovery::end_transactions(&arguments, &mut writer)?;
@@ -336,6 +337,8 @@ impl Leading {
             self.deferred_ack = done.pop();
         }
         for PendingAck { appended, reply } in done {
+            // The high watermark stands still below `min.insync.replicas`, but a duplicate of a committed batch or a
+            // held `acks=1` write can still become due.
             let outcome = match is_short {
                 true => Err(ErrorCode::NotEnoughReplicasAfterAppend.into()),
                 false => Ok(appended),

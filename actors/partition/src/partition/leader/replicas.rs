@@ -196,6 +196,7 @@ impl Replicas {
 
     /// Whether a replica is being added, and cannot be eligible to lead.
     fn is_unfinished_copy(&self, id: NodeId) -> bool {
+        // The ELR's members are not tracked here, so while there are any, this replica may be one of them.
         self.changes.adding.contains(&id) && !self.isr.contains(&id) && !self.has_elr
     }
 
@@ -231,6 +232,7 @@ impl Replicas {
             return;
         }
         if partition_epoch > self.partition_epoch {
+            // The controller rejects requests with an older partition epoch, so none can still be applied.
             self.settled();
         }
         (self.isr, self.partition_epoch) = (isr, partition_epoch);
@@ -256,6 +258,8 @@ impl Replicas {
         } else if let Some(known) = before
             && position >= known.last_report.0
         {
+            // Under a steady load, a follower never reaches the moving log end. It has everything that the leader had
+            // at its previous report, so it was caught up as of then.
             caught_up_at = caught_up_at.max(known.last_report.1);
         }
         let follower = Follower { report, caught_up_at, last_report: (log_end, now) };
@@ -289,6 +293,7 @@ impl Replicas {
     }
 
     /// Returns the position of the slowest replica, in sync or not. One that has not reported in this epoch is at 0.
+    /// Compaction keeps the tombstones and markers from there on, because that replica still needs them.
     pub(super) fn copied_to(&self, own: Offset, durability: Durability) -> Offset {
         let others = self.all.iter().filter(|id| **id != self.own);
         let followers = others.map(|id| self.followers.get(id));
@@ -337,6 +342,8 @@ impl Replicas {
                 || is_member && position >= check.own_position
                 || now.saturating_sub(follower.caught_up_at) <= lag_max;
             // A lagging follower does not join, or the ISR would change with each of its reports.
+            // A new leader's high watermark can be out of date, so any record before its epoch may be committed. A
+            // follower with an older log start would bring deleted records back if it were elected.
             let joins = || {
                 position >= high_watermark
                     && position >= self.epoch_start
@@ -388,6 +395,8 @@ impl Replicas {
     /// The ISR members that report less than the high watermark. A corrupt leader is included if another member can
     /// lead, and one with a full disk if the others still meet `min.insync.replicas`.
     fn lost(&self, check: &IsrCheck) -> Vec<NodeId> {
+        // Every member had written the log up to the high watermark, so one with less has lost records. Its synced
+        // offset can be lower without a loss, as after a change from `page-cache` to `fsync`.
         let lacks = |id: &NodeId| {
             let follower = self.followers.get(id);
             follower.is_some_and(|known| known.report.log_end < check.high_watermark)
@@ -418,6 +427,7 @@ impl Replicas {
         self.is_change_in_flight = false;
         match code {
             ErrorCode::NewLeaderElected if is_planted(Bug::RevertedIsr) => self.asked.clear(),
+            // This request was rejected, but an earlier one may still be applied.
             ErrorCode::IneligibleReplica if self.is_unknown => {}
             ErrorCode::IneligibleReplica => self.asked.clear(),
             _ => self.is_unknown = true,

@@ -47,6 +47,7 @@ impl Following {
             self.arguments.config.cleanup_policy.compact,
         );
         if !lost.is_empty() && !is_planted(Bug::UncomparedLogs) {
+            // An unclean election explains only the loss of records that were written before it.
             let unclean_epoch = self.metadata().and_then(|partition| partition.unclean_epoch);
             // The snapshots of older releases lack that epoch, so the topic's setting counts too.
             let is_permitted = unclean_epoch > log.reader().epoch_at(lost.end - 1)
@@ -127,6 +128,8 @@ impl Following {
         from: i64,
     ) -> Result<(), LogError> {
         let own = self.arguments.node_id;
+        // The controller may elect an eligible replica as complete, and the intact records after the corruption may be
+        // the only copy.
         if self.metadata().is_none_or(|partition| partition.is_eligible(own)) {
             self.retry_later(myself);
             return Ok(());
@@ -141,6 +144,7 @@ impl Following {
             let mut writer = writer;
             match writer.truncate_to(from) {
                 // The position of that offset cannot be found, so the whole segment is removed.
+                // An offset before its base avoids another search in it.
                 Err(LogError::Corrupt { .. }) => writer.truncate_to(base.saturating_sub(1)),
                 other => other,
             }
@@ -153,6 +157,7 @@ impl Following {
 
     /// A truncation ends any sync in flight, and may leave consumers beyond the log's end.
     fn truncated(&mut self) {
+        // That sync's result still arrives. `complete_sync` ignores it, so it marks no new record as durable.
         self.is_syncing = false;
         self.arguments.view.signal.notify();
     }

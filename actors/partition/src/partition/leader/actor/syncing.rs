@@ -192,6 +192,7 @@ impl Leading {
         match self.move_log_start(before_offset) {
             Ok(target) => {
                 self.deletions.retain(|waiting| !waiting.reply.is_closed());
+                // Beyond the limit, the dropped reply becomes `NOT_LEADER_OR_FOLLOWER`, and the client retries.
                 if self.deletions.len() < MAX_WAITING {
                     self.deletions.push(Deletion { target, saving: Some(saving), reply });
                 }

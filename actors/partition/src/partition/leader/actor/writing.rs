@@ -184,9 +184,12 @@ impl Leading {
     }
 
     pub(super) async fn flush(&mut self, myself: &ActorRef<LeaderMsg>) -> Result<(), LogError> {
+        // Held until the sync is queued, so that the next journal commit waits for this partition (see `batching`).
         let _ticket = self.ticket.take();
         let unwritten = std::mem::take(&mut self.unwritten);
         let (blocking, clock) = (self.arguments.blocking, &self.arguments.clock);
+        // A deferred append is only in this process's memory. `acks=1` is acknowledged before the sync, and must
+        // survive a crash of the process.
         let deferral = match unwritten.iter().any(|one| one.acks != Acks::All) {
             true => Deferral::Forbidden,
             false => Deferral::Allowed,

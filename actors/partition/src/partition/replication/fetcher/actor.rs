@@ -139,6 +139,7 @@ impl Actor for ReplicaFetcher {
             let FetcherArguments { routing, clock, .. } = &fetching.arguments;
             routing.batcher().settled(clock).await;
         }
+        // Positions can wait in the inbox without a wake-up. `Overdue` must not count their followers as late.
         fetching.take_updates(&myself);
         let state = &mut fetching.state;
         let current = state.session();
@@ -168,6 +169,7 @@ impl Actor for ReplicaFetcher {
             // `Updated`, or a result of an older session.
             _ => {}
         }
+        // The message may have changed the number of awaited followers, at which the inbox wakes this actor.
         fetching.take_updates(&myself);
         fetching.send(&myself);
         Ok(())
@@ -352,6 +354,8 @@ impl Fetching {
     }
 
     /// Schedules a new session after a backoff.
+    /// Each position and each part is sent only once, so after a lost call both nodes could wait for the other. A
+    /// failed fetch still counts as in flight, which prevents another one during the backoff.
     fn fail(&mut self, myself: &ActorRef<FetcherMsg>) {
         // The next fetch may share the link with the heartbeats.
         self.window = Window::default();

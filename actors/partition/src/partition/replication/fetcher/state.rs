@@ -109,6 +109,8 @@ impl<H> FetcherState<H> {
     }
 
     /// Returns whether this node has registered again. All positions must then be sent with the new epoch.
+    /// The controller admits a replica to the ISR only with its current broker epoch, because an older position may
+    /// describe a log that has since been lost (KIP-903).
     pub(super) fn is_new_epoch(&mut self, broker_epoch: BrokerEpoch) -> bool {
         let is_new = self.broker_epoch != broker_epoch;
         self.broker_epoch = broker_epoch;
