@@ -63,8 +63,6 @@ impl ractor::Message for MoverMsg {}
 pub struct MoverState {
     arguments: MoverArguments,
     summaries: Summaries,
-    /// A step is arranged.
-    is_arranged: bool,
     failing: BTreeMap<TopicPartition, Stall>,
     _watching: TaskGuard<()>,
 }
@@ -91,7 +89,6 @@ impl Actor for Mover {
         Ok(MoverState {
             summaries: Summaries::new(arguments.clock.clone()),
             arguments,
-            is_arranged: false,
             failing: BTreeMap::new(),
             _watching: watching,
         })
@@ -103,7 +100,6 @@ impl Actor for Mover {
         MoverMsg::Step: MoverMsg,
         state: &mut MoverState,
     ) -> Result<(), ActorProcessingErr> {
-        state.is_arranged = false;
         if let Some(pause) = state.step().await {
             state.arrange(&myself, pause);
         }
@@ -155,10 +151,7 @@ impl MoverState {
         pause
     }
 
-    fn arrange(&mut self, myself: &ActorRef<MoverMsg>, pause: Duration) {
-        if std::mem::replace(&mut self.is_arranged, true) {
-            return;
-        }
+    fn arrange(&self, myself: &ActorRef<MoverMsg>, pause: Duration) {
         if pause.is_zero() {
             let _ = myself.cast(MoverMsg::Step);
             return;

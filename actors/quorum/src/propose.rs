@@ -264,8 +264,7 @@ impl Pump {
             bytes += next.entry.len();
             batch.push(next);
         }
-        let taken: usize = batch.iter().map(|queued| queued.entry.len()).sum();
-        self.queued_bytes.fetch_sub(taken, Ordering::Relaxed);
+        self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
         let mut sound = Vec::with_capacity(batch.len());
         for queued in batch {
             match self.refusal(&queued) {

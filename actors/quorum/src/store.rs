@@ -34,6 +34,7 @@ use std::sync::{Arc, Mutex};
 
 use odeon_kernel::Blocking;
 use odeon_kernel::disk::{SharedDisk, is_out_of_space};
+use odeon_kernel::locks::lock;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::oneshot;
@@ -62,7 +63,7 @@ use hard_state::HardState;
 pub(crate) use index::weight;
 use index::{Index, Located};
 pub use verify::verify;
-use writer::{Change, Desk, Writer, lock};
+use writer::{Change, Desk, Writer};
 
 /// How a log is laid out and run.
 #[derive(Debug, Clone)]

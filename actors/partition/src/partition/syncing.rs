@@ -30,15 +30,11 @@ pub(super) fn lane(config: &TopicConfig) -> Lane {
     }
 }
 
-/// A permit to run one sync in a log directory.
-#[derive(Debug)]
-pub(super) struct Turn(Permit);
-
 /// An event that background I/O sends to the log's actor.
 #[derive(Debug)]
 pub(super) enum IoEvent {
-    /// The waiting sync may run now.
-    Turn(Turn),
+    /// The waiting sync has its log directory's permit, and may run now.
+    Permitted(Permit),
     /// The sync ended. It has a ticket if a journal commit ended those of other logs too.
     Done(SyncDone, Option<Ticket>),
     /// Log maintenance ended.
@@ -123,13 +119,13 @@ where
     }
     let slots = writer.log().directory().slots(lane).clone();
     if let Some(slot) = slots.try_acquire(1) {
-        return run(writer, Turn(slot), blocking, clock, to);
+        return run(writer, slot, blocking, clock, to);
     }
     let to = to.clone();
     spawn(async move {
         let slot = slots.acquire(1).await;
         // If the actor has stopped, dropping the message releases the slot.
-        let _ = to.cast(IoEvent::Turn(Turn(slot)).into());
+        let _ = to.cast(IoEvent::Permitted(slot).into());
     });
     Ok(true)
 }
@@ -157,7 +153,7 @@ async fn run_commits(
 /// As [`LogWriter::sync_job`].
 pub(super) fn run<M>(
     writer: &mut LogWriter,
-    Turn(slot): Turn,
+    slot: Permit,
     blocking: Blocking,
     clock: &SharedClock,
     to: &ActorRef<M>,

@@ -5,12 +5,12 @@ use std::fmt;
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::mpsc::RecvTimeoutError;
-use std::sync::{Arc, Mutex, MutexGuard, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use odeon_kernel::Blocking;
 use odeon_kernel::disk::{DiskFile, OpenMode, SharedDisk, is_out_of_space};
-use odeon_kernel::locks;
+use odeon_kernel::locks::lock;
 use openraft::type_config::TypeConfigExt;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
@@ -85,10 +85,6 @@ pub(super) struct Writer {
     /// The entries of the appends in progress that are not durable yet, and the callbacks of those appends.
     pub(super) unwritten: VecDeque<Entry>,
     pub(super) waiting: Vec<DoneBox>,
-}
-
-pub(super) fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
-    locks::lock(index)
 }
 
 impl Writer {
@@ -397,7 +393,7 @@ impl Desk {
                 }
             }
             Self::Inline(writer) => {
-                let mut writer = locks::lock(writer);
+                let mut writer = lock(writer);
                 writer.perform([(change, DoneBox(done))]);
             }
         }

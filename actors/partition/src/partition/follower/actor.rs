@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use odeon_kernel::budget::Permit;
 use odeon_kernel::sim::{Bug, is_planted};
 use odeon_kernel::{Blocking, SharedClock, Stall, StallKind, Stalls, Watch, spawn};
 use odeon_log::{
@@ -30,7 +31,7 @@ use crate::partition::replication::Key;
 use crate::partition::replication::fetcher::{FetcherHandle, Reporting};
 use crate::partition::replication::wire::{Outcome, Part, Position, TieredEnd};
 use crate::partition::summaries::Summaries;
-use crate::partition::syncing::{self, IoEvent, Turn};
+use crate::partition::syncing::{self, IoEvent};
 use crate::partition::view::PartitionView;
 use crate::partition::write_behind::WriteBehind;
 use crate::partition::writing::{prepare_durability, write};
@@ -214,7 +215,7 @@ impl Actor for PartitionFollower {
                 following.fetched(&myself, *part, reporting).await?
             }
             FollowerMsg::Report(fetcher) => following.register_with(&fetcher),
-            FollowerMsg::Sync(IoEvent::Turn(turn)) => following.run_sync(&myself, turn)?,
+            FollowerMsg::Sync(IoEvent::Permitted(turn)) => following.run_sync(&myself, turn)?,
             FollowerMsg::Sync(IoEvent::Done(done, _ticket)) => following.synced(&myself, done)?,
             FollowerMsg::Sync(IoEvent::Maintained(maintained)) => {
                 following.maintenance_running = false;
@@ -507,7 +508,7 @@ impl Following {
         Ok(())
     }
 
-    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, turn: Turn) -> Result<(), LogError> {
+    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, turn: Permit) -> Result<(), LogError> {
         self.is_syncing = syncing::run(
             &mut self.writer,
             turn,

@@ -268,7 +268,7 @@ impl Actor for PartitionLeader {
                 }
             }
             LeaderMsg::Flush => state.flush(&myself).await?,
-            LeaderMsg::Sync(IoEvent::Turn(turn)) => state.run_sync(&myself, turn)?,
+            LeaderMsg::Sync(IoEvent::Permitted(turn)) => state.run_sync(&myself, turn)?,
             LeaderMsg::Sync(IoEvent::Done(done, _ticket)) => state.synced(&myself, done)?,
             LeaderMsg::Sync(IoEvent::Maintained(maintained)) => {
                 state.maintained(&myself, maintained)?

@@ -110,11 +110,8 @@ impl Following {
             "follower's log diverges from the leader's; truncating it"
         );
         self.note_at("followers are truncating logs that diverge from their leaders'", offset);
-        let writer = self.writer.clone();
-        let cut = move || {
-            let mut writer = writer;
-            writer.truncate_to(offset)
-        };
+        let mut writer = self.writer.clone();
+        let cut = move || writer.truncate_to(offset);
         self.arguments.blocking.run(cut).await?;
         self.truncated();
         self.report_position();
@@ -139,9 +136,8 @@ impl Following {
         let segments = log.reader().segments();
         let base = segments.iter().rev().find(|segment| segment.base_offset <= from);
         let base = base.map_or(0, |segment| segment.base_offset);
-        let writer = self.writer.clone();
+        let mut writer = self.writer.clone();
         let cut = move || {
-            let mut writer = writer;
             match writer.truncate_to(from) {
                 // The position of that offset cannot be found, so the whole segment is removed.
                 // An offset before its base avoids another search in it.
@@ -193,11 +189,8 @@ impl Following {
             "follower is discarding its log and restarting it at the given offset"
         );
         self.note_at("followers are discarding their logs and restarting them", offset);
-        let writer = self.writer.clone();
-        let begin = move || {
-            let mut writer = writer;
-            writer.truncate_fully_and_start_at(offset)
-        };
+        let mut writer = self.writer.clone();
+        let begin = move || writer.truncate_fully_and_start_at(offset);
         self.arguments.blocking.run(begin).await?;
         self.truncated();
         Ok(())

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use odeon_kernel::budget::Permit;
 use odeon_kernel::spawn;
 use odeon_log::{Lane, LogError, Retained, SyncDone};
 use odeon_model::config::Durability;
@@ -20,7 +21,7 @@ use tokio::sync::oneshot;
 use super::{LeaderMsg, Leading, refusal};
 use crate::partition::log_error_code;
 use crate::partition::summaries::Event;
-use crate::partition::syncing::{self, NEVER_MS, Turn};
+use crate::partition::syncing::{self, NEVER_MS};
 
 /// A request that waits until the in-sync replicas have everything before `target` on disk.
 #[derive(Debug)]
@@ -90,7 +91,7 @@ impl Leading {
     pub(super) fn run_sync(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
-        turn: Turn,
+        turn: Permit,
     ) -> Result<(), LogError> {
         let runs = syncing::run(
             &mut self.writer,
