@@ -100,8 +100,8 @@ impl Actor for Mover {
         MoverMsg::Step: MoverMsg,
         state: &mut MoverState,
     ) -> Result<(), ActorProcessingErr> {
-        if let Some(pause) = state.step().await {
-            state.arrange(&myself, pause);
+        if let Some(delay) = state.step().await {
+            state.schedule_step(&myself, delay);
         }
         Ok(())
     }
@@ -110,7 +110,7 @@ impl Actor for Mover {
 impl MoverState {
     /// Advances each move. Returns the delay until the next step, or `None` if no move is left.
     async fn step(&mut self) -> Option<Duration> {
-        let mut pause = None;
+        let mut delay = None;
         let moves = self.arguments.logs.moves();
         self.failing
             .retain(|partition, _| moves.iter().any(|one| one.current.partition() == partition));
@@ -122,7 +122,7 @@ impl MoverState {
             let advance = move || logs.advance_move(&name, STEP_BYTES);
             let advanced = self.arguments.blocking.run(advance).await;
             let earlier = self.failing.remove(current.partition());
-            let wants = match advanced {
+            let backoff = match advanced {
                 Ok(MoveStep::Copied(bytes)) => {
                     self.arguments.quota.spend(bytes);
                     Duration::ZERO
@@ -146,17 +146,17 @@ impl MoverState {
                     RETRY
                 }
             };
-            pause = Some(pause.map_or(wants, |pause: Duration| pause.min(wants)));
+            delay = Some(delay.map_or(backoff, |delay: Duration| delay.min(backoff)));
         }
-        pause
+        delay
     }
 
-    fn arrange(&self, myself: &ActorRef<MoverMsg>, pause: Duration) {
-        if pause.is_zero() {
+    fn schedule_step(&self, myself: &ActorRef<MoverMsg>, delay: Duration) {
+        if delay.is_zero() {
             let _ = myself.cast(MoverMsg::Step);
             return;
         }
-        let (sleep, myself) = (self.arguments.clock.sleep(pause), myself.clone());
+        let (sleep, myself) = (self.arguments.clock.sleep(delay), myself.clone());
         spawn(async move {
             sleep.await;
             let _ = myself.cast(MoverMsg::Step);

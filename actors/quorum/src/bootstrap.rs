@@ -29,7 +29,7 @@ use odeon_model::Uuid;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{StartError, Voter};
-use crate::network::{Peers, Standing, answer_as_seeker, answer_with, ask, ask_presence};
+use crate::network::{Peers, Standing, ask, ask_presence, presence_handler, state_handler};
 use crate::store;
 use crate::types::ReplicaId;
 
@@ -39,12 +39,12 @@ mod tests;
 
 pub use crate::network::announce_loading;
 pub use crate::store::verify;
-use decision::{Verdict, decide};
+use decision::{Decision, decide};
 
 /// The timeout for a voter's response.
-const ANSWER: Duration = Duration::from_millis(500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval between two rounds of queries.
-const PAUSE: Duration = Duration::from_millis(50);
+const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node that looks for its cluster.
 #[derive(Debug)]
@@ -98,7 +98,7 @@ pub async fn agree(applicant: Applicant) -> Result<Founding, StartError> {
         return Ok(Founding { cluster_id, voters });
     }
     let peers = applicant.peers.clone();
-    let outcome = applicant.settle().await;
+    let outcome = applicant.find_cluster().await;
     if outcome.is_err() {
         peers.retire();
     }
@@ -106,7 +106,7 @@ pub async fn agree(applicant: Applicant) -> Result<Founding, StartError> {
 }
 
 impl Applicant {
-    async fn settle(self) -> Result<Founding, StartError> {
+    async fn find_cluster(self) -> Result<Founding, StartError> {
         let own = Standing {
             node_id: self.node_id,
             directory_id: self.directory_id,
@@ -116,49 +116,55 @@ impl Applicant {
             endpoints: Vec::new(),
             is_learner: false,
         };
-        self.peers.serve(answer_with(own.clone()));
+        self.peers.serve(state_handler(own.clone()));
         loop {
-            let answers = self.ask_all(&own).await;
-            match decide(&own, &answers) {
-                Verdict::Join(cluster_id) => {
+            let responses = self.query_voters(&own).await;
+            match decide(&own, &responses) {
+                Decision::Join(cluster_id) => {
                     let voters = Vec::new();
                     return Ok(Founding { cluster_id, voters });
                 }
-                Verdict::Found(cluster_id) => return Ok(self.found(cluster_id, &answers)),
-                Verdict::Conflict(why) => return Err(StartError::Foreign(why)),
-                Verdict::Wait(missing) => {
+                Decision::Bootstrap(cluster_id) => {
+                    return Ok(self.bootstrap(cluster_id, &responses));
+                }
+                Decision::Conflict(why) => return Err(StartError::Foreign(why)),
+                Decision::Wait(missing) => {
                     self.missing.send_replace(missing);
                 }
             }
-            self.clock.sleep(PAUSE).await;
+            self.clock.sleep(ROUND_INTERVAL).await;
         }
     }
 
     /// Runs one round of queries, and returns the state of each configured voter that responds.
-    async fn ask_all(&self, own: &Standing) -> BTreeMap<i32, Standing> {
+    async fn query_voters(&self, own: &Standing) -> BTreeMap<i32, Standing> {
         let others = own.voters.iter().filter(|id| **id != self.node_id);
         let calls = others.map(|id| async move {
-            let answer = ask(&*self.peers, *id, ANSWER).await;
+            let response = ask(&*self.peers, *id, REQUEST_TIMEOUT).await;
             // Another node may have a voter's address.
-            let answer = answer.filter(|standing| standing.node_id == *id);
-            (*id, answer)
+            let response = response.filter(|standing| standing.node_id == *id);
+            (*id, response)
         });
-        let mut answers: BTreeMap<i32, Standing> = join_all(calls)
+        let mut responses: BTreeMap<i32, Standing> = join_all(calls)
             .await
             .into_iter()
-            .filter_map(|(id, answer)| Some((id, answer?)))
+            .filter_map(|(id, response)| Some((id, response?)))
             .collect();
         if own.voters.contains(&self.node_id) {
-            answers.insert(self.node_id, own.clone());
+            responses.insert(self.node_id, own.clone());
         }
-        answers
+        responses
     }
 
-    fn found(&self, cluster_id: Option<String>, answers: &BTreeMap<i32, Standing>) -> Founding {
+    fn bootstrap(
+        &self,
+        cluster_id: Option<String>,
+        responses: &BTreeMap<i32, Standing>,
+    ) -> Founding {
         let new = || Uuid::from_random(self.rng.bytes16()).to_string();
         let cluster_id = cluster_id.unwrap_or_else(new);
         let voter = |(id, endpoint): &(i32, String)| {
-            let standing = answers.get(id)?;
+            let standing = responses.get(id)?;
             Some(Voter {
                 node_id: *id,
                 directory_id: standing.directory_id,
@@ -196,7 +202,7 @@ impl Presence {
     /// Reports this presence to other nodes until [`agree`] or a quorum takes over. A node that only
     /// announces itself does not count as a voter that has responded, so no cluster is bootstrapped with it.
     pub fn announce(self, peers: &dyn Peers) {
-        peers.serve(answer_as_seeker(self));
+        peers.serve(presence_handler(self));
     }
 
     /// Requests the presence of `node`. Returns `None` if there is no response within `deadline`.

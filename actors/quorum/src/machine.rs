@@ -60,7 +60,7 @@ pub(crate) struct Machine {
     snapshot_bytes: u64,
     bytes_since_snapshot: u64,
     /// Notified when enough bytes were applied for a snapshot.
-    wanted: Arc<Notify>,
+    snapshot_due: Arc<Notify>,
 }
 
 impl fmt::Debug for Machine {
@@ -70,7 +70,7 @@ impl fmt::Debug for Machine {
 }
 
 /// Runs the state machine's code, and turns a panic into an error with its message.
-fn guarded<T>(what: &str, work: impl FnOnce() -> T) -> io::Result<T> {
+fn catch_panic<T>(what: &str, work: impl FnOnce() -> T) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(work)).map_err(|panic| {
         let message = panic_message(panic.as_ref());
         io::Error::other(format!("the metadata state machine panicked on {what}: {message}"))
@@ -92,7 +92,7 @@ impl Machine {
         space: Arc<Space>,
         blocking: Blocking,
         snapshot_bytes: u64,
-        wanted: Arc<Notify>,
+        snapshot_due: Arc<Notify>,
     ) -> Self {
         Self {
             inner: Mutex::new(inner),
@@ -103,7 +103,7 @@ impl Machine {
             blocking,
             snapshot_bytes,
             bytes_since_snapshot: 0,
-            wanted,
+            snapshot_due,
         }
     }
 
@@ -125,7 +125,7 @@ impl Machine {
         };
         let inner = locks::get_mut(&mut self.inner);
         let applied = self.applied.map(|applied| applied.index);
-        guarded(&format!("entry {index}"), || {
+        catch_panic(&format!("entry {index}"), || {
             assert!(applied < Some(index), "the entries up to {applied:?} are already applied");
             inner.apply(index, term, &bytes)
         })?;
@@ -160,7 +160,7 @@ impl RaftStateMachine<Types> for Machine {
         }
         if self.bytes_since_snapshot >= self.snapshot_bytes {
             self.bytes_since_snapshot = 0;
-            self.wanted.notify_one();
+            self.snapshot_due.notify_one();
         }
         Ok(())
     }
@@ -171,7 +171,7 @@ impl RaftStateMachine<Types> for Machine {
         let inner = locks::get_mut(&mut self.inner);
         Builder {
             meta,
-            job: Mutex::new(Some(guarded("starting a snapshot", || inner.snapshot_job()))),
+            job: Mutex::new(Some(catch_panic("starting a snapshot", || inner.snapshot_job()))),
             snapshots: self.snapshots.clone(),
             space: self.space.clone(),
             blocking: self.blocking,
@@ -190,7 +190,7 @@ impl RaftStateMachine<Types> for Machine {
         }
         let (index, term) = meta.last_log_id.map_or((0, 0), |id| (id.index, id.leader_id.term));
         let inner = locks::get_mut(&mut self.inner);
-        guarded("restoring a snapshot", || inner.restore(index, term, &snapshot))?;
+        catch_panic("restoring a snapshot", || inner.restore(index, term, &snapshot))?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.bytes_since_snapshot = 0;
@@ -220,7 +220,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let job = locks::get_mut(&mut self.job).take();
         let job = job.ok_or_else(|| io::Error::other("a snapshot is built once"))??;
-        let encode = move || guarded("encoding a snapshot", job);
+        let encode = move || catch_panic("encoding a snapshot", job);
         let (meta, snapshot) = (self.meta.clone(), self.blocking.run(encode).await?);
         self.snapshots
             .save_when_there_is_space(&self.space, self.blocking, &meta, &snapshot)

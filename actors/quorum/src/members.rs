@@ -7,7 +7,8 @@
 //! - A learner that has caught up may become a voter.
 //! - A member whose address has changed repeats that request, and the leader records the new address.
 //! - A voter that is removed continues as a learner.
-//! - A learner that has not responded to the leader for [`GONE`] is removed. It repeats its request when it returns.
+//! - A learner that has not responded to the leader for [`LEARNER_TIMEOUT`] is removed. It repeats its request when it
+//!   returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -30,15 +31,15 @@ use crate::types::{Endpoint, Membership, ReplicaId};
 mod attend;
 mod failures;
 
-pub(crate) use attend::Attendant;
+pub(crate) use attend::MembershipTask;
 use failures::JoinFailures;
 
 /// The timeout for committing a membership change.
-const CHANGE: Duration = Duration::from_secs(5);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a request to another node, including any membership change that it causes.
-const ANSWER: Duration = Duration::from_secs(6);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// A learner that has not responded for this long is removed.
-const GONE: Duration = Duration::from_secs(300);
+const LEARNER_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of members, including learners.
 const MAX_MEMBERS: usize = 1_000;
 /// The longest endpoint, in bytes.
@@ -173,7 +174,7 @@ impl Members {
             return self.answer(question).await;
         }
         let mut tried = BTreeSet::from([self.shared.own.node_id]);
-        let mut next = self.whom_to_ask();
+        let mut next = self.nodes_to_query();
         let mut last = self.not_leader();
         while let Some(node) = next.pop() {
             if !tried.insert(node) {
@@ -183,7 +184,7 @@ impl Members {
                 cluster_id: self.shared.cluster_id.to_string(),
                 question: question.clone(),
             };
-            match inquire(&*self.shared.peers, node, inquiry, ANSWER).await {
+            match inquire(&*self.shared.peers, node, inquiry, REQUEST_TIMEOUT).await {
                 Some(Answer::No(MemberError::NoLeader { leader })) => {
                     next.extend(leader);
                     last = Answer::No(MemberError::NoLeader { leader });
@@ -196,7 +197,7 @@ impl Members {
     }
 
     /// The nodes to query for the leader. The most likely one is last.
-    fn whom_to_ask(&self) -> Vec<i32> {
+    fn nodes_to_query(&self) -> Vec<i32> {
         let metrics = self.metrics();
         let members = metrics.membership_config.membership();
         let mut nodes: Vec<i32> = lock(&self.shared.contacts).clone();
@@ -240,7 +241,7 @@ impl Members {
     /// Proposes a change and waits until it is committed.
     async fn commit(&self, change: Change, retain: bool) -> Answer {
         let work = self.shared.raft.change_membership(change, retain);
-        let Ok(outcome) = timeout(&*self.shared.clock, CHANGE, work).await else {
+        let Ok(outcome) = timeout(&*self.shared.clock, CHANGE_TIMEOUT, work).await else {
             let text = "the change was not committed in time".to_owned();
             return Answer::No(MemberError::NotNow(text));
         };
@@ -270,7 +271,7 @@ fn decide(question: &Question, metrics: &Metrics) -> Result<Option<(Change, bool
         Question::Join { replica } if voters.contains(replica) => Ok(None),
         Question::Join { replica } => {
             caught_up(metrics, *replica)?;
-            let older = namesakes(voters.iter().copied(), *replica);
+            let older = others_of_node(voters.iter().copied(), *replica);
             let changes = vec![
                 ChangeMembers::RemoveVoters(older),
                 ChangeMembers::AddVoterIds(BTreeSet::from([*replica])),
@@ -319,7 +320,7 @@ fn follow(
         let text = format!("the quorum already has the maximum of {MAX_MEMBERS} members");
         return Err(MemberError::Refused(text));
     }
-    let older = namesakes(members.learner_ids(), replica);
+    let older = others_of_node(members.learner_ids(), replica);
     let added = BTreeMap::from([(replica, Endpoint(endpoint.to_owned()))]);
     // Replacing a voter's address is safe: every message names the replica that it is for, so no other node can
     // vote in its place.
@@ -328,7 +329,7 @@ fn follow(
 }
 
 /// The other replicas that have the same node id as `replica`.
-fn namesakes(of: impl Iterator<Item = ReplicaId>, replica: ReplicaId) -> BTreeSet<ReplicaId> {
+fn others_of_node(of: impl Iterator<Item = ReplicaId>, replica: ReplicaId) -> BTreeSet<ReplicaId> {
     of.filter(|other| other.node_id == replica.node_id && *other != replica).collect()
 }
 

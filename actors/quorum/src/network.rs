@@ -19,7 +19,7 @@ mod wire;
 
 pub(crate) use client::Network;
 pub use hello::announce_loading;
-pub(crate) use hello::{answer_as_seeker, answer_with, ask, ask_presence, inquire, is_loading};
+pub(crate) use hello::{ask, ask_presence, inquire, is_loading, presence_handler, state_handler};
 pub(crate) use server::Server;
 pub(crate) use wire::{Answer, Inquiry, Question, Standing};
 

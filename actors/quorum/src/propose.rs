@@ -70,7 +70,7 @@ impl Drop for Queued {
     /// Notifies the caller even if the runtime shuts down and drops the pump.
     fn drop(&mut self) {
         if let Some(done) = self.done.take() {
-            done(Err(self.session.breaks(ProposeError::Unknown)));
+            done(Err(self.session.record_failure(ProposeError::Unknown)));
         }
     }
 }
@@ -144,12 +144,12 @@ impl Proposer {
         }
         let bytes = entry.len();
         if bytes > MAX_ENTRY_BYTES {
-            return self.refuse(ProposeError::TooLarge(bytes), done);
+            return self.reject(ProposeError::TooLarge(bytes), done);
         }
         let before = self.inbox.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before.saturating_add(bytes) > self.inbox.max_bytes {
             self.inbox.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-            return self.refuse(ProposeError::Overloaded, done);
+            return self.reject(ProposeError::Overloaded, done);
         }
         let queued = Queued { session: Arc::clone(&self.session), entry, done: Some(done) };
         if let Err(error) = self.inbox.queue.try_send(queued) {
@@ -162,14 +162,14 @@ impl Proposer {
         }
     }
 
-    fn refuse(&self, failure: ProposeError, done: Done) {
-        done(Err(self.session.breaks(failure)));
+    fn reject(&self, failure: ProposeError, done: Done) {
+        done(Err(self.session.record_failure(failure)));
     }
 }
 
 impl Session {
     /// Notes a failure and returns it.
-    fn breaks(&self, failure: ProposeError) -> ProposeError {
+    fn record_failure(&self, failure: ProposeError) -> ProposeError {
         // The session keeps only the first failure, but each proposal receives its own.
         let _ = self.failure.set(failure.clone());
         failure
@@ -178,11 +178,11 @@ impl Session {
 
 impl Queued {
     fn fail(self, failure: ProposeError) {
-        let failure = self.session.breaks(failure);
-        self.answer(Err(failure));
+        let failure = self.session.record_failure(failure);
+        self.complete(Err(failure));
     }
 
-    fn answer(mut self, outcome: Proposed) {
+    fn complete(mut self, outcome: Proposed) {
         if let Some(done) = self.done.take() {
             done(outcome);
         }
@@ -237,7 +237,7 @@ impl Pump {
                 _ = stopping.wait_for(|stopping| *stopping) => None,
             };
             let Some(first) = first else { break };
-            let batch = self.gather(first, &mut held);
+            let batch = self.take_batch(first, &mut held);
             if !self.deliver(batch).await {
                 break;
             }
@@ -250,7 +250,7 @@ impl Pump {
     }
 
     /// Batches `first` with the queued proposals that fit. The first one that does not fit goes into `held`.
-    fn gather(&mut self, first: Queued, held: &mut Option<Queued>) -> Vec<Queued> {
+    fn take_batch(&mut self, first: Queued, held: &mut Option<Queued>) -> Vec<Queued> {
         let mut bytes = first.entry.len();
         let mut batch = vec![first];
         while batch.len() < MAX_BATCH {
@@ -265,18 +265,18 @@ impl Pump {
             batch.push(next);
         }
         self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        let mut sound = Vec::with_capacity(batch.len());
+        let mut accepted = Vec::with_capacity(batch.len());
         for queued in batch {
-            match self.refusal(&queued) {
+            match self.rejection(&queued) {
                 Some(failure) => queued.fail(failure),
-                None => sound.push(queued),
+                None => accepted.push(queued),
             }
         }
-        sound
+        accepted
     }
 
     /// Returns the reason to reject an entry without trying to append it, if any.
-    fn refusal(&self, queued: &Queued) -> Option<ProposeError> {
+    fn rejection(&self, queued: &Queued) -> Option<ProposeError> {
         if let Some(failure) = queued.session.failure.get() {
             return Some(failure.clone());
         }
@@ -321,11 +321,11 @@ impl Pump {
                 self.clock.sleep(LEASE_RETRY).await;
                 continue;
             }
-            return self.answer(batch, first, results, end).await;
+            return self.complete(batch, first, results, end).await;
         }
     }
 
-    async fn answer(
+    async fn complete(
         &self,
         batch: Vec<Queued>,
         first: Option<Written>,
@@ -382,7 +382,7 @@ fn settle(queued: Queued, result: WriteResult<Types>) {
                 "a proposal of term {} after entry {previous} was applied as {id}",
                 session.term
             );
-            queued.answer(Ok(id.index));
+            queued.complete(Ok(id.index));
         }
         Ok(_) => queued.fail(ProposeError::TermChanged),
         Err(ClientWriteError::ForwardToLeader(forward)) => {

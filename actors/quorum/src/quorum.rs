@@ -18,10 +18,10 @@ use tokio::task::JoinHandle;
 use crate::Raft;
 use crate::config::{Limits, QuorumConfig, StartError, Timers, Voter, check};
 use crate::machine::Machine;
-use crate::members::{Attendant, MemberError, Members};
+use crate::members::{MemberError, Members, MembershipTask};
 use crate::network::{Answer, Network, Peers, Question, Server};
 use crate::propose::{self, Inbox, ProposeError, Proposed, Proposer};
-use crate::role::{CaughtUp, Heard, Observer, QuorumRole, QuorumStatus};
+use crate::role::{CaughtUp, LeaderContact, Observer, QuorumRole, QuorumStatus};
 use crate::rollback::{RollbackGuard, Surveyor};
 use crate::snapshot::{SnapshotStore, check_covers};
 use crate::store::{LogStore, OpenError, StoreOptions};
@@ -50,7 +50,7 @@ pub(crate) struct Parts {
     pub(crate) own: ReplicaId,
     cluster_id: Arc<str>,
     pub(crate) clock: SharedClock,
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) guard: Arc<RollbackGuard>,
     pub(crate) failed: watch::Sender<Option<String>>,
     peers: Arc<dyn Peers>,
@@ -82,7 +82,7 @@ impl fmt::Debug for Quorum {
 }
 
 /// How long a resigning leader waits for its successor's election.
-const HAND_OVER: Duration = Duration::from_secs(1);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Quorum {
     /// Opens the log and starts the replica. The first start bootstraps the cluster with the configured voters; after
@@ -106,14 +106,14 @@ impl Quorum {
         let own = config.replica();
         let cluster_id: Arc<str> = config.cluster_id.as_str().into();
         let (store, snapshots) = open(&config).await?;
-        let wanted = Arc::new(Notify::new());
+        let snapshot_due = Arc::new(Notify::new());
         let machine = Machine::new(
             config.state_machine,
             snapshots.clone(),
             store.space().clone(),
             config.blocking,
             config.limits.snapshot_bytes,
-            Arc::clone(&wanted),
+            Arc::clone(&snapshot_due),
         );
         let engine = engine_config(&cluster_id, &config.timers, &config.limits)?;
         let network = Network {
@@ -133,7 +133,7 @@ impl Quorum {
             own,
             cluster_id: cluster_id.clone(),
             clock: config.clock,
-            heard: Arc::default(),
+            leader_contact: Arc::default(),
             failed: watch::Sender::new(None),
             guard: Arc::new(RollbackGuard::new(raft.clone(), store.clone())),
             peers: config.peers.clone(),
@@ -144,7 +144,7 @@ impl Quorum {
             snapshots,
             blocking: config.blocking,
         };
-        let quorum = Self::spawn(parts, network, &config.timers, &config.limits, wanted);
+        let quorum = Self::spawn(parts, network, &config.timers, &config.limits, snapshot_due);
         let members = quorum.shared.members.clone();
         let parts = &quorum.shared.parts;
         let server = Server::new(parts, cluster_id, max_snapshot_bytes, members);
@@ -162,7 +162,7 @@ impl Quorum {
         network: Network,
         timers: &Timers,
         limits: &Limits,
-        wanted: Arc<Notify>,
+        snapshot_due: Arc<Notify>,
     ) -> Self {
         let Parts { raft, own, clock, .. } = &parts;
         let (role_sender, role) = watch::channel(QuorumRole::default());
@@ -177,7 +177,7 @@ impl Quorum {
             role: role_sender,
             caught_up: caught_up_sender,
             failed: failed_sender.clone(),
-            patience: timers.election_max * 2,
+            majority_timeout: timers.election_max * 2,
             stopping: stopping.subscribe(),
         };
         let (inbox, pump) = propose::inbox(
@@ -196,7 +196,7 @@ impl Quorum {
             parts.contacts.clone(),
             (role.clone(), caught_up),
         );
-        let attendant = Attendant {
+        let membership_task = MembershipTask {
             members: members.clone(),
             endpoint: parts.endpoint.clone(),
             joins: parts.joins,
@@ -204,23 +204,23 @@ impl Quorum {
             history_checked: false,
             stored_term: parts.store.last().map_or(0, |last| last.leader_id.term),
             failed: failed_sender,
-            told: BTreeMap::new(),
-            heard: BTreeMap::new(),
+            addresses: BTreeMap::new(),
+            responded_at: BTreeMap::new(),
         };
         let surveyor = Surveyor {
             guard: parts.guard.clone(),
             network,
-            heard: parts.heard.clone(),
+            leader_contact: parts.leader_contact.clone(),
             clock: clock.clone(),
             timers: *timers,
         };
-        let snapshotter = take_snapshots(raft.clone(), wanted, stopping.subscribe());
+        let snapshotter = take_snapshots(raft.clone(), snapshot_due, stopping.subscribe());
         let tasks = vec![
             spawn(observer.run()),
             spawn(pump.run(stopping.subscribe())),
             spawn(snapshotter),
             spawn(surveyor.run(stopping.subscribe())),
-            spawn(attendant.run(stopping.subscribe())),
+            spawn(membership_task.run(stopping.subscribe())),
         ];
         let shared =
             Shared { parts, inbox, members, role, failed, stopping, tasks: Mutex::new(tasks) };
@@ -258,7 +258,7 @@ impl Quorum {
     /// The leader that this replica followed last, and the time of its last message on the quorum's monotonic clock.
     /// `None` if it has never followed one.
     pub fn leader_last_heard(&self) -> Option<(i32, Duration)> {
-        self.shared.parts.heard.last()
+        self.shared.parts.leader_contact.last()
     }
 
     /// Watches why the replica failed; `None` while it runs. After a failure the node must stop, because its log or
@@ -410,18 +410,22 @@ impl Quorum {
         let mut role = self.role();
         let taken = role.wait_for(|role| !role.ready && role.leader.is_some());
         let clock = &self.shared.parts.clock;
-        if timeout(&**clock, HAND_OVER, taken).await.is_err() {
+        if timeout(&**clock, TRANSFER_TIMEOUT, taken).await.is_err() {
             tracing::warn!(%heir, "failed to hand over leadership of the metadata quorum");
         }
     }
 }
 
-async fn take_snapshots(raft: Raft, wanted: Arc<Notify>, mut stopping: watch::Receiver<bool>) {
+async fn take_snapshots(
+    raft: Raft,
+    snapshot_due: Arc<Notify>,
+    mut stopping: watch::Receiver<bool>,
+) {
     loop {
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => return,
-            () = wanted.notified() => {}
+            () = snapshot_due.notified() => {}
         }
         if raft.trigger().snapshot().await.is_err() {
             return;

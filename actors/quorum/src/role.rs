@@ -97,7 +97,7 @@ pub(crate) struct Observer {
     pub(crate) caught_up: watch::Sender<CaughtUp>,
     pub(crate) failed: watch::Sender<Option<String>>,
     /// A leader without a response from a majority for this long is no longer reported as the leader.
-    pub(crate) patience: Duration,
+    pub(crate) majority_timeout: Duration,
     /// Whether a stop was requested, so that the end of the engine is not a failure.
     pub(crate) stopping: watch::Receiver<bool>,
 }
@@ -112,7 +112,7 @@ impl Observer {
             let changed = tokio::select! {
                 biased;
                 changed = self.metrics.changed() => changed.is_ok(),
-                () = self.clock.sleep(self.patience) => true,
+                () = self.clock.sleep(self.majority_timeout) => true,
             };
             if !changed {
                 return self.fail(Some("the Raft engine stopped".into()));
@@ -130,7 +130,7 @@ impl Observer {
         let is_alone = is_leader_in(&metrics, self.own) && members == 1;
         self.raft.runtime_config().tick(!is_alone);
         let mut now = role(&metrics, self.own);
-        if is_leader_in(&metrics, self.own) && self.is_deserted(&metrics) {
+        if is_leader_in(&metrics, self.own) && self.has_lost_majority(&metrics) {
             now.leader = None;
             now.ready = false;
         }
@@ -153,12 +153,12 @@ impl Observer {
     }
 
     /// A partitioned leader does not learn of its successor, so it relies on a timeout.
-    fn is_deserted(&self, metrics: &Metrics) -> bool {
+    fn has_lost_majority(&self, metrics: &Metrics) -> bool {
         let alone = metrics.membership_config.voter_ids().eq([self.own]);
         let answered = metrics.last_quorum_acked.as_ref();
         !alone
             && !is_planted(Bug::UncheckedLease)
-            && answered.is_some_and(|at| at.elapsed() > self.patience)
+            && answered.is_some_and(|at| at.elapsed() > self.majority_timeout)
     }
 
     fn fail(&self, failure: Option<String>) {
@@ -173,7 +173,7 @@ impl Observer {
     }
 }
 
-fn offset_behind(index: Option<u64>) -> i64 {
+fn offset_after(index: Option<u64>) -> i64 {
     index.map_or(0, |index| i64::try_from(index).unwrap_or(i64::MAX).saturating_add(1))
 }
 
@@ -197,8 +197,8 @@ pub(crate) fn status(
                 .get_node(&replica)
                 .map_or_else(String::new, |endpoint| endpoint.0.clone()),
             log_end_offset: match matched {
-                _ if own_line => offset_behind(metrics.last_log_index),
-                Some(id) if leading => offset_behind(id.map(|id| id.index)),
+                _ if own_line => offset_after(metrics.last_log_index),
+                Some(id) if leading => offset_after(id.map(|id| id.index)),
                 _ => -1,
             },
             last_fetch_timestamp_ms: match age_ms {
@@ -216,7 +216,7 @@ pub(crate) fn status(
     QuorumStatus {
         leader_id: metrics.current_leader.map_or(-1, |leader| leader.node_id),
         leader_epoch: metrics.current_term,
-        high_watermark: offset_behind(metrics.local_committed.map(|id| id.index)),
+        high_watermark: offset_after(metrics.local_committed.map(|id| id.index)),
         voters: membership.voter_ids().map(progress).collect(),
         observers: membership.learner_ids().map(progress).collect(),
         snapshot_index: metrics.snapshot.map(|id| id.index),
@@ -226,9 +226,9 @@ pub(crate) fn status(
 
 /// The leader that last contacted this replica, and the monotonic time of that contact.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(Mutex<Option<(i32, Duration)>>);
+pub(crate) struct LeaderContact(Mutex<Option<(i32, Duration)>>);
 
-impl Heard {
+impl LeaderContact {
     pub(crate) fn note(&self, leader: i32, now: Duration) {
         *locks::lock(&self.0) = Some((leader, now));
     }

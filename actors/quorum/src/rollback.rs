@@ -22,7 +22,7 @@ use openraft::raft::VoteRequest;
 use crate::Raft;
 use crate::config::Timers;
 use crate::network::{Network, is_loading};
-use crate::role::Heard;
+use crate::role::LeaderContact;
 use crate::store::LogStore;
 use crate::types::{LogId, ReplicaId, Types, Vote, log_id};
 
@@ -80,7 +80,7 @@ impl RollbackGuard {
 pub(crate) struct Surveyor {
     pub(crate) guard: Arc<RollbackGuard>,
     pub(crate) network: Network,
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) clock: SharedClock,
     pub(crate) timers: Timers,
 }
@@ -127,7 +127,7 @@ impl Surveyor {
             previous = now;
             // A leader without a majority pauses for up to two leases between its messages.
             let pause = self.timers.election_max * 2 + self.timers.heartbeat;
-            let has_leader = self.heard.last().is_some_and(|(_, at)| now <= at + pause);
+            let has_leader = self.leader_contact.last().is_some_and(|(_, at)| now <= at + pause);
             let reports = reports.into_iter().flatten().collect();
             if let Some(result) = survey.record(reports, has_leader, elapsed) {
                 enter_term(&guard.raft, result.term).await?;

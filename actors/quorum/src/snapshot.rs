@@ -39,7 +39,7 @@ pub(crate) struct SnapshotStore {
     is_closed: Arc<AtomicBool>,
 }
 
-fn damaged(path: &Path, what: &str) -> io::Error {
+fn corrupt(path: &Path, what: &str) -> io::Error {
     let text = format!("the snapshot {} is corrupt: {what}", path.display());
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
@@ -119,7 +119,7 @@ impl SnapshotStore {
 
     /// Waits for a write in progress and rejects later ones, because another replica may open the directory next.
     pub(crate) fn close(&self) {
-        let _nobody_writes = self.current();
+        let _write_lock = self.current();
         self.is_closed.store(true, Ordering::Relaxed);
     }
 
@@ -234,7 +234,7 @@ fn head(meta: &[u8], data: &[u8]) -> io::Result<[u8; HEAD_BYTES]> {
 
 fn read(disk: &SharedDisk, path: &Path) -> io::Result<(SnapshotMeta, Bytes)> {
     let bytes = Bytes::from(disk.read(path)?);
-    let wrong = |what: &str| damaged(path, what);
+    let wrong = |what: &str| corrupt(path, what);
     let rest = bytes.strip_prefix(MAGIC).ok_or_else(|| wrong("wrong magic bytes"))?;
     let (meta_len, rest) =
         rest.split_first_chunk::<4>().ok_or_else(|| wrong("the file is truncated"))?;

@@ -63,7 +63,7 @@ use hard_state::HardState;
 pub(crate) use index::weight;
 use index::{Index, Located};
 pub use verify::verify;
-use writer::{Change, Desk, Writer};
+use writer::{Change, Writer, WriterHandle};
 
 /// How a log is laid out and run.
 #[derive(Debug, Clone)]
@@ -93,7 +93,7 @@ impl Default for StoreOptions {
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
     index: Arc<Mutex<Index>>,
-    desk: Desk,
+    handle: WriterHandle,
     space: Arc<Space>,
     options: StoreOptions,
     /// The snapshots that must cover every purged entry.
@@ -173,12 +173,12 @@ impl LogStore {
             unwritten: VecDeque::new(),
             waiting: Vec::new(),
         };
-        let desk = match options.blocking {
-            Blocking::Pool => Desk::thread(writer)?,
-            Blocking::Delayed(_) => Desk::task(writer, options.blocking),
-            Blocking::Inline => Desk::inline(writer),
+        let handle = match options.blocking {
+            Blocking::Pool => WriterHandle::thread(writer)?,
+            Blocking::Delayed(_) => WriterHandle::task(writer, options.blocking),
+            Blocking::Inline => WriterHandle::inline(writer),
         };
-        Ok(Self { index, desk, space, options, snapshots: None })
+        Ok(Self { index, handle, space, options, snapshots: None })
     }
 
     /// The disk space that the log shares with the snapshots.
@@ -219,7 +219,7 @@ impl LogStore {
             // The receiver is gone if the engine has stopped.
             let _ = sender.send(outcome);
         };
-        self.desk.send(change, Box::new(done));
+        self.handle.send(change, Box::new(done));
         receiver.await.map_err(|_| io::Error::other("the Raft log's writer has stopped"))?
     }
 
@@ -329,7 +329,7 @@ impl RaftLogStorage<Types> for LogStore {
                 index.push(entry.clone(), None)?;
             }
         }
-        self.desk.send(Change::Append(entries), Box::new(|outcome| done.io_completed(outcome)));
+        self.handle.send(Change::Append(entries), Box::new(|outcome| done.io_completed(outcome)));
         Ok(())
     }
 

@@ -14,24 +14,24 @@ use odeon_model::{ErrorCode, LeaderEpoch, ProducerEpoch, ProducerId};
 use odeon_records::BatchHeader;
 
 /// The maximum number of remembered verifications whose batches have not been appended.
-const MAX_ASKED: usize = 10_000;
+const MAX_VERIFYING: usize = 10_000;
 /// Transactions of this version and later each have an epoch of their own (KIP-890).
-pub(crate) const EPOCH_A_TRANSACTION: i8 = 2;
+pub(crate) const EPOCH_PER_TRANSACTION: i8 = 2;
 
 /// Records when a verification began. It is invalid after a marker of its producer, and at another leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Guard {
     leader_epoch: LeaderEpoch,
-    given_at: u64,
+    issued_at: u64,
 }
 
 /// The result of checking a guard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Worth {
+pub(crate) enum GuardStatus {
     /// The batch may begin a transaction.
     Valid,
     /// A marker came in between, so the batch may not begin a transaction.
-    Void,
+    Stale,
     /// Another leader issued the guard, or an earlier batch of the producer was rejected meanwhile. The producer must
     /// resend its batches.
     Unknown,
@@ -52,7 +52,7 @@ pub(crate) struct Guards {
     leader_epoch: LeaderEpoch,
     producers: HashMap<ProducerId, Producer>,
     /// The first sequence that is being verified, until a batch begins the transaction.
-    asked: HashMap<(ProducerId, ProducerEpoch), i32>,
+    verifying: HashMap<(ProducerId, ProducerEpoch), i32>,
     /// Counts the events that invalidate guards.
     now: u64,
     valid_from: u64,
@@ -67,7 +67,7 @@ impl Guards {
     pub(crate) fn begin(&mut self, known: &ProducerStates) {
         self.now += 1;
         self.valid_from = self.now;
-        self.asked.clear();
+        self.verifying.clear();
         self.correct(known);
     }
 
@@ -93,7 +93,7 @@ impl Guards {
     }
 
     /// See [`PartitionView::verification`](super::PartitionView::verification).
-    pub(crate) fn give(
+    pub(crate) fn issue(
         &mut self,
         batch: &BatchHeader,
         transaction_version: i8,
@@ -106,40 +106,40 @@ impl Guards {
         if known.is_some_and(|known| known.is_open && known.epoch == epoch) {
             return Ok(None);
         }
-        if self.asked.len() >= MAX_ASKED {
-            self.asked.clear();
+        if self.verifying.len() >= MAX_VERIFYING {
+            self.verifying.clear();
         }
         // An epoch that has no other transaction begins at 0, whether that batch has come or not.
-        let first = match transaction_version >= EPOCH_A_TRANSACTION {
+        let first = match transaction_version >= EPOCH_PER_TRANSACTION {
             true => batch.base_sequence.min(0),
             false => batch.base_sequence,
         };
-        let asked = self.asked.entry((id, epoch)).or_insert(first);
-        if is_behind(*asked, first) {
-            *asked = first;
+        let verifying = self.verifying.entry((id, epoch)).or_insert(first);
+        if is_after(*verifying, first) {
+            *verifying = first;
         }
-        Ok(Some(Guard { leader_epoch: self.leader_epoch, given_at: self.now }))
+        Ok(Some(Guard { leader_epoch: self.leader_epoch, issued_at: self.now }))
     }
 
     /// Checks the guard that accompanies a batch.
-    pub(crate) fn judge(&self, guard: Guard, batch: &BatchHeader) -> Worth {
+    pub(crate) fn check(&self, guard: Guard, batch: &BatchHeader) -> GuardStatus {
         let (id, epoch) = (batch.producer_id, batch.producer_epoch);
         let known = self.producers.get(&id);
-        let is_mine = guard.leader_epoch == self.leader_epoch && guard.given_at >= self.valid_from;
-        let asked = self.asked.get(&(id, epoch));
-        if !is_mine || asked.is_some_and(|first| is_behind(batch.base_sequence, *first)) {
-            Worth::Unknown
-        } else if known.is_some_and(|known| guard.given_at < known.valid_from) {
-            Worth::Void
+        let is_mine = guard.leader_epoch == self.leader_epoch && guard.issued_at >= self.valid_from;
+        let verifying = self.verifying.get(&(id, epoch));
+        if !is_mine || verifying.is_some_and(|first| is_after(batch.base_sequence, *first)) {
+            GuardStatus::Unknown
+        } else if known.is_some_and(|known| guard.issued_at < known.valid_from) {
+            GuardStatus::Stale
         } else {
-            Worth::Valid
+            GuardStatus::Valid
         }
     }
 
     /// A transactional batch was staged.
     pub(crate) fn staged(&mut self, batch: &BatchHeader) {
         let (id, epoch) = (batch.producer_id, batch.producer_epoch);
-        self.asked.remove(&(id, epoch));
+        self.verifying.remove(&(id, epoch));
         let producer =
             self.producers.entry(id).or_insert(Producer { epoch, is_open: false, valid_from: 0 });
         producer.epoch = epoch;
@@ -152,21 +152,21 @@ impl Guards {
         let mut valid_from = self.producers.get(&id).map_or(0, |known| known.valid_from);
         // From version 2 on, a marker has the epoch of the producer's next transaction. Guards for that one stay valid,
         // and older epochs are rejected anyway.
-        let over = if transaction_version >= EPOCH_A_TRANSACTION {
+        let over = if transaction_version >= EPOCH_PER_TRANSACTION {
             epoch.saturating_sub(1)
         } else {
             self.now += 1;
             valid_from = self.now;
             epoch
         };
-        self.asked.remove(&(id, over));
+        self.verifying.remove(&(id, over));
         let ended = Producer { epoch, is_open: false, valid_from };
         self.producers.insert(id, ended);
     }
 }
 
 /// Whether a sequence comes after another, on the circle from 0 to `i32::MAX`.
-fn is_behind(sequence: i32, other: i32) -> bool {
+fn is_after(sequence: i32, other: i32) -> bool {
     let ahead = sequence.wrapping_sub(other) & i32::MAX;
     ahead > 0 && ahead < 1 << 30
 }

@@ -129,12 +129,12 @@ impl IsrChanger {
         loop {
             let waiting: Vec<Waiting> = {
                 let mut queue = self.queue();
-                let few = queue.waiting.len().min(MAX_ALTERATIONS);
-                if few == 0 {
+                let count = queue.waiting.len().min(MAX_ALTERATIONS);
+                if count == 0 {
                     queue.is_sending = false;
                     return;
                 }
-                queue.waiting.drain(..few).collect()
+                queue.waiting.drain(..count).collect()
             };
             self.send_batch(waiting).await;
         }
@@ -150,13 +150,13 @@ impl IsrChanger {
             broker_epoch,
             partitions: partitions.collect(),
         };
-        let answers = inner.controller.alter_partition(request).await;
-        let failed = answers.as_ref().err().map(|refusal| refusal.code);
-        let mut answers = answers.unwrap_or_default().into_iter();
+        let results = inner.controller.alter_partition(request).await;
+        let failed = results.as_ref().err().map(|error| error.code);
+        let mut results = results.unwrap_or_default().into_iter();
         for one in waiting {
             // If the whole request failed or the response lacks this partition, the outcome is unknown.
             let unknown = || Err(ErrorCode::RequestTimedOut);
-            (one.reply)(answers.next().unwrap_or_else(unknown));
+            (one.reply)(results.next().unwrap_or_else(unknown));
         }
         if let Some(code) = failed {
             tracing::debug!(

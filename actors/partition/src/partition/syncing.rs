@@ -55,7 +55,7 @@ where
     let slots = log.directory().slots(Lane::LogStart).clone();
     let (writer, to) = (writer.clone(), to.clone());
     spawn(async move {
-        let _turn = slots.acquire(1).await;
+        let _permit = slots.acquire(1).await;
         let saved = blocking.run(move || writer.save_log_start()).await;
         let _ = to.cast(IoEvent::StartSaved(saved).into());
     });
@@ -83,7 +83,7 @@ where
     let slots = writer.log().directory().slots(Lane::Upkeep).clone();
     let (mut writer, clock, to) = (writer.clone(), clock.clone(), to.clone());
     spawn(async move {
-        let _turn = slots.acquire(1).await;
+        let _permit = slots.acquire(1).await;
         let (now_ms, now) = (clock.now_ms(), clock.monotonic());
         let upkeep = move || writer.upkeep(now_ms, now, high_watermark);
         let kept = blocking.run(upkeep).await;

@@ -122,7 +122,7 @@ impl PartitionView {
         if self.leader_starts() == 0 || self.is_closed() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        self.guards().give(batch, transaction_version)
+        self.guards().issue(batch, transaction_version)
     }
 
     pub(crate) fn guards(&self) -> MutexGuard<'_, Guards> {

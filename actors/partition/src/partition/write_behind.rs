@@ -20,7 +20,7 @@ const TRICKLE_BYTES: u64 = 2 << 20;
 const BURST: Duration = Duration::from_secs(3);
 /// The age at which any remainder is synced. It is below Kafka's default retention check interval, at which the replica
 /// checks it.
-const LAZY: Duration = Duration::from_secs(240);
+const MAX_AGE: Duration = Duration::from_secs(240);
 
 /// The write-behind state of one log. Times are monotonic.
 #[derive(Debug)]
@@ -50,15 +50,15 @@ impl WriteBehind {
         if !has_step && now >= self.synced_at + BURST {
             self.busy_since = None;
         }
-        let flows = has_step && now >= *self.busy_since.get_or_insert(now) + BURST;
+        let is_steady = has_step && now >= *self.busy_since.get_or_insert(now) + BURST;
         let is_old = backlog.size_bytes > 0 && now >= *self.written_at.get_or_insert(now) + TRICKLE;
         let trickles = is_old && (TRICKLE_BYTES..STEP_BYTES).contains(&backlog.size_bytes);
-        flows || trickles || backlog.has_closed
+        is_steady || trickles || backlog.has_closed
     }
 
     /// Whether even a small backlog is due.
     pub(super) fn is_overdue(&self, now: Duration) -> bool {
-        now >= self.synced_at + LAZY
+        now >= self.synced_at + MAX_AGE
     }
 }
 
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flow_goes_to_disk_step_by_step_and_a_burst_does_not() {
+    fn a_steady_load_is_synced_in_steps_and_a_burst_is_not() {
         let cases: [(&[u64], &[u64]); 4] = [
             (&[500, 500, 500], &[]),
             (&[16; 6], &[3, 3, 4, 4, 5, 5]),
@@ -109,12 +109,12 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_segment_is_due_at_once_and_a_little_after_minutes() {
+    fn a_closed_segment_is_due_immediately_and_a_small_backlog_after_minutes() {
         let mut behind = WriteBehind::new(Duration::ZERO);
         let closed = Backlog { size_bytes: 1, has_closed: true };
         assert!(behind.is_due(closed, Duration::ZERO));
         behind.sync_begins(BURST);
-        assert!(!behind.is_overdue(LAZY));
-        assert!(behind.is_overdue(BURST + LAZY));
+        assert!(!behind.is_overdue(MAX_AGE));
+        assert!(behind.is_overdue(BURST + MAX_AGE));
     }
 }

@@ -18,26 +18,26 @@ pub(super) async fn write(
     let began = clock.monotonic();
     if dir.stalls().is_likely(began) {
         // Boxed, so that it does not enlarge the future of every message that the actor handles.
-        return Box::pin(aside(writer.clone(), deferral, blocking, clock.clone())).await;
+        return Box::pin(write_on_pool(writer.clone(), deferral, blocking, clock.clone())).await;
     }
     let written = writer.write_with(deferral);
     dir.stalls().note(began, clock.monotonic());
     written
 }
 
-async fn aside(
+async fn write_on_pool(
     mut writer: LogWriter,
     deferral: Deferral,
     blocking: Blocking,
     clock: SharedClock,
 ) -> Result<Written, LogError> {
     let dir = writer.log().directory();
-    let turn = dir.slots(Lane::Write).acquire(1).await;
+    let permit = dir.slots(Lane::Write).acquire(1).await;
     let work = move || {
         let began = clock.monotonic();
         let written = writer.write_with(deferral);
         dir.stalls().note(began, clock.monotonic());
-        drop(turn);
+        drop(permit);
         written
     };
     blocking.run(work).await

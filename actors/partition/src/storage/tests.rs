@@ -10,7 +10,7 @@ use super::*;
 use crate::test_logs::{DIR, manager, new_writer, stage};
 
 #[tokio::test]
-async fn a_deleted_log_goes_when_its_delay_has_passed() {
+async fn a_deleted_log_is_removed_after_its_delay() {
     let clock = SimClock::default();
     let _time = clock.run_by_itself();
     let clock: SharedClock = Arc::new(clock);
@@ -52,7 +52,7 @@ async fn a_deleted_log_goes_when_its_delay_has_passed() {
 }
 
 #[test]
-fn a_node_that_holds_little_scrubs_it_once_a_minute_and_finds_its_damage() {
+fn a_node_with_little_data_scrubs_it_once_a_minute_and_finds_corruption() {
     const STEP_BYTES: usize = 1 << 20;
     let clock: SharedClock = Arc::new(SimClock::default());
     let disk = SimDisk::new(clock.clone());

@@ -6,44 +6,44 @@ use crate::network::Standing;
 
 /// What to do after a round.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Decision {
     /// Query again, because these voters are missing or another node must bootstrap.
     Wait(Vec<i32>),
     /// Join the existing cluster with this id.
     Join(String),
     /// Bootstrap a cluster, with the id that some nodes were formatted with, if any.
-    Found(Option<String>),
+    Bootstrap(Option<String>),
     /// The nodes disagree on their cluster id or their voters.
     Conflict(String),
 }
 
 /// Decides on the responses of one round, which include this node's own if it is configured as a voter.
-pub(super) fn decide(own: &Standing, answers: &BTreeMap<i32, Standing>) -> Verdict {
-    let founded = answers.values().filter(|standing| standing.founded);
+pub(super) fn decide(own: &Standing, responses: &BTreeMap<i32, Standing>) -> Decision {
+    let founded = responses.values().filter(|standing| standing.founded);
     match one_cluster(founded.chain([own])) {
-        Err(why) => return Verdict::Conflict(why),
-        Ok(Some(cluster_id)) if answers.values().any(|standing| standing.founded) => {
-            return Verdict::Join(cluster_id);
+        Err(why) => return Decision::Conflict(why),
+        Ok(Some(cluster_id)) if responses.values().any(|standing| standing.founded) => {
+            return Decision::Join(cluster_id);
         }
         Ok(_) => {}
     }
     let missing: Vec<i32> =
-        own.voters.iter().filter(|id| !answers.contains_key(id)).copied().collect();
+        own.voters.iter().filter(|id| !responses.contains_key(id)).copied().collect();
     if !missing.is_empty() || own.voters.iter().min() != Some(&own.node_id) {
-        return Verdict::Wait(missing);
+        return Decision::Wait(missing);
     }
-    for standing in answers.values() {
+    for standing in responses.values() {
         // A replica that has started, but has no entry yet, reports no voters.
         if !standing.voters.is_empty() && sorted(&standing.voters) != sorted(&own.voters) {
-            return Verdict::Conflict(format!(
+            return Decision::Conflict(format!(
                 "node {} is configured with the voters {:?}, node {} with {:?}",
                 standing.node_id, standing.voters, own.node_id, own.voters
             ));
         }
     }
-    match one_cluster(answers.values()) {
-        Err(why) => Verdict::Conflict(why),
-        Ok(cluster_id) => Verdict::Found(cluster_id),
+    match one_cluster(responses.values()) {
+        Err(why) => Decision::Conflict(why),
+        Ok(cluster_id) => Decision::Bootstrap(cluster_id),
     }
 }
 

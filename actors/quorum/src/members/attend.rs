@@ -7,7 +7,7 @@ use odeon_kernel::locks::lock;
 use odeon_kernel::watch;
 use openraft::{ChangeMembers, Instant};
 
-use super::{GONE, MemberError, Members};
+use super::{LEARNER_TIMEOUT, MemberError, Members};
 use crate::network::{Answer, Question};
 use crate::role::{Metrics, QuorumStatus};
 use crate::types::ReplicaId;
@@ -18,7 +18,7 @@ const IDLE: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Keeps a replica a member. Owned by one task.
-pub(crate) struct Attendant {
+pub(crate) struct MembershipTask {
     pub(crate) members: Members,
     /// This node's address.
     pub(crate) endpoint: String,
@@ -33,12 +33,12 @@ pub(crate) struct Attendant {
     /// Fails the replica.
     pub(crate) failed: watch::Sender<Option<String>>,
     /// The addresses that were passed to the mesh.
-    pub(crate) told: BTreeMap<i32, String>,
+    pub(crate) addresses: BTreeMap<i32, String>,
     /// When each learner last responded, in monotonic time.
-    pub(crate) heard: BTreeMap<ReplicaId, Duration>,
+    pub(crate) responded_at: BTreeMap<ReplicaId, Duration>,
 }
 
-impl Attendant {
+impl MembershipTask {
     /// Runs until the replica stops.
     pub(crate) async fn run(mut self, mut stopping: watch::Receiver<bool>) {
         let clock = self.members.shared.clock.clone();
@@ -60,7 +60,7 @@ impl Attendant {
     /// Performs one check and returns the delay until the next, or why the replica could not join.
     async fn step(&mut self) -> Result<Duration, MemberError> {
         let metrics = self.members.metrics();
-        self.tell(&metrics);
+        self.publish_addresses(&metrics);
         let own = self.members.shared.own;
         let members = metrics.membership_config.membership();
         let follow = Question::Follow { replica: own, endpoint: self.endpoint.clone() };
@@ -70,13 +70,13 @@ impl Attendant {
         if self.members.leads() {
             // Otherwise a leader that is removed would request its vote again.
             self.joins = false;
-            self.tidy(&metrics).await;
+            self.clean_up(&metrics).await;
             if has_moved && let Answer::No(why) = self.members.answer(follow).await {
                 tracing::debug!(%why, "failed to record this node's new address; retrying");
             }
             return Ok(IDLE);
         }
-        self.heard.clear();
+        self.responded_at.clear();
         if members.voter_ids().any(|voter| voter == own) {
             self.joins = false;
             if !self.is_known || has_moved || metrics.current_leader.is_none() {
@@ -124,10 +124,10 @@ impl Attendant {
 
     /// Passes on the members' addresses as they change in the log. Contacts keep theirs: the log may be outdated,
     /// and this node may need another route than a member's own address.
-    fn tell(&mut self, metrics: &Metrics) {
+    fn publish_addresses(&mut self, metrics: &Metrics) {
         let shared = &self.members.shared;
         for (replica, endpoint) in metrics.membership_config.membership().nodes() {
-            let known = self.told.insert(replica.node_id, endpoint.0.clone());
+            let known = self.addresses.insert(replica.node_id, endpoint.0.clone());
             let is_contact = lock(&shared.contacts).contains(&replica.node_id);
             if known.as_ref() != Some(&endpoint.0) && !is_contact {
                 shared.peers.learn(replica.node_id, &endpoint.0);
@@ -136,7 +136,7 @@ impl Attendant {
     }
 
     /// Completes a membership change of an earlier leader, or removes unresponsive learners.
-    async fn tidy(&mut self, metrics: &Metrics) {
+    async fn clean_up(&mut self, metrics: &Metrics) {
         let members = metrics.membership_config.membership();
         let change = if members.get_joint_config().len() > 1 {
             ChangeMembers::AddVoterIds(Default::default())
@@ -161,7 +161,7 @@ impl Attendant {
         let now = self.members.shared.clock.monotonic();
         let members = metrics.membership_config.membership();
         let learners: Vec<ReplicaId> = members.learner_ids().collect();
-        self.heard.retain(|replica, _| learners.contains(replica));
+        self.responded_at.retain(|replica, _| learners.contains(replica));
         let mut gone = Vec::new();
         for learner in learners {
             let acked = metrics.heartbeat.as_ref();
@@ -169,9 +169,9 @@ impl Attendant {
             let age = acked.and_then(|at| at.as_ref()).map(|at| at.elapsed());
             // Until the learner's first response in this term, the timeout counts from the start of the term.
             let last = age.map_or(Duration::ZERO, |age| now.saturating_sub(age));
-            let heard = self.heard.entry(learner).or_insert(now);
-            *heard = last.max(*heard);
-            if now.saturating_sub(*heard) > GONE {
+            let responded_at = self.responded_at.entry(learner).or_insert(now);
+            *responded_at = last.max(*responded_at);
+            if now.saturating_sub(*responded_at) > LEARNER_TIMEOUT {
                 gone.push(learner);
             }
         }

@@ -14,7 +14,7 @@ const LOADING: &str = "this node is loading its partition logs";
 
 /// Makes restarted voters wait longer for this node, until a quorum takes over `peers`.
 pub fn announce_loading(peers: &dyn Peers) {
-    peers.serve(answer_hello(|| Reply::Refused(LOADING.into())));
+    peers.serve(hello_handler(|| Reply::Refused(LOADING.into())));
 }
 
 /// Returns whether `node` has called [`announce_loading`].
@@ -75,16 +75,16 @@ pub(crate) async fn inquire(
 }
 
 /// Responds for a node that has no replica yet.
-pub(crate) fn answer_with(standing: Standing) -> Handler {
-    answer_hello(move || Reply::Standing(standing.clone()))
+pub(crate) fn state_handler(standing: Standing) -> Handler {
+    hello_handler(move || Reply::Standing(standing.clone()))
 }
 
 /// Responds for a node that is still looking for its cluster.
-pub(crate) fn answer_as_seeker(presence: Presence) -> Handler {
-    answer_hello(move || Reply::Seeking(presence.clone()))
+pub(crate) fn presence_handler(presence: Presence) -> Handler {
+    hello_handler(move || Reply::Seeking(presence.clone()))
 }
 
-fn answer_hello(hello: impl Fn() -> Reply + Send + Sync + 'static) -> Handler {
+fn hello_handler(hello: impl Fn() -> Reply + Send + Sync + 'static) -> Handler {
     Arc::new(move |request: Bytes| -> CallFuture<Bytes> {
         let reply = match decode(&request) {
             Ok(Message::Hello) => hello(),

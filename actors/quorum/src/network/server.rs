@@ -16,7 +16,7 @@ use super::{CallFuture, Handler};
 use crate::Raft;
 use crate::members::Members;
 use crate::quorum::Parts;
-use crate::role::Heard;
+use crate::role::LeaderContact;
 use crate::rollback::{RollbackGuard, enter_term};
 use crate::types::{ReplicaId, SnapshotMeta, StoredSnapshotMeta, StoredVote, Types};
 
@@ -31,7 +31,7 @@ pub(crate) struct Server {
     own: ReplicaId,
     max_snapshot_bytes: u64,
     members: Members,
-    heard: Arc<Heard>,
+    leader_contact: Arc<LeaderContact>,
     guard: Arc<RollbackGuard>,
     failed: watch::Sender<Option<String>>,
     clock: SharedClock,
@@ -60,7 +60,7 @@ impl Server {
             own: parts.own,
             max_snapshot_bytes,
             members,
-            heard: parts.heard.clone(),
+            leader_contact: parts.leader_contact.clone(),
             guard: parts.guard.clone(),
             failed: parts.failed.clone(),
             clock: parts.clock.clone(),
@@ -103,7 +103,7 @@ impl Server {
         }
         match envelope.request {
             Request::Append { .. } | Request::Snapshot(_) if !self.guard.may_follow() => {
-                self.heard.note(envelope.from.node_id, self.clock.monotonic());
+                self.leader_contact.note(envelope.from.node_id, self.clock.monotonic());
                 Err(RESTARTED.into())
             }
             Request::Transfer { to, .. } if to == self.own && !self.guard.may_stand() => {
@@ -114,7 +114,7 @@ impl Server {
                 self.check_history(&rpc)?;
                 let response = self.raft.append_entries(rpc).await;
                 let reply = Reply::Appended(response.map_err(text)?.into());
-                self.heard.note(envelope.from.node_id, self.clock.monotonic());
+                self.leader_contact.note(envelope.from.node_id, self.clock.monotonic());
                 Ok(reply)
             }
             Request::Vote(ballot) => self.vote(ballot).await,

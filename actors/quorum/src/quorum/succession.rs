@@ -13,7 +13,7 @@ use crate::types::ReplicaId;
 
 /// The time for one voter's election before the next voter stands. It doubles in each round, because votes are synced
 /// to disks that may be busy.
-const TURN: Duration = Duration::from_millis(150);
+const ELECTION_TIME: Duration = Duration::from_millis(150);
 /// The number of attempts of each voter. After that, the election timeout applies.
 const ROUNDS: u32 = 3;
 
@@ -27,14 +27,15 @@ impl Quorum {
         // Another voter's candidacy may already have ended the leader's term here.
         let leader = leader.or(self.leader_last_heard().map(|(leader, _)| leader));
         let voters = metrics.membership_config.voter_ids();
-        let Some((turn, turns)) = turn(voters, own, node_id).filter(|_| leader == Some(node_id))
+        let Some((rank, candidates)) =
+            rank(voters, own, node_id).filter(|_| leader == Some(node_id))
         else {
             return;
         };
         let clock = &self.shared.parts.clock;
         for round in 0..ROUNDS {
-            let each = TURN * (1 << round);
-            clock.sleep(each * turn).await;
+            let each = ELECTION_TIME * (1 << round);
+            clock.sleep(each * rank).await;
             let metrics = self.shared.members.metrics();
             let leader = metrics.current_leader.map(|leader| leader.node_id);
             if leader.is_some_and(|leader| leader != node_id) {
@@ -51,14 +52,14 @@ impl Quorum {
                     return;
                 }
             }
-            clock.sleep(each * (turns - turn)).await;
+            clock.sleep(each * (candidates - rank)).await;
         }
     }
 }
 
 /// Returns how many voters stand before this one, and the number of voters without the exited node. Returns `None` if
 /// this replica is not a voter.
-fn turn(voters: impl Iterator<Item = ReplicaId>, own: ReplicaId, dead: i32) -> Option<(u32, u32)> {
+fn rank(voters: impl Iterator<Item = ReplicaId>, own: ReplicaId, dead: i32) -> Option<(u32, u32)> {
     let mut living: Vec<ReplicaId> = voters.filter(|voter| voter.node_id != dead).collect();
     living.sort_unstable();
     let before = living.iter().position(|voter| *voter == own)?;

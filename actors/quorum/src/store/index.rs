@@ -12,7 +12,7 @@ use crate::types::{Entry, LogId, Vote};
 
 /// The location of a written entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// The segment.
     pub(super) base: u64,
     pub(super) position: u64,
@@ -24,7 +24,7 @@ struct Slot {
     id: LogId,
     /// Absent once evicted; present as long as the entry is not on disk.
     entry: Option<Entry>,
-    place: Option<Place>,
+    location: Option<Location>,
     bytes: usize,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Index {
 #[derive(Debug)]
 pub(super) enum Located {
     Cached(Entry),
-    OnDisk { id: LogId, place: Place, file: Arc<dyn DiskFile> },
+    OnDisk { id: LogId, location: Location, file: Arc<dyn DiskFile> },
 }
 
 /// The approximate size of an entry, in bytes.
@@ -77,35 +77,35 @@ impl Index {
     }
 
     /// Appends an entry. Fails if that would leave a gap.
-    pub(super) fn push(&mut self, entry: Entry, place: Option<Place>) -> io::Result<()> {
+    pub(super) fn push(&mut self, entry: Entry, location: Option<Location>) -> io::Result<()> {
         let id = entry.log_id;
         if let Some(last) = self.slots.back().map(|slot| slot.id.index)
             && id.index != last + 1
         {
-            let hole = format!("entry {} does not follow entry {last}", id.index);
-            return Err(io::Error::other(hole));
+            let gap = format!("entry {} does not follow entry {last}", id.index);
+            return Err(io::Error::other(gap));
         }
         let bytes = weight(&entry);
         self.cached_bytes += bytes;
-        self.slots.push_back(Slot { id, entry: Some(entry), place, bytes });
+        self.slots.push_back(Slot { id, entry: Some(entry), location, bytes });
         self.evict();
         Ok(())
     }
 
     /// Notes where an entry was written. An entry that is gone by now is ignored.
-    pub(super) fn placed(&mut self, id: LogId, place: Place) {
+    pub(super) fn placed(&mut self, id: LogId, location: Location) {
         let Some(slot) = self.slot_mut(id.index) else {
             return;
         };
         if slot.id == id {
-            slot.place = Some(place);
+            slot.location = Some(location);
         }
     }
 
     /// The location of an entry, once it is written.
-    pub(super) fn place(&self, index: u64) -> Option<Place> {
+    pub(super) fn location(&self, index: u64) -> Option<Location> {
         let offset = index.checked_sub(self.first_held()?)?;
-        self.slots.get(usize::try_from(offset).ok()?)?.place
+        self.slots.get(usize::try_from(offset).ok()?)?.location
     }
 
     fn slot_mut(&mut self, index: u64) -> Option<&mut Slot> {
@@ -118,7 +118,7 @@ impl Index {
             let Some(slot) = self.slots.get_mut(self.evicted) else {
                 return;
             };
-            if slot.place.is_none() {
+            if slot.location.is_none() {
                 return;
             }
             if slot.entry.take().is_some() {
@@ -191,32 +191,33 @@ impl Index {
             return Ok(Located::Cached(entry.clone()));
         }
         let lost = || io::Error::other(format!("entry {} has no position on disk", slot.id.index));
-        let place = slot.place.ok_or_else(lost)?;
-        let file = self.files.get(&place.base).ok_or_else(lost)?;
-        Ok(Located::OnDisk { id: slot.id, place, file: Arc::clone(file) })
+        let location = slot.location.ok_or_else(lost)?;
+        let file = self.files.get(&location.base).ok_or_else(lost)?;
+        Ok(Located::OnDisk { id: slot.id, location, file: Arc::clone(file) })
     }
 }
 
 impl Located {
     /// Returns the entry. Blocks if it has to be read from its file.
     pub(super) fn load(self) -> io::Result<Entry> {
-        let (id, place, file) = match self {
+        let (id, location, file) = match self {
             Self::Cached(entry) => return Ok(entry),
-            Self::OnDisk { id, place, file } => (id, place, file),
+            Self::OnDisk { id, location, file } => (id, location, file),
         };
-        let damaged = |why: &str| {
+        let corrupt = |why: &str| {
             let text = format!("cannot read entry {} back from disk: {why}", id.index);
             io::Error::new(io::ErrorKind::InvalidData, text)
         };
-        let mut bytes = vec![0; place.len as usize];
-        let read = file.read_at(&mut bytes, place.position)?;
+        let mut bytes = vec![0; location.len as usize];
+        let read = file.read_at(&mut bytes, location.position)?;
         bytes.truncate(read);
-        let (body, _) = frame::decode_frame(&bytes, place.base, place.position).map_err(damaged)?;
-        let entry = body.entry.into_entry().map_err(|why| damaged(&why))?;
+        let (body, _) =
+            frame::decode_frame(&bytes, location.base, location.position).map_err(corrupt)?;
+        let entry = body.entry.into_entry().map_err(|why| corrupt(&why))?;
         if entry.log_id == id {
             Ok(entry)
         } else {
-            Err(damaged("found a different entry at its position"))
+            Err(corrupt("found a different entry at its position"))
         }
     }
 

@@ -214,7 +214,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
 }
 
 #[test]
-fn a_disk_that_does_not_keep_its_promises_is_noticed() {
+fn a_disk_that_ignores_syncs_is_detected() {
     for bug in [IgnoredSync::Files, IgnoredSync::Dirs, IgnoredSync::Renames] {
         let noticed = (0..40).any(|seed| live(seed, 20 + seed, Some(bug)).is_err());
         assert!(noticed, "{bug:?}");

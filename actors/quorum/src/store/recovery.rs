@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use odeon_kernel::disk::{OpenMode, SharedDisk};
 
 use super::frame;
-use super::index::{Index, Place};
+use super::index::{Index, Location};
 use super::writer::Segment;
 use crate::types::Entry;
 
@@ -112,7 +112,7 @@ pub(super) fn scan(
             if index.purged.is_none_or(|purged| number > purged.index) {
                 check_follows(index, &entry).map_err(|why| corrupt(&path, &why))?;
                 visit(&entry);
-                index.push(entry, Some(Place { base, position, len }))?;
+                index.push(entry, Some(Location { base, position, len }))?;
             }
             last = Some(number);
             durable = durable.max(body.synced.min(position));

@@ -119,7 +119,7 @@ async fn entries_votes_truncations_and_purges_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_there() {
+async fn a_purge_beyond_the_end_leaves_an_empty_log_that_continues_there() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     append(&mut store, 0..10, 1).await;
@@ -131,7 +131,7 @@ async fn a_purge_beyond_the_end_leaves_an_empty_log_that_goes_on_there() {
 }
 
 #[tokio::test]
-async fn a_torn_tail_is_cut_at_every_byte() {
+async fn a_tail_torn_at_any_byte_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open_at(Arc::new(RealDisk), dir.path(), 1 << 20).unwrap();
     append(&mut store, 0..3, 1).await;
@@ -176,7 +176,7 @@ fn flip(path: &Path, position: u64) {
 }
 
 #[tokio::test]
-async fn damage_to_what_was_durable_is_refused_and_damage_to_the_last_write_is_cut() {
+async fn corrupt_durable_entries_are_rejected_and_a_corrupt_last_write_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open_at(Arc::new(RealDisk), dir.path(), 1 << 20).unwrap();
     append(&mut store, 0..3, 1).await;
@@ -207,7 +207,7 @@ async fn damage_to_what_was_durable_is_refused_and_damage_to_the_last_write_is_c
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_refused() {
+async fn a_log_with_a_missing_segment_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open(dir.path());
     for index in 0..40 {

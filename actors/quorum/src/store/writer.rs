@@ -17,7 +17,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use super::end_mark;
 use super::frame::{self, Body};
 use super::hard_state::HardState;
-use super::index::{Index, Place};
+use super::index::{Index, Location};
 use super::recovery::segment_path;
 use crate::space::Space;
 use crate::types::{Entry, LogId, StoredEntry, Types, Vote};
@@ -195,7 +195,7 @@ impl Writer {
             }
             let body = Body { synced: segment.synced, entry: StoredEntry::from(entry.clone()) };
             let len = frame::encode(&mut bytes, base, position, &body)?;
-            placed.push((entry.log_id, Place { base, position, len }));
+            placed.push((entry.log_id, Location { base, position, len }));
         }
         let written = segment.file.write_all_at(&[IoSlice::new(&bytes)], segment.len);
         if let Err(error) = written.and_then(|()| segment.file.sync_data()) {
@@ -212,9 +212,9 @@ impl Writer {
         }
         self.unwritten.drain(..placed.len());
         let mut index = lock(&self.index);
-        for (id, place) in placed {
+        for (id, location) in placed {
             segment.last = id.index;
-            index.placed(id, place);
+            index.placed(id, location);
         }
         index.evict();
         Ok(())
@@ -301,13 +301,13 @@ impl Writer {
 
 /// Returns the position after an entry in its segment.
 fn end_of(index: &Mutex<Index>, entry: u64) -> Option<u64> {
-    let place = lock(index).place(entry)?;
-    Some(place.position + u64::from(place.len))
+    let location = lock(index).location(entry)?;
+    Some(location.position + u64::from(location.len))
 }
 
 /// A handle to the writer, which runs on its own thread, as a simulated task, or on the caller's thread.
 #[derive(Debug, Clone)]
-pub(super) enum Desk {
+pub(super) enum WriterHandle {
     Thread(mpsc::Sender<(Change, DoneBox)>),
     Task(UnboundedSender<(Change, DoneBox)>),
     Inline(Arc<Mutex<Writer>>),
@@ -325,7 +325,7 @@ impl fmt::Debug for DoneBox {
 /// The maximum number of changes in one batch.
 const MAX_GROUP: usize = 4096;
 
-impl Desk {
+impl WriterHandle {
     /// Starts the writer's thread. It ends after the last handle is dropped and all changes are performed.
     pub(super) fn thread(mut writer: Writer) -> io::Result<Self> {
         let (sender, receiver) = mpsc::channel::<(Change, DoneBox)>();

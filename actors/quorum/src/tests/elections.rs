@@ -19,7 +19,7 @@ fn a_sole_voter_commits_without_an_election_timeout() {
 }
 
 #[test]
-fn voters_that_know_their_leader_dead_wait_for_no_time_out() {
+fn a_confirmed_exit_of_the_leader_skips_the_election_timeout() {
     for seed in 0..12 {
         simulate(seed, 3, move |mut cluster| async move {
             let [leader, lagging, current] = cluster.roles(seed).await;

@@ -48,7 +48,7 @@ fn observers(status: &QuorumStatus) -> Vec<i32> {
 }
 
 #[tokio::test]
-async fn a_replica_without_a_vote_follows_and_is_listed_by_everybody() {
+async fn a_learner_follows_and_is_listed_by_every_node() {
     let mut cluster = Cluster::start(|_| {}).await;
     for text in texts(0..5) {
         cluster.write(&text, &[]).await;

@@ -46,7 +46,7 @@ fn assert_kept(found: &[String], acknowledged: &[String]) {
 }
 
 #[tokio::test]
-async fn nothing_acknowledged_is_lost_when_the_power_goes() {
+async fn acknowledged_entries_survive_a_power_loss() {
     for seed in 0..6 {
         let (disk, rng) = (disk(), Rng::from_seed(seed));
         let mut acknowledged = Vec::new();

@@ -36,7 +36,7 @@ async fn a_restart_keeps_everything_and_begins_a_new_term() {
 }
 
 #[tokio::test]
-async fn a_restart_behind_a_purged_log_starts_from_the_snapshot() {
+async fn a_restart_after_a_purge_starts_from_the_snapshot() {
     let dir = temporary();
     let limited = |recorder: &Recorder| {
         let mut config = alone(dir.path(), recorder);
@@ -109,7 +109,7 @@ async fn a_snapshot_is_taken_after_enough_bytes() {
 }
 
 #[tokio::test]
-async fn the_log_of_another_cluster_or_directory_is_refused() {
+async fn the_log_of_another_cluster_or_directory_is_rejected() {
     let (dir, recorder) = (temporary(), Recorder::default());
     let quorum = Quorum::start(alone(dir.path(), &recorder)).await.unwrap();
     quorum.shutdown().await;
@@ -143,7 +143,7 @@ async fn an_entry_decided_in_another_term_is_not_applied() {
 }
 
 #[tokio::test]
-async fn what_follows_a_failed_proposal_fails_with_it() {
+async fn proposals_after_a_failed_one_fail_too() {
     let (dir, recorder) = (temporary(), Recorder::default());
     let quorum = Quorum::start(alone(dir.path(), &recorder)).await.unwrap();
     let term = ready(&quorum).await;
@@ -194,7 +194,7 @@ async fn many_proposals_keep_their_order_and_share_syncs() {
 }
 
 #[tokio::test]
-async fn an_entry_the_state_machine_refuses_stops_the_replica_with_its_message() {
+async fn an_entry_the_state_machine_rejects_stops_the_replica_with_its_message() {
     let (dir, recorder) = (temporary(), Recorder::default());
     let quorum = Quorum::start(alone(dir.path(), &recorder)).await.unwrap();
     let term = ready(&quorum).await;

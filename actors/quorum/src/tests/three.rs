@@ -107,7 +107,7 @@ pub(super) fn texts(range: std::ops::Range<usize>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn three_voters_elect_replicate_and_outlive_a_cut_leader() {
+async fn three_voters_elect_replicate_and_replace_an_isolated_leader() {
     let cluster = Cluster::start(|_| {}).await;
     let mut first = 0;
     for text in texts(0..20) {
@@ -138,7 +138,7 @@ async fn three_voters_elect_replicate_and_outlive_a_cut_leader() {
 }
 
 #[tokio::test]
-async fn a_cut_leader_applies_nothing_and_says_that_it_does_not_know() {
+async fn an_isolated_leader_applies_nothing_and_reports_an_unknown_outcome() {
     let cluster = Cluster::start(|config| {
         config.timers.propose = Duration::from_millis(1500);
     })
@@ -240,7 +240,7 @@ async fn a_majority_in_a_chain_finds_a_leader() {
 }
 
 #[tokio::test]
-async fn the_lead_can_be_handed_over() {
+async fn leadership_can_be_transferred() {
     let cluster = Cluster::start(|_| {}).await;
     let first = cluster.write("entry 0", &[]).await;
     let to = NODES.into_iter().find(|node| *node != first).unwrap();
@@ -252,7 +252,7 @@ async fn the_lead_can_be_handed_over() {
 }
 
 #[tokio::test]
-async fn noise_from_the_network_is_refused_and_harms_nothing() {
+async fn malformed_messages_are_rejected_without_effect() {
     let cluster = Cluster::start(|_| {}).await;
     let first = cluster.write("entry 0", &[]).await;
     let stranger = cluster.network.node(9);

@@ -215,7 +215,7 @@ impl Actor for PartitionFollower {
                 following.fetched(&myself, *part, reporting).await?
             }
             FollowerMsg::Report(fetcher) => following.register_with(&fetcher),
-            FollowerMsg::Sync(IoEvent::Permitted(turn)) => following.run_sync(&myself, turn)?,
+            FollowerMsg::Sync(IoEvent::Permitted(permit)) => following.run_sync(&myself, permit)?,
             FollowerMsg::Sync(IoEvent::Done(done, _ticket)) => following.synced(&myself, done)?,
             FollowerMsg::Sync(IoEvent::Maintained(maintained)) => {
                 following.maintenance_running = false;
@@ -508,10 +508,10 @@ impl Following {
         Ok(())
     }
 
-    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, turn: Permit) -> Result<(), LogError> {
+    fn run_sync(&mut self, myself: &ActorRef<FollowerMsg>, permit: Permit) -> Result<(), LogError> {
         self.is_syncing = syncing::run(
             &mut self.writer,
-            turn,
+            permit,
             self.arguments.blocking,
             &self.arguments.clock,
             myself,

@@ -31,7 +31,7 @@ pub(super) enum FollowerMsg {
 impl ractor::Message for FollowerMsg {}
 
 impl From<IoEvent> for FollowerMsg {
-    fn from(news: IoEvent) -> Self {
-        Self::Sync(news)
+    fn from(event: IoEvent) -> Self {
+        Self::Sync(event)
     }
 }

@@ -158,7 +158,7 @@ proptest! {
     /// Whatever two logs of ascending epochs hold, truncation ends at a common history, after as many
     /// rounds as there are epochs at most, and never goes below it.
     #[test]
-    fn cutting_ends_at_the_common_history(
+    fn truncation_ends_at_the_common_history(
         common in prop::collection::vec(0..3i32, 0..10),
         mut leader in prop::collection::vec(3..9i32, 0..10),
         mut ours in prop::collection::vec(3..9i32, 0..10),

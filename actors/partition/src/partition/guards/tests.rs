@@ -24,42 +24,42 @@ fn guards() -> Guards {
     guards
 }
 
-fn asked(guards: &mut Guards, batch: &BatchHeader, version: i8) -> Guard {
-    guards.give(batch, version).unwrap().unwrap()
+fn verifying(guards: &mut Guards, batch: &BatchHeader, version: i8) -> Guard {
+    guards.issue(batch, version).unwrap().unwrap()
 }
 
 #[test]
-fn a_guard_is_needed_once_a_transaction() {
+fn only_the_first_batch_of_a_transaction_needs_a_guard() {
     let mut guards = guards();
-    let guard = asked(&mut guards, &batch(0, 0), 0);
-    assert_eq!(guards.judge(guard, &batch(0, 0)), Worth::Valid);
+    let guard = verifying(&mut guards, &batch(0, 0), 0);
+    assert_eq!(guards.check(guard, &batch(0, 0)), GuardStatus::Valid);
     guards.staged(&batch(0, 0));
-    assert_eq!(guards.give(&batch(0, 1), 0), Ok(None));
+    assert_eq!(guards.issue(&batch(0, 1), 0), Ok(None));
     guards.ended(&batch(0, -1), 0);
-    assert!(guards.give(&batch(0, 1), 0).unwrap().is_some());
+    assert!(guards.issue(&batch(0, 1), 0).unwrap().is_some());
 }
 
 #[test]
-fn a_marker_makes_the_guards_before_it_void() {
+fn a_marker_makes_earlier_guards_stale() {
     let mut guards = guards();
-    let (early, other) = (asked(&mut guards, &batch(0, 0), 0), batch(0, 0));
+    let (early, other) = (verifying(&mut guards, &batch(0, 0), 0), batch(0, 0));
     guards.ended(&batch(0, -1), 0);
-    assert_eq!(guards.judge(early, &batch(0, 0)), Worth::Void);
-    let late = asked(&mut guards, &batch(0, 0), 0);
-    assert_eq!(guards.judge(late, &batch(0, 0)), Worth::Valid);
+    assert_eq!(guards.check(early, &batch(0, 0)), GuardStatus::Stale);
+    let late = verifying(&mut guards, &batch(0, 0), 0);
+    assert_eq!(guards.check(late, &batch(0, 0)), GuardStatus::Valid);
     let other = BatchHeader { producer_id: 8, ..other };
-    assert_eq!(guards.judge(early, &other), Worth::Valid, "not its marker");
+    assert_eq!(guards.check(early, &other), GuardStatus::Valid, "not its marker");
 }
 
 #[test]
 fn a_marker_with_the_epoch_of_the_next_transaction_does_not_touch_that_one() {
     let mut guards = guards();
-    let old = asked(&mut guards, &batch(4, 0), 2);
+    let old = verifying(&mut guards, &batch(4, 0), 2);
     guards.staged(&batch(4, 0));
-    let next = asked(&mut guards, &batch(5, 0), 2);
+    let next = verifying(&mut guards, &batch(5, 0), 2);
     guards.ended(&batch(5, -1), 2);
-    assert_eq!(guards.judge(next, &batch(5, 0)), Worth::Valid);
-    assert_eq!(guards.give(&batch(4, 1), 2), Err(ErrorCode::InvalidProducerEpoch));
+    assert_eq!(guards.check(next, &batch(5, 0)), GuardStatus::Valid);
+    assert_eq!(guards.issue(&batch(4, 1), 2), Err(ErrorCode::InvalidProducerEpoch));
     // The log rejects the old epoch, even with a valid guard.
     assert_eq!(old, next);
 }
@@ -67,41 +67,41 @@ fn a_marker_with_the_epoch_of_the_next_transaction_does_not_touch_that_one() {
 #[test]
 fn another_leader_does_not_know_the_guard() {
     let mut guards = guards();
-    let guard = asked(&mut guards, &batch(0, 0), 0);
+    let guard = verifying(&mut guards, &batch(0, 0), 0);
     let mut later = Guards::new(4);
     later.begin(&ProducerStates::default());
-    assert_eq!(later.judge(guard, &batch(0, 0)), Worth::Unknown);
+    assert_eq!(later.check(guard, &batch(0, 0)), GuardStatus::Unknown);
     guards.begin(&ProducerStates::default());
-    assert_eq!(guards.judge(guard, &batch(0, 0)), Worth::Unknown);
+    assert_eq!(guards.check(guard, &batch(0, 0)), GuardStatus::Unknown);
 }
 
 #[test]
-fn a_batch_behind_one_that_was_refused_is_sent_again_with_it() {
+fn a_batch_after_a_rejected_one_is_resent_with_it() {
     let mut guards = guards();
-    asked(&mut guards, &batch(0, i32::MAX), 0);
-    let second = asked(&mut guards, &batch(0, 0), 0);
-    assert_eq!(guards.judge(second, &batch(0, 0)), Worth::Unknown);
-    let first = asked(&mut guards, &batch(0, i32::MAX), 0);
-    assert_eq!(guards.judge(first, &batch(0, i32::MAX)), Worth::Valid);
+    verifying(&mut guards, &batch(0, i32::MAX), 0);
+    let second = verifying(&mut guards, &batch(0, 0), 0);
+    assert_eq!(guards.check(second, &batch(0, 0)), GuardStatus::Unknown);
+    let first = verifying(&mut guards, &batch(0, i32::MAX), 0);
+    assert_eq!(guards.check(first, &batch(0, i32::MAX)), GuardStatus::Valid);
     guards.staged(&batch(0, i32::MAX));
-    assert_eq!(guards.judge(second, &batch(0, 0)), Worth::Valid);
+    assert_eq!(guards.check(second, &batch(0, 0)), GuardStatus::Valid);
 }
 
 #[test]
 fn a_transaction_with_an_epoch_of_its_own_begins_at_0() {
     let mut guards = guards();
-    let guard = asked(&mut guards, &batch(0, 3), 2);
-    assert_eq!(guards.judge(guard, &batch(0, 3)), Worth::Unknown);
-    assert_eq!(guards.judge(guard, &batch(0, 0)), Worth::Valid);
+    let guard = verifying(&mut guards, &batch(0, 3), 2);
+    assert_eq!(guards.check(guard, &batch(0, 3)), GuardStatus::Unknown);
+    assert_eq!(guards.check(guard, &batch(0, 0)), GuardStatus::Valid);
 }
 
 #[test]
-fn what_is_asked_for_and_never_appended_is_bounded() {
+fn verifications_without_an_append_are_bounded() {
     let mut guards = guards();
-    for producer_id in 0..i64::try_from(MAX_ASKED).unwrap() * 2 + 1 {
-        let stranger = BatchHeader { producer_id, ..batch(0, 0) };
-        asked(&mut guards, &stranger, 0);
+    for producer_id in 0..i64::try_from(MAX_VERIFYING).unwrap() * 2 + 1 {
+        let unknown = BatchHeader { producer_id, ..batch(0, 0) };
+        verifying(&mut guards, &unknown, 0);
     }
-    assert!(guards.asked.len() <= MAX_ASKED);
+    assert!(guards.verifying.len() <= MAX_VERIFYING);
     assert!(guards.producers.is_empty());
 }

@@ -138,7 +138,7 @@ mod writing;
 
 use insync::{IfAlone, resign};
 pub use recovery::Archived;
-use writing::refusal;
+use writing::append_error;
 
 #[ractor::async_trait]
 impl Actor for PartitionLeader {
@@ -268,7 +268,7 @@ impl Actor for PartitionLeader {
                 }
             }
             LeaderMsg::Flush => state.flush(&myself).await?,
-            LeaderMsg::Sync(IoEvent::Permitted(turn)) => state.run_sync(&myself, turn)?,
+            LeaderMsg::Sync(IoEvent::Permitted(permit)) => state.run_sync(&myself, permit)?,
             LeaderMsg::Sync(IoEvent::Done(done, _ticket)) => state.synced(&myself, done)?,
             LeaderMsg::Sync(IoEvent::Maintained(maintained)) => {
                 state.maintained(&myself, maintained)?
@@ -330,16 +330,20 @@ impl Leading {
         self.arguments.log.set_copied_to(self.decide.copied_to());
         self.arguments.log.view().set_high_watermark(high_watermark);
         let has_moved = self.arguments.view.move_high_watermark(high_watermark);
-        let is_short = self.decide.is_under_min_isr();
-        self.arguments.view.publish_under_min_isr(is_short);
+        let is_under_min_isr = self.decide.is_under_min_isr();
+        self.arguments.view.publish_under_min_isr(is_under_min_isr);
         let is_pair = done.len() == 1 && self.arguments.view.signal.registered() == 1;
-        if is_pair && !is_short && self.decide.isr().len() == 1 && self.deferred_ack.is_none() {
+        if is_pair
+            && !is_under_min_isr
+            && self.decide.isr().len() == 1
+            && self.deferred_ack.is_none()
+        {
             self.deferred_ack = done.pop();
         }
         for PendingAck { appended, reply } in done {
             // The high watermark stands still below `min.insync.replicas`, but a duplicate of a committed batch or a
             // held `acks=1` write can still become due.
-            let outcome = match is_short {
+            let outcome = match is_under_min_isr {
                 true => Err(ErrorCode::NotEnoughReplicasAfterAppend.into()),
                 false => Ok(appended),
             };

@@ -154,7 +154,7 @@ pub(super) enum LeaderMsg {
 impl ractor::Message for LeaderMsg {}
 
 impl From<IoEvent> for LeaderMsg {
-    fn from(news: IoEvent) -> Self {
-        Self::Sync(news)
+    fn from(event: IoEvent) -> Self {
+        Self::Sync(event)
     }
 }

@@ -81,7 +81,7 @@ pub(super) enum LogHealth {
 
 /// An ISR to request from the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct WantedIsr {
+pub(super) struct IsrRequest {
     /// Its members, each with the epoch of its registration, -1 if that is not known.
     pub(super) isr: Vec<(NodeId, BrokerEpoch)>,
     /// Replicas that leave the ISR and must not stay eligible.
@@ -110,7 +110,7 @@ pub(super) struct Replicas {
     /// When the last such wait began.
     joining_since: Option<Duration>,
     /// The members of requested ISRs whose outcome is not known yet.
-    asked: Vec<NodeId>,
+    requested: Vec<NodeId>,
     /// An ISR change is in flight.
     is_change_in_flight: bool,
     /// An ISR change got no response, and may still be applied.
@@ -136,7 +136,7 @@ pub(super) const TRANSFER_TIME: Duration = Duration::from_secs(15);
 /// What the leader must do after an ISR check.
 #[derive(Debug)]
 pub(super) struct IsrEffects {
-    pub(super) request: Option<WantedIsr>,
+    pub(super) request: Option<IsrRequest>,
     /// The offset up to which the followers must sync their logs.
     pub(super) sync_to: Option<Offset>,
     /// Whether the high watermark or acknowledgements have stopped waiting for something.
@@ -172,7 +172,7 @@ impl Replicas {
             transfer_until: None,
             joining: None,
             joining_since: None,
-            asked: Vec::new(),
+            requested: Vec::new(),
             is_change_in_flight: false,
             is_unknown: false,
             followers: BTreeMap::new(),
@@ -282,8 +282,12 @@ impl Replicas {
     /// The lowest position in the current and the requested ISRs; `own` is the leader's. `None` until all of them have
     /// reported in this epoch.
     pub(super) fn replicated_to(&self, own: Offset, durability: Durability) -> Option<Offset> {
-        let others =
-            self.isr.iter().chain(&self.asked).chain(&self.joining).filter(|id| **id != self.own);
+        let others = self
+            .isr
+            .iter()
+            .chain(&self.requested)
+            .chain(&self.joining)
+            .filter(|id| **id != self.own);
         let mut slowest = own;
         for id in others {
             let follower = self.followers.get(id)?;
@@ -311,7 +315,7 @@ impl Replicas {
         let others = self.all.iter().filter(|id| **id != self.own);
         let counts = |id: &NodeId| {
             self.isr.contains(id)
-                || self.asked.contains(id)
+                || self.requested.contains(id)
                 || is_alive(*id) && !self.is_unfinished_copy(*id)
         };
         let starts = others.filter(|id| counts(id)).map(|id| {
@@ -322,11 +326,11 @@ impl Replicas {
     }
 
     /// The ISR to request, if it differs. `may_join` says whether a broker is active in a broker epoch.
-    fn wanted_isr(
+    fn isr_request(
         &mut self,
         check: &IsrCheck,
         may_join: impl Fn(NodeId, BrokerEpoch) -> bool,
-    ) -> Option<WantedIsr> {
+    ) -> Option<IsrRequest> {
         if self.is_change_in_flight {
             return None;
         }
@@ -378,8 +382,8 @@ impl Replicas {
             return None;
         }
         for id in &wanted {
-            if !self.asked.contains(id) {
-                self.asked.push(*id);
+            if !self.requested.contains(id) {
+                self.requested.push(*id);
             }
         }
         self.is_change_in_flight = true;
@@ -389,7 +393,7 @@ impl Replicas {
         };
         let isr = wanted.iter().map(|id| (*id, epoch(id))).collect();
         let defers_completion = self.handoff.is_some() && !completes && wanted.contains(&self.own);
-        Some(WantedIsr { isr, lost, defers_completion })
+        Some(IsrRequest { isr, lost, defers_completion })
     }
 
     /// The ISR members that report less than the high watermark. A corrupt leader is included if another member can
@@ -417,7 +421,7 @@ impl Replicas {
 
     /// Forgets the pending ISR changes, because their outcome is known.
     pub(super) fn settled(&mut self) {
-        self.asked.clear();
+        self.requested.clear();
         (self.is_change_in_flight, self.is_unknown) = (false, false);
     }
 
@@ -426,17 +430,17 @@ impl Replicas {
     pub(super) fn failed(&mut self, code: ErrorCode) {
         self.is_change_in_flight = false;
         match code {
-            ErrorCode::NewLeaderElected if is_planted(Bug::RevertedIsr) => self.asked.clear(),
+            ErrorCode::NewLeaderElected if is_planted(Bug::RevertedIsr) => self.requested.clear(),
             // This request was rejected, but an earlier one may still be applied.
             ErrorCode::IneligibleReplica if self.is_unknown => {}
-            ErrorCode::IneligibleReplica => self.asked.clear(),
+            ErrorCode::IneligibleReplica => self.requested.clear(),
             _ => self.is_unknown = true,
         }
     }
 
     /// Counts all replicas, because an earlier incarnation may have requested any ISR.
     pub(super) fn assume_unknown_isr(&mut self) {
-        self.asked = self.all.clone();
+        self.requested = self.all.clone();
         self.is_unknown = true;
     }
 
@@ -467,7 +471,7 @@ impl Replicas {
         let timers = (self.joining_since, self.completion_at);
         let expired = self.transfer_until.take_if(|until| *until <= check.now);
         self.choose_joining(check);
-        let request = self.wanted_isr(check, may_join);
+        let request = self.isr_request(check, may_join);
         let has_new_timer = timers != (self.joining_since, self.completion_at);
         IsrEffects {
             request,

@@ -121,7 +121,7 @@ fn a_duplicate_waits_for_its_original_even_after_later_batches() {
 }
 
 #[test]
-fn too_few_in_sync_replicas_refuse_only_acks_all() {
+fn too_few_in_sync_replicas_reject_only_acks_all() {
     let rule = rules(2, Durability::Fsync);
     let mut state = LeaderState::<()>::new(replicas(&[1, 2, 3], &[1]), rule, begins(0, 0, 0));
     assert_eq!(state.admit(Acks::All), Err(ErrorCode::NotEnoughReplicas));

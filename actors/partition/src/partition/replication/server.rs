@@ -74,7 +74,7 @@ struct Entry {
     view: Option<Arc<PartitionView>>,
     subscription: Arc<Subscription>,
     /// The leader incarnation that received the last report, and that report.
-    told: Option<(u64, Report)>,
+    last_report: Option<(u64, Report)>,
     /// Whether a throttle timer is running for this follower.
     has_throttle_timer: bool,
 }
@@ -305,7 +305,7 @@ impl ReplicaServer {
                 }
             },
         }
-        session.told(&part);
+        session.record_sent(&part);
         if is_throttled {
             throttle.spend(part.records.size_bytes());
         }

@@ -59,7 +59,7 @@ pub(super) struct Follower {
     /// Whether it has yet to report the result of the last part.
     pub(super) is_busy: bool,
     /// The high watermark and the log start that it last received.
-    pub(super) told: (Offset, Offset),
+    pub(super) sent_offsets: (Offset, Offset),
     /// The offset up to which it was last asked to sync.
     pub(super) sent_sync_to: Offset,
     /// The owner and the tiered end that it last received.
@@ -121,7 +121,7 @@ impl Follower {
             at,
             sent: at.heard,
             is_busy: false,
-            told: (-1, -1),
+            sent_offsets: (-1, -1),
             sent_sync_to: 0,
             sent_tiered: None,
         }
@@ -209,7 +209,7 @@ impl Follower {
         {
             return Next::SendOutcome(Outcome::Records);
         }
-        match self.told {
+        match self.sent_offsets {
             (_, log_start) if log_start != leader.log_start => Next::SendOutcome(Outcome::Records),
             (high_watermark, _) if high_watermark != leader.high_watermark => Next::SendWatermark,
             _ => Next::Nothing,

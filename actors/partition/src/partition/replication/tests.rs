@@ -38,7 +38,7 @@ fn leader(end_of_last_epoch: Option<(i32, i64)>) -> Leader {
 }
 
 #[test]
-fn a_follower_is_sent_what_it_lacks_and_told_when_histories_differ() {
+fn a_follower_is_sent_its_missing_records_or_the_diverging_epoch() {
     let cases = [
         (at(20, 5), Some((5, 20)), Next::SendOutcome(Outcome::Records)),
         (at(12, 5), Some((5, 20)), Next::Send),
@@ -57,16 +57,16 @@ fn a_follower_is_sent_what_it_lacks_and_told_when_histories_differ() {
 }
 
 #[test]
-fn a_follower_is_sent_nothing_while_it_works_and_told_offsets_once() {
+fn a_busy_follower_is_sent_nothing_and_offsets_are_sent_once() {
     let mut follower = Follower::new(at(12, 5));
     follower.is_busy = true;
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Nothing);
     let mut follower = Follower::new(at(20, 5));
-    follower.told = (15, 10);
+    follower.sent_offsets = (15, 10);
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::Nothing);
-    follower.told = (14, 10);
+    follower.sent_offsets = (14, 10);
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::SendWatermark);
-    follower.told = (15, 9);
+    follower.sent_offsets = (15, 9);
     assert_eq!(follower.next(&leader(Some((5, 20)))), Next::SendOutcome(Outcome::Records));
 }
 

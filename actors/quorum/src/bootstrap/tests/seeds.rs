@@ -27,7 +27,7 @@ struct World {
 /// A node's disk and its running incarnation.
 struct Machine {
     disk: SimDisk,
-    life: Option<TaskGuard<()>>,
+    incarnation: Option<TaskGuard<()>>,
     recorder: Recorder,
 }
 
@@ -43,7 +43,7 @@ fn keep(disk: &SharedDisk, name: &str, content: impl FnOnce() -> String) -> Stri
 }
 
 impl World {
-    async fn live(self, node: i32, disk: SimDisk, recorder: Recorder) {
+    async fn run_node(self, node: i32, disk: SimDisk, recorder: Recorder) {
         let peers = Arc::new(MeshPeers(Arc::new(self.network.node(node))));
         let disk: SharedDisk = Arc::new(disk);
         let dir = Path::new(DIR).join("log");
@@ -102,14 +102,15 @@ impl World {
 
     fn boot(&self, node: i32, machine: &mut Machine) {
         machine.recorder = Recorder::default();
-        let life = self.clone().live(node, machine.disk.clone(), machine.recorder.clone());
-        machine.life = Some(TaskGuard::spawn(life));
+        let incarnation =
+            self.clone().run_node(node, machine.disk.clone(), machine.recorder.clone());
+        machine.incarnation = Some(TaskGuard::spawn(incarnation));
     }
 
     /// Simulates a power loss. Later writes of the old incarnation go to a disk that is never read again.
     fn crash(&self, node: i32, machine: &mut Machine, loses_disk: bool) {
         self.network.crash(node);
-        machine.life = None;
+        machine.incarnation = None;
         let disk = match loses_disk {
             true => SimDisk::new(Arc::new(self.clock.clone())),
             false => machine.disk.fork(),
@@ -132,14 +133,14 @@ async fn found_under_fire(world: World) -> usize {
     let mut machines: BTreeMap<i32, Machine> = BTreeMap::new();
     for node in NODES {
         let disk = SimDisk::new(Arc::new(world.clock.clone()));
-        let (life, recorder) = (None, Recorder::default());
-        machines.insert(node, Machine { disk, life, recorder });
+        let (incarnation, recorder) = (None, Recorder::default());
+        machines.insert(node, Machine { disk, incarnation, recorder });
     }
     let mut lost = None;
     for _ in 0..16 {
         let node = 1 + i32::try_from(world.rng.below(3)).unwrap();
         let machine = machines.get_mut(&node).unwrap();
-        if machine.life.is_none() {
+        if machine.incarnation.is_none() {
             world.boot(node, machine);
         } else if world.rng.below(3) == 0 {
             let loses_disk = lost.is_none() && world.rng.below(4) == 0;
@@ -149,7 +150,7 @@ async fn found_under_fire(world: World) -> usize {
         world.clock_sleep(world.rng.below(120)).await;
     }
     for (node, machine) in &mut machines {
-        if machine.life.is_none() {
+        if machine.incarnation.is_none() {
             world.boot(*node, machine);
         }
     }
@@ -189,7 +190,7 @@ fn lacking(machines: &BTreeMap<i32, Machine>, acknowledged: &[String]) -> Vec<(i
 }
 
 #[test]
-fn a_cluster_is_founded_once_whatever_crashes_meanwhile() {
+fn a_cluster_is_bootstrapped_once_despite_crashes() {
     let mut under_fire = 0;
     for seed in 0..30 {
         let clock = SimClock::new(0);

@@ -111,8 +111,8 @@ impl Following {
         );
         self.note_at("followers are truncating logs that diverge from their leaders'", offset);
         let mut writer = self.writer.clone();
-        let cut = move || writer.truncate_to(offset);
-        self.arguments.blocking.run(cut).await?;
+        let truncation = move || writer.truncate_to(offset);
+        self.arguments.blocking.run(truncation).await?;
         self.truncated();
         self.report_position();
         Ok(())
@@ -137,7 +137,7 @@ impl Following {
         let base = segments.iter().rev().find(|segment| segment.base_offset <= from);
         let base = base.map_or(0, |segment| segment.base_offset);
         let mut writer = self.writer.clone();
-        let cut = move || {
+        let truncation = move || {
             match writer.truncate_to(from) {
                 // The position of that offset cannot be found, so the whole segment is removed.
                 // An offset before its base avoids another search in it.
@@ -145,7 +145,7 @@ impl Following {
                 other => other,
             }
         };
-        self.arguments.blocking.run(cut).await?;
+        self.arguments.blocking.run(truncation).await?;
         self.truncated();
         self.report_position();
         Ok(())

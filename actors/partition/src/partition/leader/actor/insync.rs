@@ -13,7 +13,7 @@ use ractor::ActorRef;
 use super::{LeaderArguments, LeaderMsg, Leading};
 use crate::controller::PartitionAlteration;
 use crate::partition::isr::Altered;
-use crate::partition::leader::replicas::{LogHealth, Report, TRANSFER_TIME, WantedIsr};
+use crate::partition::leader::replicas::{IsrRequest, LogHealth, Report, TRANSFER_TIME};
 use crate::partition::summaries::Event;
 
 /// The backoff after a failed ISR change.
@@ -111,9 +111,9 @@ impl Leading {
                 recovering: false,
             };
             let myself = myself.clone();
-            let asked_epoch = alteration.partition_epoch;
+            let request_epoch = alteration.partition_epoch;
             changer.alter(alteration, move |altered| {
-                let _ = myself.cast(LeaderMsg::Altered(asked_epoch, altered));
+                let _ = myself.cast(LeaderMsg::Altered(request_epoch, altered));
             });
         }
         if let Some(wait) = effects.check_after {
@@ -136,7 +136,7 @@ impl Leading {
         self.isr_check_scheduled = was_scheduled;
     }
 
-    fn log_isr_change(&self, wanted: &WantedIsr) {
+    fn log_isr_change(&self, wanted: &IsrRequest) {
         let (partition, isr) = (self.arguments.log.partition(), self.decide.isr());
         let new: Vec<NodeId> = wanted.isr.iter().map(|(id, _)| *id).collect();
         let lost = &wanted.lost;
@@ -181,11 +181,11 @@ impl Leading {
     pub(super) fn altered(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
-        asked_epoch: i32,
+        request_epoch: i32,
         altered: Altered,
     ) {
         // If the metadata has already shown the outcome, another request may be in flight, which this does not settle.
-        let is_awaited = asked_epoch == self.decide.partition_epoch();
+        let is_awaited = request_epoch == self.decide.partition_epoch();
         match altered {
             Ok(partition) => {
                 if is_awaited {

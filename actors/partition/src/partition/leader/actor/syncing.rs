@@ -18,7 +18,7 @@ use odeon_model::{ErrorCode, Offset};
 use ractor::ActorRef;
 use tokio::sync::oneshot;
 
-use super::{LeaderMsg, Leading, refusal};
+use super::{LeaderMsg, Leading, append_error};
 use crate::partition::log_error_code;
 use crate::partition::summaries::Event;
 use crate::partition::syncing::{self, NEVER_MS};
@@ -91,11 +91,11 @@ impl Leading {
     pub(super) fn run_sync(
         &mut self,
         myself: &ActorRef<LeaderMsg>,
-        turn: Permit,
+        permit: Permit,
     ) -> Result<(), LogError> {
         let runs = syncing::run(
             &mut self.writer,
-            turn,
+            permit,
             self.arguments.blocking,
             &self.arguments.clock,
             myself,
@@ -112,7 +112,7 @@ impl Leading {
         match self.writer.complete_sync(done) {
             Ok(flushed) => self.decide.synced(flushed),
             Err(error) => {
-                self.fail_pending_acks(&refusal(&error));
+                self.fail_pending_acks(&append_error(&error));
                 return Err(error);
             }
         }

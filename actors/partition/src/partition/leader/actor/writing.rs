@@ -18,7 +18,7 @@ use ractor::ActorRef;
 use tokio::sync::oneshot;
 
 use super::{LeaderArguments, Leading, PendingAck, Unwritten};
-use crate::partition::guards::{EPOCH_A_TRANSACTION, Worth};
+use crate::partition::guards::{EPOCH_PER_TRANSACTION, GuardStatus};
 use crate::partition::leader::lost::PIPELINED;
 use crate::partition::leader::message::{
     Acks, AppendError, AppendReply, Appended, LeaderMsg, Origin,
@@ -43,7 +43,7 @@ impl From<Origin> for odeon_log::Origin {
             Origin::Client => Self::Client,
             Origin::Verified(_) => Self::Verified,
             Origin::Marker { transaction_version }
-                if transaction_version >= EPOCH_A_TRANSACTION =>
+                if transaction_version >= EPOCH_PER_TRANSACTION =>
             {
                 Self::BumpedMarker
             }
@@ -82,7 +82,7 @@ impl Leading {
             let _ = reply.send(Err(code.into()));
             return;
         }
-        if matches!(origin, Origin::Client | Origin::Verified(_)) && !self.is_in_turn(id) {
+        if matches!(origin, Origin::Client | Origin::Verified(_)) && !self.is_in_order(id) {
             let _ = reply.send(Err(ErrorCode::NotLeaderOrFollower.into()));
             return;
         }
@@ -92,11 +92,11 @@ impl Leading {
         let traffic = (batch.size_bytes() as u64, u64::from(records));
         let staged = match self.stage(batch, origin) {
             Ok(staged) => staged,
-            Err(refusal) => {
-                if refusal.code.is_retriable() {
+            Err(error) => {
+                if error.code.is_retriable() {
                     self.note_rejected(id);
                 }
-                let _ = reply.send(Err(refusal));
+                let _ = reply.send(Err(error));
                 return;
             }
         };
@@ -118,7 +118,7 @@ impl Leading {
 
     /// Returns `false` if the log would accept a batch only because it does not know the producer, although an earlier
     /// batch may still be retried.
-    fn is_in_turn(&self, batch: BatchId) -> bool {
+    fn is_in_order(&self, batch: BatchId) -> bool {
         if batch.producer_id < 0 || self.writer.knows_producer(batch.producer_id) {
             return true;
         }
@@ -246,7 +246,7 @@ impl Leading {
             // Logged only once, because the server's log may be on the same disk.
             tracing::error!(partition = %self.arguments.log.partition(), %error, "leader failed to write to its log");
         }
-        let refusal = refusal(&error);
+        let rejection = append_error(&error);
         let is_fatal = error.takes_dir_offline() || matches!(error, LogError::Fenced { .. });
         // The first batches may have been written. After fencing or a directory failure, the outcome is unknown.
         let log_end = self.arguments.log.view().log_end();
@@ -255,13 +255,13 @@ impl Leading {
             let is_doubtful = one.ack.appended.duplicate && one.acks != Acks::All;
             !is_fatal && !is_doubtful && one.ack.appended.last_offset < log_end
         };
-        let (written, refused) = unwritten.into_iter().partition(is_written);
-        for Unwritten { id, ack, .. } in refused {
+        let (written, failed) = unwritten.into_iter().partition(is_written);
+        for Unwritten { id, ack, .. } in failed {
             self.lose(id);
-            let _ = ack.reply.send(Err(refusal.clone()));
+            let _ = ack.reply.send(Err(rejection.clone()));
         }
         if is_fatal {
-            self.fail_pending_acks(&refusal);
+            self.fail_pending_acks(&rejection);
             return Err(error);
         }
         self.correct_guards();
@@ -274,9 +274,9 @@ impl Leading {
         Ok(())
     }
 
-    pub(super) fn fail_pending_acks(&mut self, refusal: &AppendError) {
+    pub(super) fn fail_pending_acks(&mut self, rejection: &AppendError) {
         for ack in self.decide.abandon() {
-            let _ = ack.reply.send(Err(refusal.clone()));
+            let _ = ack.reply.send(Err(rejection.clone()));
         }
     }
 
@@ -301,7 +301,7 @@ impl Leading {
             let now = self.arguments.clock.monotonic();
             match self.lost.explains(&error, now) {
                 true => ErrorCode::NotLeaderOrFollower.into(),
-                false => refusal(&error),
+                false => append_error(&error),
             }
         })
     }
@@ -313,10 +313,10 @@ impl Leading {
     ) -> Result<Staged, AppendError> {
         let header = *batch.header();
         let log_origin = match origin {
-            Origin::Verified(guard) => match self.arguments.view.guards().judge(guard, &header) {
-                Worth::Valid => odeon_log::Origin::Verified,
-                Worth::Void => odeon_log::Origin::Client,
-                Worth::Unknown => return Err(ErrorCode::NotLeaderOrFollower.into()),
+            Origin::Verified(guard) => match self.arguments.view.guards().check(guard, &header) {
+                GuardStatus::Valid => odeon_log::Origin::Verified,
+                GuardStatus::Stale => odeon_log::Origin::Client,
+                GuardStatus::Unknown => return Err(ErrorCode::NotLeaderOrFollower.into()),
             },
             origin => origin.into(),
         };
@@ -362,7 +362,8 @@ impl Leading {
         let traffic = (write.size_bytes() as u64, counts.map(u64::from).sum());
         if !is_misplaced && let Err(error) = self.stage_mirrored(write) {
             // The batches before the failure are written, without an acknowledgement.
-            let _ = std::mem::replace(&mut reply, oneshot::channel().0).send(Err(refusal(&error)));
+            let _ =
+                std::mem::replace(&mut reply, oneshot::channel().0).send(Err(append_error(&error)));
         }
         let end = self.writer.staged_end();
         let appended = Appended {
@@ -421,7 +422,7 @@ impl Leading {
                 log_start_offset: self.arguments.log.view().log_start(),
                 duplicate: true,
             });
-            return Some(skipped.map_err(|error| refusal(&error)));
+            return Some(skipped.map_err(|error| append_error(&error)));
         } else if is_local_producer(&self.arguments.changer.image(), header.producer_id) {
             // The transaction began just before a take-over. The log has diverged already, and the commit must hold.
             return None;
@@ -434,6 +435,6 @@ impl Leading {
     }
 }
 
-pub(super) fn refusal(error: &LogError) -> AppendError {
+pub(super) fn append_error(error: &LogError) -> AppendError {
     AppendError { code: log_error_code(error), message: Some(error.to_string()) }
 }

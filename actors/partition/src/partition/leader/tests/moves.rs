@@ -49,7 +49,7 @@ fn a_copy_in_the_page_cache_is_synced_before_it_replaces_the_original() {
 }
 
 #[test]
-fn a_handoff_to_a_copy_that_falls_silent_ends() {
+fn a_handoff_to_an_unresponsive_copy_ends() {
     let mut state = moving(Durability::Fsync);
     state.written(12, NOW);
     assert!(!requests_change(&mut state, at(10, 10)));

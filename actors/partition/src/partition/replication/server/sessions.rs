@@ -62,7 +62,7 @@ impl Session {
                 sequence: 0,
                 view,
                 subscription,
-                told: None,
+                last_report: None,
                 has_throttle_timer: false,
             };
             entries.insert(key, entry);
@@ -81,7 +81,7 @@ impl Session {
                 log_end: at.log_end,
                 flushed: at.flushed,
             };
-            entry.told = Some((route.view.leader_starts(), report));
+            entry.last_report = Some((route.view.leader_starts(), report));
             route.leader.report(self.node, report);
         }
     }
@@ -92,7 +92,7 @@ impl Session {
         let Some(entry) = entries.get_mut(&key) else {
             return;
         };
-        if let (Some(view), Some((leader, report))) = (&entry.view, &mut entry.told)
+        if let (Some(view), Some((leader, report))) = (&entry.view, &mut entry.last_report)
             && *leader != view.leader_starts()
             && let Some(route) = routing.get(key.0, key.1)
             && route.view.leader_epoch == view.leader_epoch
@@ -136,7 +136,7 @@ impl Session {
             return None;
         }
         let part = follower.part(key, &leader);
-        self.told(&part);
+        self.record_sent(&part);
         Some(part)
     }
 
@@ -162,7 +162,7 @@ impl Session {
     }
 
     /// Records that a part is being sent. The follower must report back unless the part has only offsets.
-    pub(super) fn told(&self, part: &Part<Chunk>) {
+    pub(super) fn record_sent(&self, part: &Part<Chunk>) {
         let mut entries = self.entries();
         let Some(entry) = entries.get_mut(&part.key) else {
             return;
@@ -174,7 +174,7 @@ impl Session {
         entry.follower.sent = part.number;
         match part.outcome {
             Outcome::Records => {
-                entry.follower.told = (part.high_watermark, part.log_start);
+                entry.follower.sent_offsets = (part.high_watermark, part.log_start);
                 entry.follower.sent_sync_to = part.sync_to;
                 entry.follower.sent_tiered = part.tiered;
                 entry.follower.is_busy = part.records.size_bytes() > 0;

@@ -41,11 +41,11 @@ fn a_response_from_an_older_epoch_does_not_change_the_followers_entry() {
     record_position(4);
     record_position(5);
     for outcome in [Outcome::NotLeader, Outcome::Failed, Outcome::Records] {
-        session.told(&part(4, outcome));
+        session.record_sent(&part(4, outcome));
         let (_, follower, next, _) = session.plan(key).expect("it is known");
         assert_eq!((follower.sent, follower.is_busy), (7, false), "{outcome:?}");
         assert_eq!(next, Next::SendOutcome(Outcome::NotLeader));
     }
-    session.told(&part(5, Outcome::NotLeader));
+    session.record_sent(&part(5, Outcome::NotLeader));
     assert!(session.plan(key).is_none(), "the follower must register again");
 }
