@@ -28,11 +28,11 @@ use crate::network::{Answer, Inquiry, Peers, Question, inquire};
 use crate::role::{self, CaughtUp, Metrics, QuorumRole, QuorumStatus};
 use crate::types::{Endpoint, Membership, ReplicaId};
 
-mod attend;
 mod failures;
+mod task;
 
-pub(crate) use attend::MembershipTask;
 use failures::JoinFailures;
+pub(crate) use task::MembershipTask;
 
 /// The timeout for committing a membership change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
