@@ -1,5 +1,5 @@
-//! A node in one thread, on simulated disk and time, that is asked the same thing again and again, so
-//! that `cargo xtask counts` can count instructions. What the client does is as little as possible.
+//! Repeats one request on a single-threaded node with a simulated disk and clock, so that `cargo xtask counts` can
+//! count its instructions. The client does as little work as possible.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use odeon_tests::node::{create_topic_request, produce_request, simulated_options
 use odeon_tests::requests::fetch_request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
-/// What is asked.
+/// A request path that is measured.
 #[derive(Debug, Clone, Copy)]
 struct Path {
     name: &'static str,
     durable: bool,
     partitions: i32,
-    /// Of each batch.
+    /// The number of records in each batch.
     records: usize,
     record_bytes: usize,
     kind: Kind,
@@ -33,7 +33,7 @@ struct Path {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Produce,
-    /// What was produced before, from its beginning.
+    /// Fetches the prepared records from offset 0.
     Fetch,
 }
 
@@ -57,7 +57,7 @@ const PATHS: [Path; 6] = [
 
 #[test]
 #[ignore = "for `cargo xtask counts`, which says what and how often"]
-fn a_path_is_walked_as_often_as_it_is_told() {
+fn repeat_one_request() {
     let name = std::env::var("ODEON_PATH").expect("a path");
     let rounds = std::env::var("ODEON_PATH_ROUNDS").expect("a number of rounds");
     let rounds: usize = rounds.parse().expect("a number");
@@ -137,7 +137,7 @@ impl Client {
         answer.into()
     }
 
-    /// Creates the topic, and produces to it until each partition has taken some.
+    /// Creates the topic, and produces until every partition has accepted a batch.
     async fn prepare(&mut self, path: Path, clock: &SimClock) {
         let durability = if path.durable { "fsync" } else { "page-cache" };
         let configs = [("odeon.acks.durability", durability)];

@@ -60,7 +60,7 @@ impl Api {
         assert!(response.status < 300, "{}", response.body);
     }
 
-    /// Waits until the details of a connector are as wanted, and returns them.
+    /// Waits until the details of a connector meet the condition, and returns them.
     async fn until(&self, name: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         until(async || {
             let details = self.get(&format!("/odeon/connectors/{name}")).await;

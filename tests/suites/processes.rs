@@ -1,4 +1,4 @@
-//! A cluster of processes, as its users start it: elections, deaths, returns.
+//! A cluster of processes, started as users do: elections, kills and restarts.
 
 // Processes are real, and so are their files.
 #![allow(clippy::disallowed_methods)]
@@ -24,7 +24,7 @@ async fn client(cluster: &ClusterProcess) -> Client {
     at(&cluster.bootstrap()).await
 }
 
-/// A client, as soon as a node answers.
+/// Connects a client, retrying until a node responds.
 async fn at(bootstrap: &str) -> Client {
     let config = ClientConfig::new(parse_addresses(bootstrap).expect("addresses"));
     let connected = async {
@@ -158,7 +158,7 @@ fn routine_events_of_many_partitions_are_logged_as_summaries() {
 }
 
 #[test]
-fn a_cluster_that_was_killed_as_a_whole_comes_back() {
+fn a_cluster_recovers_after_all_its_nodes_are_killed() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut cluster = ClusterProcess::start(3, &[]);
     runtime.block_on(async {
@@ -181,7 +181,7 @@ fn a_cluster_that_was_killed_as_a_whole_comes_back() {
 }
 
 #[test]
-fn a_node_with_others_does_not_listen_beyond_its_machine_without_a_good_secret() {
+fn a_cluster_node_on_a_public_address_needs_a_long_secret() {
     let cluster = ClusterProcess::start(3, &[]);
     let everywhere = [
         ("listeners", "PLAINTEXT://0.0.0.0:0,CONTROLLER://127.0.0.1:0"),
@@ -239,7 +239,7 @@ fn from_file(home: &Path, id: i32, lines: &str) -> Process {
 }
 
 #[test]
-fn controllers_and_brokers_apart_are_a_cluster() {
+fn separate_controllers_and_brokers_form_a_cluster() {
     let home = tempfile::TempDir::with_prefix("odeon-apart-").expect("a temporary directory");
     let ports = odeon_tests::process::free_port_pairs::<5>();
     let address = |id: i32| format!("127.0.0.1:{}", ports[id as usize - 1]);
@@ -281,7 +281,7 @@ fn controllers_and_brokers_apart_are_a_cluster() {
     assert_eq!(roles(5), serde_json::json!(["broker"]), "{status}");
     let leader = status["quorum"]["leader"].as_i64().expect("a leader") as usize;
     assert_eq!(roles(leader), serde_json::json!(["active controller"]));
-    // Without the active controller, and with a broker that comes back.
+    // The cluster survives the loss of the active controller and a broker's restart.
     nodes.remove(&(leader as i32));
     runtime.block_on(async { create(&at(&brokers).await, "without", 2).await });
     nodes.remove(&4);
@@ -365,7 +365,7 @@ fn controllers_that_joined_by_themselves_find_each_other_after_all_were_down() {
 }
 
 #[test]
-fn a_person_sees_how_the_cluster_is_and_takes_a_node_out_of_it() {
+fn an_operator_checks_the_status_and_removes_a_node() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let mut cluster = ClusterProcess::start(3, &[]);
     runtime.block_on(async { create(&client(&cluster).await, "two", 2).await });
@@ -382,7 +382,7 @@ fn a_person_sees_how_the_cluster_is_and_takes_a_node_out_of_it() {
     assert_eq!(moved["forgotten"], false, "it runs");
     let nodes = cluster.says(&["node", "list"]);
     assert_eq!(nodes[1]["replicas"], 0, "{nodes}");
-    // It may go now, and nobody notices.
+    // Killing the node now affects no partition.
     cluster.node(2).kill();
     runtime.block_on(async { produce(&client(&cluster).await, "two", 0, "x").await });
     let status = cluster.says(&["cluster", "status"]);

@@ -1,5 +1,4 @@
-//! Transactions from end to end: a cluster of three in this process, and producers that speak as Kafka's
-//! clients do, old and new.
+//! End-to-end transactions on three nodes in this process, with both versions of Kafka's transaction protocol.
 
 use std::time::Duration;
 
@@ -35,7 +34,7 @@ async fn producer(cluster: &TestCluster, id: &str, protocol: Protocol) -> Transa
     producer
 }
 
-/// What consumers of committed records see in all partitions, once everybody can be asked.
+/// The values that a `read_committed` consumer sees in all partitions. Retries until each partition is readable.
 async fn committed(cluster: &TestCluster) -> Vec<String> {
     let mut client = cluster.client("reader");
     let mut all = Vec::new();
@@ -52,7 +51,7 @@ async fn committed(cluster: &TestCluster) -> Vec<String> {
     all
 }
 
-/// Waits until consumers of committed records see exactly this.
+/// Waits until a `read_committed` consumer sees exactly these values.
 async fn until_committed(cluster: &TestCluster, wanted: &[&str]) {
     let mut seen = Vec::new();
     for _ in 0..4_000 {
@@ -71,7 +70,7 @@ fn coordinator(cluster: &TestCluster, id: &str) -> NodeId {
 }
 
 #[test]
-fn what_is_committed_is_seen_all_at_once_and_what_is_aborted_never() {
+fn committed_records_become_visible_and_aborted_ones_never_do() {
     threads(async {
         let cluster = start().await;
         let mut wanted = Vec::new();
@@ -87,7 +86,7 @@ fn what_is_committed_is_seen_all_at_once_and_what_is_aborted_never() {
                 }
                 producer.end(commit).await.unwrap();
             }
-            // Open to the end: nobody sees it, and it holds nothing back that came before.
+            // An open transaction is invisible, and does not hide earlier records.
             producer.send("t", 0, "open").await.unwrap();
             wanted.sort();
             let wanted: Vec<&str> = wanted.iter().map(String::as_str).collect();
@@ -99,7 +98,7 @@ fn what_is_committed_is_seen_all_at_once_and_what_is_aborted_never() {
 }
 
 #[test]
-fn a_new_producer_of_the_same_id_shuts_the_old_one_out() {
+fn a_new_producer_with_the_same_id_fences_the_old_one() {
     threads(async {
         let cluster = start().await;
         for (index, protocol) in BOTH.into_iter().enumerate() {
@@ -132,7 +131,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
             let mut other = producer(&cluster, "other", protocol).await;
             other.send("t", 0, "behind").await.unwrap();
             other.end(true).await.unwrap();
-            // What lies behind an open transaction is seen when that ends.
+            // Records after an open transaction become visible when it ends.
             until_committed(&cluster, &["behind", "behind"][..=index]).await;
             assert_eq!(slow.end(true).await, Err(ErrorCode::ProducerFenced));
             slow.take_over(TIMEOUT_MS).await.unwrap();
@@ -143,7 +142,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     });
 }
 
-/// A group's offset: as consumers of committed records ask for it, and as all others do.
+/// A group's offset: the error code and the offset with `require_stable`, and the offset without it.
 async fn offsets(client: &mut ClusterClient, group: &str) -> (ErrorCode, i64, i64) {
     let via = client.cluster().running()[0];
     loop {
@@ -208,7 +207,7 @@ fn a_transaction_outlives_its_coordinator_and_the_leaders_of_its_partitions() {
                     producer.send("t", partition, &value).await.unwrap();
                     wanted.push(value);
                 }
-                // In the first round before the end is decided, in the second right after.
+                // The coordinator is killed before the commit in the first round, and right after it in the second.
                 if round == 1 {
                     producer.end(true).await.unwrap();
                 }
@@ -228,7 +227,7 @@ fn a_transaction_outlives_its_coordinator_and_the_leaders_of_its_partitions() {
 }
 
 #[test]
-fn a_transactional_id_can_be_looked_at() {
+fn an_open_transaction_is_described() {
     threads(async {
         let cluster = start().await;
         let mut producer = producer(&cluster, "seen", Protocol::Second).await;

@@ -1,9 +1,9 @@
-//! Any bytes from a client to a node that runs, through the connection's state machine, the
-//! decoders and the handlers. A panic anywhere in the node is found.
+//! Sends arbitrary bytes to a running node, through the connection's state machine, the decoders and the handlers. A
+//! panic anywhere in the node is a failure.
 //!
-//! An input is requests one behind the other, each as key, version, length of the body (`u16`) and
-//! body; frame and header are made here, so that more than the header's checks is reached. A key
-//! with [`RAW`] set sends its body as it is.
+//! An input is a sequence of requests, each with a key, a version, the body's length (`u16`) and the body. The frame
+//! and the header are built here, so that inputs get past the header's checks. A key with [`RAW`] set sends its body
+//! unframed.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -19,15 +19,14 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 const RAW: i16 = 0x4000;
-/// How long a client waits for its answers; what waits longer is cancelled.
+/// How long a client waits for its responses. Slower requests are cancelled.
 const PATIENCE: Duration = Duration::from_millis(20);
 
-/// Lets no client make things that stay: an input must not depend on the ones before it, and
-/// memory that grows is then a leak.
+/// Denies requests that create lasting state, so that inputs are independent and growing memory means a leak.
 #[derive(Debug)]
 struct Bounded;
 
-/// The node's own topics are there, strangers come.
+/// Set once the node's own topics exist and the fuzzer's inputs begin.
 static BOUNDED: AtomicBool = AtomicBool::new(false);
 
 impl Authorizer for Bounded {
@@ -83,8 +82,7 @@ pub(crate) fn check(data: &[u8]) {
     runtime.block_on(talk(node, bytes, requests));
 }
 
-/// Sends the bytes and goes when every request has its answer: one that goes earlier cancels those
-/// that wait for an actor.
+/// Sends the bytes and waits for all responses. Closing earlier would cancel the requests that wait for an actor.
 async fn talk(node: &TestNode, bytes: Vec<u8>, requests: usize) {
     let (mut client, server) = tokio::io::duplex(64 << 10);
     let peer = Peer {
@@ -116,7 +114,7 @@ async fn talk(node: &TestNode, bytes: Vec<u8>, requests: usize) {
     let _ = timeout(PATIENCE, async { tokio::join!(serving, talking) }).await;
 }
 
-/// What is sent, and how many requests that is.
+/// The bytes to send, and the number of requests in them.
 fn frames(mut data: &[u8]) -> (Vec<u8>, usize) {
     let (mut sent, mut requests) = (Vec::new(), 0);
     while let Some((head, rest)) = data.split_first_chunk::<6>() {

@@ -1,5 +1,5 @@
-//! A log directory after any damage, loaded as a killed node's: it is refused, or it is a log whose
-//! offsets rise, that goes on, and that is the same after another restart.
+//! Loads a log directory with arbitrary corruption. It is either rejected, or gives a log whose offsets increase, that
+//! accepts appends, and that is the same after another restart.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -13,10 +13,10 @@ use odeon_log::{Lease, Log, LogConfig, LogManager, LogReader, LogWriter, Manager
 use odeon_model::{TopicPartition, Uuid};
 use odeon_records::{BatchBuilder, PreparedBatch, batch_crc, split_batches};
 
-/// What happens to a directory between two lives of a node.
+/// The changes to a directory between two starts of a node.
 #[derive(Debug, Arbitrary)]
 pub(crate) struct Damage {
-    /// Whether the node stopped in order, so that only indexes and tails are looked at.
+    /// Whether the shutdown was clean, so that recovery checks only indexes and tails.
     clean: bool,
     /// Whether the batches get the checksums that belong to their new bytes.
     repaired: bool,
@@ -25,7 +25,7 @@ pub(crate) struct Damage {
 
 #[derive(Debug, Arbitrary)]
 struct Change {
-    /// Which file, counted through all there are.
+    /// The file's index, modulo the number of files.
     file: u8,
     what: What,
 }
@@ -79,7 +79,7 @@ impl Suffix {
 const DIR: &str = "/data";
 const FOLDER: &str = "/data/orders-3";
 
-/// A log of three segments that was stopped in order, and one that was not.
+/// A log of three segments after a clean shutdown, and one after a kill.
 static DISKS: LazyLock<[SimDisk; 2]> = LazyLock::new(|| [made(true), made(false)]);
 
 fn clock() -> SharedClock {
@@ -170,7 +170,7 @@ pub(crate) fn check(damage: Damage) {
     drop((writer, log, manager));
     disk.kill_process();
     let Ok((_manager, Some(log))) = load(&disk) else {
-        // What was damaged below the recovery point, or before a stop in order, is found only now.
+        // Corruption below the recovery point, or after a clean shutdown, is found only now.
         assert!(!damage.changes.is_empty());
         return;
     };
@@ -185,7 +185,7 @@ fn load(disk: &SimDisk) -> odeon_log::Result<(LogManager, Option<Log>)> {
     Ok((manager, log))
 }
 
-/// Reads all there is; what cannot be read is an error, never a panic and never an older offset.
+/// Reads the whole log. A read may fail, but must not panic or return an older offset.
 fn check_log(reader: &LogReader) {
     let (mut offset, end) = (reader.view().log_start(), reader.view().log_end());
     assert!(offset <= end);

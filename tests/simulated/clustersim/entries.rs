@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use odeon_records::{BatchBuilder, Limits, records, split_batches};
 
-/// What a log holds, by offset.
+/// A log's records, by offset.
 pub type Entries = BTreeMap<i64, String>;
 
 /// A batch of an idempotent producer: its id, its epoch and the first sequence.
@@ -25,7 +25,7 @@ pub fn batch(
     builder.build().unwrap().into()
 }
 
-/// What a record set holds.
+/// Decodes a record set.
 pub fn read(set: &Bytes) -> Entries {
     let text = |bytes: Option<Bytes>| {
         let bytes = bytes.unwrap_or_default();
@@ -42,7 +42,7 @@ pub fn read(set: &Bytes) -> Entries {
         .collect()
 }
 
-/// What each key stands for: its newest value.
+/// The newest value of each key.
 fn table(entries: &Entries) -> BTreeMap<&str, &str> {
     let mut table = BTreeMap::new();
     for (key, value) in entries.values().filter_map(|entry| entry.split_once('=')) {
@@ -54,7 +54,7 @@ fn table(entries: &Entries) -> BTreeMap<&str, &str> {
     table
 }
 
-/// A key that stands for something else in `found` than in `wanted`, in words.
+/// Describes a key whose newest value differs between the two logs.
 pub fn difference(found: &Entries, wanted: &Entries) -> Option<String> {
     let (found, wanted) = (table(found), table(wanted));
     let mut keys = found.keys().chain(wanted.keys());

@@ -1,4 +1,4 @@
-//! What must hold, one file each.
+//! The invariants, one in each file.
 
 pub use odeon_tests::panics;
 
@@ -20,7 +20,7 @@ pub mod repaired;
 pub mod replicas;
 pub mod tiered;
 
-/// Everything that can be looked at once the cluster has healed.
+/// Checks the invariants that need a healed cluster.
 pub async fn check(world: &World) -> Result<(), String> {
     let logs = replicas::check(world).await?;
     if world.setup.has_queue {

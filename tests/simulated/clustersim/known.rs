@@ -1,4 +1,4 @@
-//! What clients were promised and saw, and what nodes showed.
+//! The model: the acknowledgements and records that clients received, and the states that nodes published.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::faults::lasting::Lasting;
 /// A topic's id and a leader epoch.
 pub type Term = (TopicId, i32);
 
-/// All that is known of a run.
+/// The model of a run.
 #[derive(Debug, Default)]
 pub struct Known {
-    /// The first thing that was wrong.
+    /// The first violation.
     pub wrong: Option<String>,
     /// The newest metadata so far.
     pub image: Option<Arc<MetadataImage>>,
@@ -32,29 +32,29 @@ pub struct Known {
     /// When each partition last acknowledged a write, or was created.
     pub written_at: BTreeMap<Place, Duration>,
     pub write_errors: BTreeMap<Place, Trouble>,
-    /// What was acknowledged or read, by offset: never to change.
+    /// The records that were acknowledged or read, by offset. They must never change.
     pub records: BTreeMap<Place, BTreeMap<i64, String>>,
     /// Which of them were acknowledged to their producer.
     pub acknowledged: BTreeMap<Place, BTreeSet<i64>>,
     /// The timestamps of the acknowledged records, by offset.
     pub timestamps_ms: BTreeMap<Place, BTreeMap<i64, i64>>,
-    /// Commits by group and place.
+    /// Commits by group and partition.
     pub commits: BTreeMap<(String, Place), Commit>,
-    /// Who owns a partition, by its number, in a generation or epoch of a group.
+    /// The owner of each partition, by group, generation or epoch, and the partition's index.
     pub owners: BTreeMap<(&'static str, i32, usize), String>,
-    /// To whom the consumer group's coordinator last gave a partition, and when.
+    /// The member to which the consumer group's coordinator last assigned each partition, and when.
     pub given: BTreeMap<usize, (String, Duration)>,
-    /// In which generation or epoch the members of groups are, by their numbers, and what is theirs.
+    /// Each member's generation or epoch and its partitions, by group and member number.
     pub members: BTreeMap<(&'static str, usize), (i32, Vec<usize>)>,
-    /// Everything was made good: nobody leaves a group any more.
+    /// All faults have ended, and members no longer leave their groups.
     pub is_healed: bool,
     /// Producer ids that were given out.
     pub producer_ids: BTreeSet<i64>,
-    /// The metadata log up to here holds changes that were acknowledged.
+    /// The metadata log's index of the last acknowledged change.
     pub decided: u64,
-    /// Until when leaders of the quorum are looked at closely.
+    /// Until this time, the monitor uses its short interval.
     pub closely_until: Duration,
-    /// When each client last got on.
+    /// The number of each client's successful steps.
     pub progress: BTreeMap<String, u64>,
     /// The short faults so far.
     pub faults: Vec<Fault>,
@@ -68,12 +68,12 @@ pub struct Known {
     pub counts: Counts,
 }
 
-/// What a committer knows: it alone commits there, offsets that rise.
+/// The commits of a partition's only committer, whose offsets increase.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Commit {
-    /// The last that was acknowledged.
+    /// The last acknowledged offset.
     pub acknowledged: Option<i64>,
-    /// The last that was tried.
+    /// The last offset that was sent.
     pub tried: i64,
 }
 
@@ -95,7 +95,7 @@ impl Known {
         self.histories.get(place).is_some_and(|(_, epoch)| *epoch > 0)
     }
 
-    /// Somebody was told, or saw, that this record lies here.
+    /// Notes that a record was acknowledged or read at this offset, and reports a conflict with an earlier one.
     pub fn lies_at(&mut self, place: &Place, offset: i64, value: &str, how: &str) {
         let records = self.records.entry(place.clone()).or_default();
         match records.get(&offset) {
@@ -110,7 +110,7 @@ impl Known {
         }
     }
 
-    /// A client got on.
+    /// Counts a successful step of a client.
     pub fn progresses(&mut self, client: &str) {
         *self.progress.entry(client.to_owned()).or_default() += 1;
     }

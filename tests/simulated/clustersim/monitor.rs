@@ -1,4 +1,4 @@
-//! Looks at what nodes show of themselves, all the time.
+//! Periodically checks the state that the nodes publish.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,21 +11,21 @@ use odeon_model::{NodeId, TopicId};
 use super::invariants::{insync, leaders, liveness, metadata, panics, quorum, tiered};
 use super::{World, faults};
 
-/// Between two looks.
+/// The time between two checks.
 const INTERVAL: Duration = Duration::from_millis(50);
-/// Between two looks when a leader of the quorum is about to begin.
+/// The time between two checks while the quorum changes its leader.
 const CLOSELY: Duration = Duration::from_millis(1);
 
-/// What was seen before.
+/// The results of earlier checks.
 #[derive(Default)]
 pub struct Seen {
     pub images: BTreeMap<u64, Arc<MetadataImage>>,
-    /// What each node showed last.
+    /// Each node's latest image.
     pub shown: BTreeMap<NodeId, Arc<MetadataImage>>,
     pub partitions: BTreeMap<(TopicId, i32), (i32, NodeId, Vec<NodeId>)>,
     /// How far any node has applied the metadata log.
     pub applied: u64,
-    /// The newest term whose leader said that it was ready, and when it was first seen to.
+    /// The newest term with a ready leader, and when the monitor first saw that.
     pub ready: (u64, Duration),
     pub leaders: BTreeMap<leaders::Led, (leaders::Life, i64)>,
     pub term: u64,
@@ -118,7 +118,7 @@ fn look(world: &World, seen: &mut Seen, id: NodeId) {
     }
 }
 
-/// A node that gave up is a process that ended: somebody starts it again.
+/// Restarts each node whose root supervisor has stopped, as a service manager would restart its process.
 fn restart_the_ended(world: &World) {
     for id in world.cluster.running() {
         let ended = world.cluster.with_node(id, |node| node.supervisor().slot().get().is_none());

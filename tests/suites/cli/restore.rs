@@ -227,7 +227,7 @@ fn files(directory: &Path, suffix: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn what_the_store_lacks_is_named_and_a_rejected_restore_changes_nothing() {
+fn missing_objects_are_named_and_a_rejected_restore_changes_nothing() {
     let store = fixture();
     let shell = start(store.path(), &[]);
     let id = shell.json("topic restore --json")[0]["id"].as_str().unwrap().to_owned();

@@ -1,4 +1,4 @@
-//! What an administrator asks for.
+//! The admin client.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ async fn deleted_records_are_gone_and_the_others_stay() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quotas_are_set_shown_and_taken_away() {
+async fn quotas_are_set_described_and_removed() {
     let cluster = Cluster::start().await;
     let client = cluster.client().await;
     let admin = client.admin();

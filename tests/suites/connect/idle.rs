@@ -1,4 +1,4 @@
-//! What the status and the lag say of a connector that has nothing to do.
+//! The status and the lag of an idle connector.
 
 use odeon_client::TransactionalConfig;
 use odeon_connect::{Offsets, Sink, SinkRecord, TaskContext};

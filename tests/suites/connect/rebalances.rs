@@ -1,4 +1,4 @@
-//! What a sink is told about its partitions.
+//! The notifications that a sink receives about its partitions.
 
 use odeon_client::NewTopic;
 use odeon_connect::{SinkMessage, TaskContext};

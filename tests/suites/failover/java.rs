@@ -1,4 +1,4 @@
-//! A Java producer at its defaults, with acks=all: when it was acknowledged what.
+//! Records when a Java producer with default settings and `acks=all` gets its acknowledgements.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -18,10 +18,10 @@ pub struct Java {
 }
 
 impl Java {
-    /// Starts it if `ODEON_FAILOVER_JAVA` says where Kafka's classes are.
+    /// Starts the producer if `ODEON_FAILOVER_JAVA` has Kafka's class path.
     ///
     /// # Panics
-    /// It does not start.
+    /// If Java does not start.
     pub fn from_environment(bootstrap: &str, topic: &str) -> Option<Self> {
         let classes = std::env::var_os("ODEON_FAILOVER_JAVA")?;
         let mut java = Command::new("java");
@@ -44,8 +44,7 @@ impl Java {
         Some(Self { _child: child.into(), acked })
     }
 
-    /// The longest that nothing was acknowledged, from shortly before `since` until it was again;
-    /// `None` while it is not.
+    /// The longest gap between acknowledgements, from the last one before `since`. `None` until another has arrived.
     pub fn longest_silence(&self, since: Instant) -> Option<Duration> {
         let acked = locks::lock(&self.acked);
         let first = acked.partition_point(|at| *at < since).checked_sub(1)?;

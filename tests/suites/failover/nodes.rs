@@ -8,22 +8,22 @@ use std::time::Duration;
 use odeon_launcher::{NodeFiles, Process, send_signal};
 use odeon_tests::process::{CLIENTS, ClusterProcess, Surroundings, Volume};
 
-/// What becomes of a node.
+/// A fault of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// SIGKILL.
     Kill,
-    /// SIGSTOP: it answers nothing and closes nothing.
+    /// SIGSTOP: the node neither responds nor closes its connections.
     Stop,
-    /// Its links lose everything, and nobody is told. Only for nodes of ours.
+    /// All of the node's packets are dropped, without a connection reset. Only for Odeon's nodes.
     Cut,
 }
 
 impl Fault {
-    /// As `ODEON_FAILOVER_FAULT` says; a kill if nothing does.
+    /// The fault that `ODEON_FAILOVER_FAULT` names. The default is a kill.
     ///
     /// # Panics
-    /// There is no such fault.
+    /// If there is no such fault.
     pub fn from_environment() -> Self {
         match std::env::var("ODEON_FAILOVER_FAULT").as_deref() {
             Err(_) | Ok("kill") => Self::Kill,
@@ -33,8 +33,7 @@ impl Fault {
         }
     }
 
-    /// How long a client waits for an answer: of one that is only silent, a time-out alone gets it
-    /// away.
+    /// The client's request timeout. Only a timeout makes a client leave an unresponsive node.
     pub fn request_timeout(self) -> Duration {
         match self {
             Self::Kill => Duration::from_secs(30),
@@ -70,10 +69,10 @@ fn start_kafka(ids: &[i32]) -> BTreeMap<i32, Process> {
 }
 
 impl Nodes {
-    /// Those that the environment names, or else three new ones of ours.
+    /// The Kafka nodes that the environment names, or else three new Odeon nodes.
     ///
     /// # Panics
-    /// They do not start, or the machine does not allow networks of their own where links are cut.
+    /// If they do not start, or if the fault needs network namespaces and the machine does not allow them.
     pub fn from_environment(fault: Fault) -> Self {
         let get = |name: &str| std::env::var(name).ok();
         let Some(addresses) = get("ODEON_FAILOVER_ADDRESSES") else {
@@ -91,7 +90,7 @@ impl Nodes {
         }
     }
 
-    /// Where they are, by id.
+    /// The nodes' addresses, by id.
     pub fn addresses(&self) -> BTreeMap<i32, SocketAddr> {
         match self {
             Self::Ours(cluster) => {
@@ -102,7 +101,7 @@ impl Nodes {
         }
     }
 
-    /// Where clients connect first.
+    /// The bootstrap servers.
     pub fn bootstrap(&self) -> String {
         let addresses = self.addresses();
         let all: Vec<_> = addresses.values().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! The requests that clients send, and what they need of the answers.
+//! The requests that clients send, reduced to the response fields that they need.
 
 use bytes::Bytes;
 use odeon_model::ErrorCode;
@@ -85,7 +85,7 @@ pub async fn offset(client: &mut Client, place: &Place, timestamp: i64) -> Answe
     Ok(code(found.error_code, found.offset))
 }
 
-/// Records from an offset on, those before it that share its batch left out.
+/// Fetches from an offset, and drops the earlier records of its batch.
 pub async fn fetch(
     client: &mut Client,
     place: &Place,

@@ -1,4 +1,4 @@
-//! After a restart: is everything there that was promised, and nothing else?
+//! Checks after a restart that the node has everything that it acknowledged, and nothing that no client sent.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::known::{Found, Life, Place};
 /// How long a node may take to lead everything and to load its groups.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Compares all that a node serves with what is known.
+/// Compares everything that the node serves with the model.
 pub async fn check(world: &World, mut client: Client) -> Done<()> {
     check_quorum(world, &mut client).await?;
     check_topics(world, &mut client).await?;
@@ -31,7 +31,7 @@ pub async fn check(world: &World, mut client: Client) -> Done<()> {
     Ok(())
 }
 
-/// A start begins a new term, or it could not be told from what came before.
+/// Each start must begin a new term, which distinguishes it from the previous incarnation.
 async fn check_quorum(world: &World, client: &mut Client) -> Done<()> {
     let (term, committed) = ask::quorum(client).await?;
     let mut known = world.known();
@@ -73,7 +73,7 @@ async fn check_topics(world: &World, client: &mut Client) -> Done<()> {
         }
     }
     for lost in ["orders", "short"] {
-        // Asked for again at once, unlike the others.
+        // Unlike the other topics, these are created again under the same name.
         if known.topics.get(lost).is_some_and(|t| t.life == Life::Gone) {
             known.topics.remove(lost);
         }
@@ -112,7 +112,7 @@ async fn check_partition(world: &World, client: &mut Client, place: &Place) -> D
                 next = more.last().map_or(next, |(offset, _)| offset + 1);
                 records.extend(more);
             }
-            // Retention may go on meanwhile.
+            // Retention may have advanced the log start meanwhile.
             Err(ErrorCode::OffsetOutOfRange) => return Ok(()),
             Err(error) => return wrong(format!("{place:?} cannot be read at {next}: {error:?}")),
         }
@@ -133,7 +133,7 @@ async fn check_commit(world: &World, client: &mut Client, index: i32) -> Done<()
     let found = loop {
         match ask::committed(client, GROUP, index).await? {
             Ok(offset) => break offset,
-            // No coordinator yet: the topic may not have come to be.
+            // Without an acknowledged commit, the offsets topic may not exist yet.
             Err(_) if world.known().commits[&(GROUP, index)].acknowledged.is_none() => {
                 return Ok(());
             }

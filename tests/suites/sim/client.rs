@@ -1,4 +1,4 @@
-//! A client: real frames over a stream in memory, each noted in the history.
+//! A client that sends real frames over an in-memory stream, and records each in the history.
 
 use bytes::{Bytes, BytesMut};
 use odeon::Node;
@@ -10,19 +10,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use super::end::End;
 use super::history::{History, digest};
 
-/// Why a client goes no further.
+/// Why a client stops.
 #[derive(Debug)]
 pub enum Stop {
-    /// The node has gone, or is about to.
+    /// The node has crashed, or is about to.
     Gone,
-    /// The node did what it must not.
+    /// The node violated a guarantee.
     Wrong(String),
 }
 
-/// What something that a client does comes to.
+/// The result of a client's action.
 pub type Done<T> = Result<T, Stop>;
 
-/// Says that the node did what it must not.
+/// Reports a violated guarantee.
 pub fn wrong<T>(what: String) -> Done<T> {
     Err(Stop::Wrong(what))
 }
@@ -58,7 +58,7 @@ impl Client {
 
     pub async fn answer<R: Request>(&mut self, version: i16) -> Done<R::Response> {
         let frame = self.read_frame().await.map_err(|_| Stop::Gone)?;
-        // What is answered after the power went reaches nobody.
+        // A response that is sent after the crash would not reach a real client.
         if self.end.has_come() {
             return Err(Stop::Gone);
         }

@@ -1,4 +1,4 @@
-//! The end of a node's life, at a disk operation that was chosen before.
+//! Crashes the node at a disk operation that was chosen in advance.
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 
 use super::history::History;
 
-/// Clones are the same end.
+/// The crash point. Clones share it.
 #[derive(Debug, Clone)]
 pub struct End(Arc<Inner>);
 
@@ -22,7 +22,7 @@ struct Inner {
 }
 
 impl End {
-    /// The end comes at this disk operation, which fails, and all after it.
+    /// Fails the disk operation with this number, and all later ones.
     pub fn at(at_operation: u64) -> Self {
         Self(Arc::new(Inner {
             at_operation,
@@ -36,20 +36,20 @@ impl End {
         self.0.come.load(Ordering::Relaxed)
     }
 
-    /// How many disk operations there were.
+    /// The number of disk operations so far.
     pub fn operations(&self) -> u64 {
         self.0.done.load(Ordering::Relaxed)
     }
 
-    /// Waits for it.
+    /// Waits for the crash.
     pub async fn comes(&self) {
         while !self.has_come() {
             self.0.woken.notified().await;
         }
     }
 
-    /// What the disk asks before each operation. A process that is `killed` does nothing more; when
-    /// the power goes, part of the last operation may still be done.
+    /// The hook that runs before each disk operation. A `killed` process writes nothing more, but after power loss the
+    /// last operation may be partly done.
     pub fn hook(&self, history: History, killed: Option<SimDisk>) -> DiskHook {
         let end = self.clone();
         Arc::new(move |operation, path| {

@@ -15,7 +15,7 @@ use super::client::{Client, Done, wrong};
 /// The group of all members.
 pub const GROUP: &str = "readers";
 
-/// Lives as a member that commits offsets of partition `index` until the time is over.
+/// Runs a member that commits offsets of partition `index` until the deadline.
 pub async fn member(world: &World, mut client: Client, index: i32, until: Duration) -> Done<()> {
     let mut id = String::new();
     while world.clock.monotonic() < until {
@@ -42,7 +42,7 @@ pub async fn member(world: &World, mut client: Client, index: i32, until: Durati
     Ok(())
 }
 
-/// Joins and syncs; the generation, unless something has to be tried again.
+/// Joins and syncs. Returns the generation, or `None` if the member must retry.
 async fn join(world: &World, client: &mut Client, id: &mut String) -> Done<Option<i32>> {
     let request = join_request(GROUP, id, 2_000);
     let joined = client.call(9, &request).await?;
@@ -68,7 +68,7 @@ async fn join(world: &World, client: &mut Client, id: &mut String) -> Done<Optio
     Ok((synced.error_code == 0).then_some(joined.generation_id))
 }
 
-/// A heartbeat and perhaps a commit; whether the member still belongs to the generation.
+/// Sends a heartbeat and then a commit. Returns whether both succeeded.
 async fn take_part(
     world: &World,
     client: &mut Client,

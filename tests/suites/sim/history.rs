@@ -7,7 +7,7 @@ use odeon_kernel::Clock;
 use odeon_kernel::sim::{SimClock, SimDisk};
 use odeon_kernel::{Disk, OpenMode};
 
-/// A history that grows. Clones are the same one.
+/// An append-only list of events. Clones share it.
 #[derive(Debug, Clone)]
 pub struct History {
     clock: SimClock,

@@ -1,4 +1,4 @@
-//! What clients know: what they asked for, and what they were promised.
+//! The model: the requests that clients sent, and those that the node acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -6,16 +6,16 @@ use std::time::Duration;
 /// Topic and partition.
 pub type Place = (String, i32);
 
-/// A topic's life, as far as it was answered.
+/// A topic's state, according to the responses so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Life {
-    /// It was asked for.
+    /// The creation was requested.
     Creating,
-    /// It is there.
+    /// The topic exists.
     There,
-    /// Its deletion was asked for.
+    /// The deletion was requested.
     Deleting,
-    /// It is gone for good.
+    /// The topic does not exist, and must not reappear.
     Gone,
 }
 
@@ -27,7 +27,7 @@ pub struct Topic {
     pub partitions: i32,
     /// The leader epochs of the partitions, as they were seen.
     pub epochs: Vec<i32>,
-    /// Old segments may go by themselves.
+    /// Whether retention may delete old segments.
     pub retained: bool,
 }
 
@@ -36,11 +36,11 @@ pub struct Topic {
 pub struct Partition {
     /// The number of every record that was sent, or may have been.
     pub sent: BTreeSet<u64>,
-    /// Records that were acknowledged or read, by offset: they are there to stay.
+    /// The records that were acknowledged or read, by offset. They must never change.
     pub witnessed: BTreeMap<i64, u64>,
     /// The highest offset that was given to DeleteRecords.
     pub start_asked: i64,
-    /// Starts that were answered in this life of the node, and when.
+    /// The log start offsets that this incarnation reported, and when.
     pub starts_answered: Vec<(i64, Duration)>,
     /// The start that a checkpoint has made durable.
     pub start_promised: i64,
@@ -50,11 +50,11 @@ pub struct Partition {
 #[derive(Debug, Default)]
 pub struct Commit {
     pub acknowledged: Option<i64>,
-    /// Sent after that, without a good answer.
+    /// Later commits whose outcome is unknown.
     pub unanswered: Vec<i64>,
 }
 
-/// A batch whose fate is not known yet.
+/// A batch whose outcome is unknown.
 #[derive(Debug, Clone)]
 pub struct Batch {
     pub sequence: i32,
@@ -69,7 +69,7 @@ pub struct Producer {
     pub pending: BTreeMap<Place, VecDeque<Batch>>,
 }
 
-/// All of it.
+/// The whole model.
 #[derive(Debug, Default)]
 pub struct Known {
     /// The term of the metadata quorum, and how far it had committed.
@@ -84,7 +84,7 @@ pub struct Known {
     pub counts: Counts,
 }
 
-/// What was seen of a run, to know that it tested something.
+/// Counters that show that a run tested something.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Counts {
     pub runs: u64,
@@ -119,7 +119,7 @@ impl std::ops::AddAssign for Counts {
 }
 
 impl Known {
-    /// Topics that are there for sure.
+    /// The topics that are known to exist, with their partition counts.
     pub fn there(&self) -> Vec<(String, i32)> {
         let topics = self.topics.iter();
         topics
@@ -128,10 +128,10 @@ impl Known {
             .collect()
     }
 
-    /// A record was acknowledged or read at an offset.
+    /// Notes that a record was acknowledged or read at an offset.
     ///
     /// # Errors
-    /// Another one was there before, or nobody sent it.
+    /// If the offset had another record, or if no client sent this one.
     pub fn witness(&mut self, place: &Place, offset: i64, value: u64) -> Result<(), String> {
         let partition = self.partitions.entry(place.clone()).or_default();
         if !partition.sent.contains(&value) {
@@ -145,7 +145,7 @@ impl Known {
         }
     }
 
-    /// At the end of a life: what a checkpoint had the time to make durable.
+    /// At the end of an incarnation, marks the log starts as durable that a checkpoint must have covered.
     pub fn promise_starts(&mut self, now: Duration, interval: Duration) {
         for partition in self.partitions.values_mut() {
             for (start, at) in partition.starts_answered.drain(..) {
@@ -156,10 +156,10 @@ impl Known {
         }
     }
 
-    /// Compares a whole partition, as it was read after a restart, with what was promised.
+    /// Compares a whole partition, read after a restart, with the model.
     ///
     /// # Errors
-    /// What was not kept.
+    /// The violated guarantee.
     pub fn check(&mut self, place: &Place, found: &Found) -> Result<(), String> {
         let retained = self.topics.get(&place.0).is_some_and(|t| t.retained);
         let partition = self.partitions.entry(place.clone()).or_default();
@@ -201,7 +201,7 @@ impl Known {
     }
 }
 
-/// What a partition holds.
+/// A partition's contents.
 #[derive(Debug)]
 pub struct Found {
     pub start: i64,

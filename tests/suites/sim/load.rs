@@ -1,4 +1,4 @@
-//! What clients do while the node lives, each in a task of its own until the time is over.
+//! The clients' workload. Each client runs in its own task until a deadline.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::client::{Client, Done, wrong};
 use super::known::{Batch, Life, Partition, Place, Producer, Topic};
 use super::records::encode;
 
-/// Batches of one producer and partition on their way at once, at most.
+/// The limit for a producer's batches in flight.
 const IN_FLIGHT: usize = 3;
 
 /// Creates and deletes topics, deletes records.
@@ -109,7 +109,7 @@ async fn delete_records(world: &World, client: &mut Client) -> Done<()> {
     Ok(())
 }
 
-/// Produces idempotently, several batches at once; goes on with what an earlier life left open.
+/// Produces idempotently with several batches in flight, and retries those left pending by an earlier incarnation.
 pub async fn produce(
     world: &World,
     mut client: Client,
@@ -160,7 +160,7 @@ async fn new_id(
     Ok(id)
 }
 
-/// Sends a few requests without waiting, then hears all answers.
+/// Sends a few pipelined requests, and then reads their responses.
 async fn send_round(
     world: &World,
     client: &mut Client,
@@ -205,7 +205,7 @@ async fn send_round(
     Ok(())
 }
 
-/// The batch at a position behind those that are known to be there, made if it is new.
+/// The pending batch at this position, or a new one if there is none.
 fn batch_at(world: &World, name: &'static str, place: &Place, position: usize) -> Batch {
     let mut known = world.known();
     let first = known.next_value;
@@ -226,7 +226,7 @@ fn batch_at(world: &World, name: &'static str, place: &Place, position: usize) -
     batch
 }
 
-/// Whether the batch is there now. `first` when no batch before it was refused.
+/// Updates the model, and returns whether the batch was written. `first` means that no earlier batch was rejected.
 fn heard(
     world: &World,
     name: &'static str,
@@ -261,7 +261,7 @@ fn heard(
     Ok(true)
 }
 
-/// Reads what there is, sometimes waiting for more.
+/// Fetches near the end of random partitions, sometimes with a wait.
 pub async fn consume(world: &World, mut client: Client, until: Duration) -> Done<()> {
     while world.clock.monotonic() < until {
         world.pause(80_000).await;

@@ -1,4 +1,4 @@
-//! Numbered records: the number says what the whole value is.
+//! Numbered records, whose number determines the whole value.
 
 use bytes::Bytes;
 use odeon_records::{BatchBuilder, Limits, check_crc, records, split_batches};

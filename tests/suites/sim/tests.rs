@@ -1,4 +1,4 @@
-//! The claims, and the proofs that they could fail.
+//! Tests of the guarantees, and injected bugs that show that those tests can fail.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -41,14 +41,14 @@ fn power_cuts_under_a_whole_node_lose_nothing_acknowledged() {
     assert!(counts.commits > counts.runs * 10, "{counts:?}");
 }
 
-/// Writes a history down, for whoever wants to know how it came.
+/// Writes a history to a file for debugging, and returns the path.
 fn write_history(seed: u64, history: &[String]) -> String {
     let file = format!("{}/sim-{seed}.txt", env!("CARGO_TARGET_TMPDIR"));
     std::fs::write(&file, history.join("\n")).unwrap();
     file
 }
 
-/// Where two histories part.
+/// The first difference between two histories, with its context.
 fn difference(one: &[String], other: &[String]) -> Option<String> {
     let lines = one.len().max(other.len());
     let at = (0..lines).find(|at| one.get(*at) != other.get(*at))?;
@@ -75,10 +75,10 @@ fn a_step_that_depends_on_a_hash_order_is_noticed_as_two_histories() {
     assert!(difference(&one.history, &other.history).is_some());
 }
 
-/// How many seeds a planted bug may take to be found.
+/// The number of seeds within which an injected bug must be found.
 const SEEDS_TO_FIND: u64 = 60;
 
-/// Looks for a seed whose run says one of these `words` about the bug.
+/// Asserts that with the bug, some seed fails with a message that contains one of `words`.
 fn find(place: &str, bug: IgnoredSync, of: fn(&str) -> bool, words: &[&str]) {
     let filter = Arc::new(move |path: &Path| of(&path.to_string_lossy()));
     let says = |what: &String| words.iter().any(|word| what.contains(word));

@@ -1,5 +1,5 @@
-//! Money moves between accounts while coordinators and leaders are killed, stopped and cut off.
-//! `cargo xtask bank` does it more often.
+//! Money moves between accounts while coordinators and leaders are killed, stopped and isolated. `cargo xtask bank`
+//! runs more rounds.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,11 +15,11 @@ use crate::cluster::threads;
 
 const ACCOUNTS: i32 = 4;
 const CLERKS: usize = 4;
-/// Rounds of an everyday run: each fault, at a coordinator and at a leader.
+/// The default number of rounds: each fault, at a coordinator and at a leader.
 const ROUNDS: usize = 6;
-/// Between two faults.
+/// The time between two faults.
 const PEACE: Duration = Duration::from_millis(300);
-/// How long a node is cut off: longer than it takes to have a successor.
+/// How long a node is isolated. This is longer than a failover takes.
 const CUT: Duration = Duration::from_secs(3);
 
 fn rounds() -> usize {
@@ -49,7 +49,7 @@ fn victim(cluster: &TestCluster, round: usize) -> NodeId {
     }
 }
 
-/// Has a node fail and come back.
+/// Injects the round's fault, and ends it.
 async fn strike(cluster: &TestCluster, bank: &Bank, round: usize) {
     let victim = victim(cluster, round);
     if !cluster.is_on(victim) {
@@ -70,7 +70,7 @@ async fn strike(cluster: &TestCluster, bank: &Bank, round: usize) {
 }
 
 #[test]
-fn money_moves_whole_or_not_at_all_whoever_fails() {
+fn transfers_are_atomic_whichever_node_fails() {
     threads(async {
         let cluster = ClusterBuilder::new(3)
             .set("transaction.abort.timed.out.transaction.cleanup.interval.ms", "200")

@@ -1,4 +1,4 @@
-//! What coordinators write about a few groups and producers takes little room, however often they write it.
+//! The coordinators' topics stay small for a few groups and producers, regardless of the number of commits.
 
 use odeon_actors::node::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use odeon_model::NodeId;
@@ -15,8 +15,8 @@ const ROUNDS: i64 = 3;
 const TRANSACTIONS: i64 = 60;
 const SETTINGS: [(&str, &str); 2] =
     [("cleanup.policy", "compact"), ("internal.segment.bytes", "2000")];
-/// What is left of any number of rounds: the active segment, which is never compacted, and the markers of
-/// one round, which the next compaction drops.
+/// The size limit after any number of rounds. It covers the active segment, which is never compacted, and the markers
+/// of one round, which the next compaction drops.
 const LEFT_BYTES: u64 = 10_000;
 
 /// Bytes of all logs of a topic.
@@ -81,7 +81,7 @@ fn the_logs_of_coordinators_stay_small_under_endless_commits_and_transactions() 
         while committed(&cluster).await != newest {
             tokio::time::sleep(PAUSE).await;
         }
-        // What is left is enough for the next coordinator.
+        // The next coordinator recovers its state from the compacted logs.
         cluster.kill(NODE);
         cluster.restart(NODE).await;
         assert_eq!(committed(&cluster).await, newest);

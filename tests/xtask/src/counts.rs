@@ -19,7 +19,7 @@ mod cluster;
 /// The tolerated increase, because compilers and processors differ.
 const TOLERANCE: f64 = 0.05;
 const ROUNDS: [u64; 2] = [100, 600];
-const TEST: &str = "counted::a_path_is_walked_as_often_as_it_is_told";
+const TEST: &str = "counted::repeat_one_request";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Arguments {

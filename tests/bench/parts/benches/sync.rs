@@ -1,5 +1,5 @@
-//! What a durable acknowledgement costs, by the ways there are: how the blocks came to be there, and
-//! what one sync covers when many partitions were written.
+//! The cost of a durable acknowledgement, by how a file's blocks were allocated and by how many partitions one fsync
+//! covers.
 
 use std::cell::Cell;
 use std::fs::{File, OpenOptions};
@@ -11,17 +11,17 @@ use criterion::{Criterion, criterion_group, criterion_main};
 use rustix::fs::{FallocateFlags, fallocate, syncfs};
 
 const PARTITIONS: usize = 12;
-/// Of a partition's write; twelve of them are what a busy producer sends at once.
+/// The size of one partition's write. A busy producer sends twelve of them in a request.
 const WRITE_BYTES: usize = 8 << 10;
-/// Syncs of a log directory that run at once.
+/// The number of concurrent fsyncs in a log directory.
 const THREADS: usize = 4;
-/// A file is begun anew from here on.
+/// At this size, writing wraps around to the file's start.
 const FILE_BYTES: u64 = 512 << 20;
 
-/// How the blocks behind the end came to be.
+/// How the blocks after the write position were allocated.
 #[derive(Debug, Clone, Copy)]
 enum Blocks {
-    /// They are not there.
+    /// Not allocated.
     None,
     /// Reserved, as the log does.
     Reserved,
@@ -29,7 +29,7 @@ enum Blocks {
     Written,
 }
 
-/// A file that is written on and on.
+/// A file that is written sequentially.
 struct Growing {
     file: File,
     end: Cell<u64>,
@@ -116,7 +116,7 @@ fn many_partitions(criterion: &mut Criterion) {
                 syncfs(&files[0].file).expect("a disk");
             });
         });
-        // What was written there goes to its own file as well, whenever the kernel likes.
+        // The data also goes to each partition's file, which the kernel writes back later.
         let journal = Growing::new(&folder.path().join("journal"), Blocks::Written);
         group.bench_function(format!("a journal of written blocks, {name}"), |bench| {
             bench.iter(|| {

@@ -1,4 +1,4 @@
-//! What the loads need of a client, whoever made it.
+//! The interface that the loads need from a Kafka client.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use crate::{Result, Target};
 pub(crate) mod odeon;
 pub(crate) mod rdkafka;
 
-/// Whose client puts the load on the broker.
+/// The client library that generates the load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Make {
     Rdkafka,
@@ -20,7 +20,7 @@ pub(crate) enum Make {
 /// Settings, as librdkafka names them.
 pub(crate) type Settings<'a> = [(&'a str, &'a str)];
 
-/// Every so many records a producer hears its acknowledgements.
+/// A producer polls for acknowledgements after this many records.
 pub(crate) const POLL_EVERY: u64 = 1024;
 
 /// A producer for one topic.
@@ -28,7 +28,7 @@ pub(crate) trait Producer: Send + Sized {
     /// Connects. The target's own settings win over `defaults`.
     fn new(target: &Target, defaults: &Settings<'_>) -> Result<Self>;
 
-    /// Begins a load that is warm after so long; says when it began.
+    /// Starts a load with a warm-up of `warm`, and returns its start time.
     fn begin(&mut self, warm: Duration) -> Instant;
 
     /// How many partitions the topic has; `Err` while it does not exist.
@@ -43,17 +43,17 @@ pub(crate) trait Producer: Send + Sized {
         stamp: Option<Instant>,
     ) -> Result<bool>;
 
-    /// Hears what was acknowledged, and waits for something if nothing was.
+    /// Collects acknowledgements, and waits up to `timeout` if there are none.
     fn poll(&mut self, timeout: Duration);
 
-    /// Waits until all that was queued is answered.
+    /// Waits until every queued record is acknowledged or has failed.
     fn flush(&mut self, timeout: Duration) -> Result<()>;
 
-    /// What came back so far.
+    /// The results so far.
     fn acks(&self) -> &Acks;
 }
 
-/// What came back to a producer.
+/// A producer's results.
 #[derive(Debug)]
 pub(crate) struct Acks {
     pub(crate) acknowledged: u64,
@@ -72,13 +72,13 @@ impl Acks {
 pub(crate) trait Consumer: Sized {
     fn new(target: &Target, defaults: &Settings<'_>, start: Start) -> Result<Self>;
 
-    /// How many partitions will tell their end.
+    /// The number of partitions that will report [`Event::EndOfPartition`].
     fn partitions(&self) -> i32;
 
-    /// Hands over as much as there is, waiting for more until the time is over.
+    /// Passes on as many events as possible, waiting up to `timeout` for more.
     fn poll(&mut self, timeout: Duration, each: impl FnMut(Event<'_>));
 
-    /// Hands over the next ones as soon as there are any.
+    /// Passes on the next events as soon as there are any.
     fn next(&mut self, timeout: Duration, each: impl FnMut(Event<'_>));
 }
 
@@ -89,7 +89,7 @@ pub(crate) enum Start {
     End,
 }
 
-/// Something a consumer was handed.
+/// An event that a consumer received.
 #[derive(Debug)]
 pub(crate) enum Event<'a> {
     Record(&'a [u8]),

@@ -1,4 +1,4 @@
-//! Reading all that a topic holds.
+//! Consumes a whole topic.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use crate::client::{Consumer, Event, Make, Start, odeon, rdkafka};
 use crate::figures::{self, Figures};
 use crate::{Result, Target};
 
-/// Room for as much as it can fetch; the end of each partition is told.
+/// Settings for large prefetch queues and end-of-partition events.
 const GREEDY: [(&str, &str); 6] = [
     ("group.id", "versus"),
     ("enable.auto.commit", "false"),

@@ -1,4 +1,4 @@
-//! What a load measured.
+//! The results of a load.
 
 use std::fs;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -13,19 +13,19 @@ use crate::Result;
 pub(crate) struct Figures {
     /// Records acknowledged or read.
     pub(crate) records: u64,
-    /// Records refused, lost or expired.
+    /// Records that were rejected, lost or expired.
     pub(crate) failed: u64,
-    /// Payload bytes of them.
+    /// The payload bytes of `records`.
     pub(crate) size_bytes: u64,
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub(crate) seconds: f64,
-    /// What this process spent meanwhile, of user and system time.
+    /// This process's user and system CPU time during the run.
     pub(crate) client_cpu_s: f64,
     /// The most memory that this process had so far, in 10^6 bytes.
     pub(crate) client_peak_mb: f64,
-    /// When the last answer came, since 1970.
+    /// The Unix time of the last response.
     pub(crate) ended_unix_s: f64,
-    /// Until the first record was read.
+    /// The time until the first record was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) first_s: Option<f64>,
     #[serde(flatten)]
@@ -39,7 +39,7 @@ pub(crate) struct Latency {
     p99_ms: f64,
     p999_ms: f64,
     max_ms: f64,
-    /// Of the first half second, where that is not part of the others.
+    /// The p99 of the first half second, if the other percentiles exclude it.
     #[serde(skip_serializing_if = "Option::is_none")]
     start_p99_ms: Option<f64>,
 }
@@ -52,13 +52,12 @@ impl Figures {
     }
 }
 
-/// What a broker and a client do once: connections, the first batches, the first segment.
+/// The period of one-time work: connections, the first batches and the first segment.
 const START: Duration = Duration::from_millis(500);
 
 /// Latencies of up to ten minutes, to three digits.
 ///
-/// Those from the time in which a load gets warm count for nothing, but for its start, which is told
-/// apart.
+/// The warm-up is excluded, but its first [`START`] is reported separately.
 #[derive(Debug, Clone)]
 pub(crate) struct Latencies {
     pub(crate) began: Instant,
@@ -68,7 +67,7 @@ pub(crate) struct Latencies {
 }
 
 impl Latencies {
-    /// Of a load that begins now.
+    /// Empty histograms for a load that starts now.
     pub(crate) fn new(warm: Duration) -> Self {
         let empty = || {
             let bounds = Histogram::new_with_bounds(1, 600_000_000, 3);
@@ -77,7 +76,7 @@ impl Latencies {
         Self { began: Instant::now(), warm, start: empty(), steady: empty() }
     }
 
-    /// Something that was due then has come now.
+    /// Records the time since `due`.
     pub(crate) fn record(&mut self, due: Instant) {
         let micros = u64::try_from(due.elapsed().as_micros()).unwrap_or(u64::MAX);
         let histogram = match due.duration_since(self.began) {
@@ -94,7 +93,7 @@ impl Latencies {
         added.expect("all have the same bounds");
     }
 
-    /// What came behind `earlier`, which these were once.
+    /// The latencies recorded since `earlier`, which is an older clone of this value.
     pub(crate) fn since(&self, earlier: &Self) -> Self {
         let mut later = self.clone();
         let taken = later.steady.subtract(&earlier.steady);
@@ -125,7 +124,7 @@ pub(crate) fn cpu() -> Duration {
     Duration::new(seconds.unwrap_or(0), nanos.unwrap_or(0))
 }
 
-/// What the kernel says of this process; 0 where it does not.
+/// This process's peak resident memory, or 0 if the kernel does not report it.
 fn peak_mb() -> f64 {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -133,7 +132,7 @@ fn peak_mb() -> f64 {
     kib.map_or(0.0, |kib: f64| kib * 1024.0 / 1e6)
 }
 
-/// Now, since 1970.
+/// The current Unix time.
 pub(crate) fn unix_s() -> f64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0.0, |since| since.as_secs_f64())

@@ -1,4 +1,4 @@
-//! A flame graph of what perf saw, and each part's share of it.
+//! Draws a flame graph from perf's samples, and prints each component's share of them.
 
 use std::io::{stdin, stdout};
 

@@ -1,4 +1,4 @@
-//! Producing while the broker goes: how much does a client take in before it says no?
+//! Measures how much a client buffers when its broker stops.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
 }
 
-/// Goes on until the time is over, and prints what was taken in and not answered.
+/// Produces until the time limit, and prints how much was queued without a result.
 fn flood<P: Producer>(arguments: &Arguments) -> Result<()> {
     let limit = Duration::from_secs_f64(arguments.seconds);
     let payload = vec![b'o'; arguments.size_bytes];

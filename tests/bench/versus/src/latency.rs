@@ -1,4 +1,4 @@
-//! End to end: how old a record is when a consumer has it, at a steady rate.
+//! End-to-end latency from a producer to a consumer, at a steady rate.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -10,7 +10,7 @@ use crate::client::{Consumer, Event, Make, Producer, Start, odeon, rdkafka};
 use crate::figures::{self, Figures, Latencies};
 use crate::{Result, Target};
 
-/// The last records may take so long.
+/// How long to wait for the last records.
 const TAIL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
@@ -75,7 +75,7 @@ fn measure<P: Producer, C: Consumer>(arguments: &Arguments) -> Result<()> {
         &[("group.id", "versus"), ("enable.auto.commit", "false")],
         Start::End,
     )?;
-    // It has its place before anything is written.
+    // The consumer must have found the end offsets before anything is written.
     consumer.next(Duration::from_millis(500), |_| {});
     let mut producer = P::new(&arguments.target, &[("linger.ms", "0")])?;
     producer.partitions(Duration::from_secs(10))?;
@@ -112,7 +112,7 @@ fn measure<P: Producer, C: Consumer>(arguments: &Arguments) -> Result<()> {
     figures.print()
 }
 
-/// Each record says when it was handed to the client, in microseconds since the beginning.
+/// Each record starts with the time at which it was passed to the client, in microseconds since `began`.
 fn produce(
     producer: &mut impl Producer,
     arguments: &Arguments,

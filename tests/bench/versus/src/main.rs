@@ -1,6 +1,6 @@
-//! A native load program for any broker that speaks Kafka's protocol: librdkafka, as its users have
-//! it, driven through its C API, or our own client; and bare requests where thousands of connections are
-//! wanted. `cargo xtask versus` runs it; each run prints one line of JSON.
+//! A load generator for any Kafka-compatible broker. It uses librdkafka through its C API, Odeon's client, or raw
+//! requests for loads with thousands of connections. `cargo xtask versus` runs it, and each run prints one line of
+//! JSON.
 
 use std::process::ExitCode;
 
@@ -21,7 +21,7 @@ mod produce;
 mod shares;
 mod soak;
 
-/// What can go wrong, in words.
+/// Any error, for printing.
 type Error = Box<dyn std::error::Error + Send + Sync>;
 type Result<T> = std::result::Result<T, Error>;
 

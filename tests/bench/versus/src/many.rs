@@ -1,5 +1,5 @@
-//! Small batches over many connections to many partitions, and connections and groups that are only
-//! there. librdkafka has threads for each connection, so that this makes its requests itself.
+//! Small batches over many connections to many partitions, and idle connections and groups. This sends raw requests,
+//! because librdkafka needs threads for each connection.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, stdin};
@@ -24,13 +24,13 @@ use tokio::task::JoinSet;
 use crate::figures::{self, Figures, Latencies};
 use crate::{Result, Target};
 
-/// The oldest that names topics and has a broker of today answer.
+/// A version that identifies topics by name and that current brokers support.
 const PRODUCE_VERSION: i16 = 9;
 const COMMIT_VERSION: i16 = 8;
 const COORDINATOR_VERSION: i16 = 4;
-/// Connections that are made at the same time: fewer than a listener lets wait.
+/// The number of concurrent connection attempts, which is below a listener's backlog.
 const DIALLING: usize = 32;
-/// A partition has its leader by then.
+/// How long to wait for a partition's leader.
 const LEADER_LIMIT: Duration = Duration::from_secs(300);
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -69,7 +69,7 @@ pub(crate) struct IdleArguments {
     groups: usize,
 }
 
-/// What all connections share.
+/// The state that all connections share.
 struct Load {
     topic: String,
     batch: Bytes,
@@ -82,19 +82,19 @@ struct Load {
     turns: Semaphore,
 }
 
-/// What a connection saw.
+/// One connection's results.
 struct Seen {
     acknowledged: u64,
     failed: u64,
     latencies: Latencies,
 }
 
-/// Loads the broker over all connections at once.
+/// Loads the broker over all connections concurrently.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     runtime()?.block_on(load(arguments))
 }
 
-/// Makes connections and groups, says so, and keeps them until its standard input ends.
+/// Creates connections and groups, prints `ready`, and keeps them until standard input ends.
 pub(crate) fn idle(arguments: &IdleArguments) -> Result<()> {
     let runtime = runtime()?;
     let links = runtime.block_on(async {
@@ -122,7 +122,7 @@ async fn load(arguments: &Arguments) -> Result<()> {
     let links = dial(&arguments.target, arguments.connections).await?;
     let mut builder = BatchBuilder::new();
     let value = vec![b'o'; arguments.size_bytes];
-    // Retention would delete what is from 1970.
+    // Retention would delete records with the timestamp 0.
     let now_ms = (figures::unix_s() * 1e3) as i64;
     for _ in 0..arguments.records {
         builder.push(now_ms, None, Some(&value), &[])?;
@@ -172,14 +172,14 @@ async fn load(arguments: &Arguments) -> Result<()> {
     figures.print()
 }
 
-/// Keeps up to `depth` batches on their way until the time is over.
+/// Keeps up to `depth` batches in flight until the time limit.
 async fn pour(mut link: Link, load: &Load, depth: usize) -> Result<Seen> {
     let mut seen = Seen::new();
     let mut waiting = VecDeque::with_capacity(depth);
     loop {
         let is_over = load.began.elapsed() > load.seconds;
         if !is_over && waiting.len() < depth {
-            // With more connections than turns each waits for its own; with fewer there are enough.
+            // With more connections than permits, each waits for one. With fewer, there are enough.
             let turn = load.turns.acquire().await?;
             let partition = load.next.fetch_add(1, Ordering::Relaxed) % load.partitions;
             link.send(PRODUCE_VERSION, &load.request(partition)?).await?;
@@ -195,7 +195,7 @@ async fn pour(mut link: Link, load: &Load, depth: usize) -> Result<Seen> {
     }
 }
 
-/// Takes partitions until each has had its batch, and sends until it is acknowledged.
+/// Sends one batch to each partition that no other connection has taken, retrying until it is acknowledged.
 async fn each_once(mut link: Link, load: &Load) -> Result<Seen> {
     let mut seen = Seen::new();
     loop {
@@ -218,7 +218,7 @@ async fn each_once(mut link: Link, load: &Load) -> Result<Seen> {
     }
 }
 
-/// Asking for one makes the topic of offsets.
+/// The first FindCoordinator request creates the offsets topic.
 async fn find_coordinator(link: &mut Link) -> Result<()> {
     let request = FindCoordinatorRequest {
         coordinator_keys: vec!["idle-0".to_owned()],
@@ -229,7 +229,7 @@ async fn find_coordinator(link: &mut Link) -> Result<()> {
     Ok(())
 }
 
-/// An offset of a group of its own, which needs a coordinator that may still be loading.
+/// Commits an offset for a new group, retrying while the coordinator loads.
 async fn commit(link: &mut Link, topic: &str, group: usize) -> Result<()> {
     let partition = OffsetCommitRequestPartition {
         committed_offset: 1,
@@ -318,7 +318,7 @@ async fn dial(target: &Target, count: usize) -> Result<Vec<Link>> {
     Ok(links)
 }
 
-/// A connection, as soon as there is somebody who listens.
+/// Connects, retrying until the broker listens.
 async fn dial_one(address: String) -> io::Result<TcpStream> {
     let began = Instant::now();
     loop {
@@ -349,7 +349,7 @@ impl Link {
         Ok(answer)
     }
 
-    /// Whether the batch that was sent first, of those that wait, was taken.
+    /// Whether the oldest batch in flight was accepted.
     async fn acknowledged(&mut self) -> Result<bool> {
         let answer = self.receive::<ProduceRequest>(PRODUCE_VERSION).await?;
         let partition = answer.responses.first();

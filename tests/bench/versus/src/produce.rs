@@ -1,4 +1,4 @@
-//! Producing: as fast as it goes or at a rate, and the first record after a start.
+//! Produces at full speed or at a fixed rate, and times the first record after a broker's start.
 
 use std::sync::Barrier;
 use std::thread;
@@ -10,10 +10,10 @@ use crate::client::{Make, POLL_EVERY, Producer, odeon, rdkafka};
 use crate::figures::{self, Figures, Latencies};
 use crate::{Result, Target};
 
-/// Enough not to stand idle, as a user with a fast producer sets it.
+/// Queue limits that keep a fast producer busy, as its user would set them.
 const QUEUE: [(&str, &str); 2] =
     [("queue.buffering.max.messages", "1000000"), ("queue.buffering.max.kbytes", "262144")];
-/// Quick to find a broker that has just started.
+/// Short backoffs, to find a broker quickly that has just started.
 const EAGER: [(&str, &str); 9] = [
     ("acks", "all"),
     ("linger.ms", "0"),
@@ -27,7 +27,7 @@ const EAGER: [(&str, &str); 9] = [
 ];
 /// How long the last acknowledgement may take.
 const FLUSH_LIMIT: Duration = Duration::from_secs(60);
-/// Every so many records one has its latency measured.
+/// The latency of one in this many records is measured.
 const STAMP_EVERY: u64 = 64;
 
 #[derive(Debug, Args)]
@@ -72,7 +72,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     }
 }
 
-/// Runs all producers at once and prints what they saw together.
+/// Runs all producers concurrently, and prints their combined results.
 fn flood<P: Producer>(arguments: &Arguments) -> Result<()> {
     let size_bytes = arguments.size_bytes;
     let payloads = payloads(size_bytes);
@@ -133,7 +133,7 @@ struct Share<'a> {
     payloads: &'a [u8],
     size_bytes: usize,
     warm: Duration,
-    /// In all.
+    /// The total duration, including the warm-up.
     seconds: Duration,
     records: u64,
     /// Between two records, in seconds.
@@ -147,7 +147,7 @@ fn produce(producer: &mut impl Producer, share: &Share<'_>) -> Result<()> {
     let mut spans = share.every.map(Spans::new);
     let mut sent = 0;
     while sent < share.records {
-        // A paced record counts from when it was due: a late producer does not hide what it costs.
+        // A paced record's latency counts from its due time, which avoids coordinated omission.
         let due = share.pause.map(|pause| {
             let after = pause * sent as f64;
             began + Duration::from_secs_f64(after)
@@ -182,7 +182,7 @@ fn produce(producer: &mut impl Producer, share: &Share<'_>) -> Result<()> {
     producer.flush(FLUSH_LIMIT)
 }
 
-/// Prints what a producer saw, span by span.
+/// Prints a producer's results for each interval.
 struct Spans {
     every: Duration,
     from: Instant,

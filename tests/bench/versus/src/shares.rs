@@ -1,7 +1,7 @@
-//! What each part of a broker takes of its processor time.
+//! Each component's share of a broker's CPU time.
 
-/// A part, and what names it in a stack. The first that fits has the sample: what a part asks of the
-/// kernel is that part's.
+/// The components, with the names that identify them in a stack. The first match gets the sample, so a system call
+/// counts for the component that makes it.
 const PARTS: [(&str, &[&str]); 11] = [
     ("checksum", &["crc_fast", "crc32c"]),
     ("looking at records", &["odeon_records"]),
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_part_asks_of_the_kernel_is_that_parts() {
+    fn kernel_time_counts_for_the_calling_component() {
         let folded = "odeon;odeon_actors::leader;odeon_log::write;write_all_at;pwritev;copy 6\n\
                       odeon;odeon_gateway::serve;odeon_records::validate;crc_fast::update 3\n\
                       odeon;something 1\n";

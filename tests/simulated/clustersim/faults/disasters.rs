@@ -1,4 +1,4 @@
-//! What befalls several nodes at once, or one after the other, at the worst of moments.
+//! Faults that hit several nodes together or in sequence, timed to put acknowledged records at risk.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use odeon_model::NodeId;
 use super::super::World;
 use super::machines::{come_back, come_back_after};
 
-/// How long a new leader is waited for.
+/// How long to wait for a new leader.
 const ELECTION: Duration = Duration::from_secs(4);
 
 /// How nodes go down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Down {
-    /// The process ends, the machine goes on.
+    /// The process is killed, and the page cache survives.
     Killed,
-    /// What was not synced is lost in part.
+    /// Power loss that drops part of the unsynced data.
     Cut,
-    /// What was not synced is lost.
+    /// Power loss that drops all unsynced data.
     CutLosingAll,
 }
 
@@ -30,12 +30,12 @@ fn down(world: &World, id: NodeId, how: Down) {
     }
 }
 
-/// All nodes go down at once; the leader of a partition comes back first, or last, or at any time.
+/// All nodes fail together. One partition's leader restarts first, last or at a random time.
 pub async fn all_at_once(world: &World) {
     let Some((leader, others)) = leader_and_others(world) else {
         return;
     };
-    // Slow disks leave much that is written and not synced.
+    // Slow disks leave more unsynced data.
     let slow = Some(Duration::from_millis(50 + world.rng.below(400)));
     match world.rng.below(3) {
         0 => world.cluster.slow_disk(leader, slow),
@@ -79,7 +79,7 @@ fn leader_and_others(world: &World) -> Option<(NodeId, Vec<NodeId>)> {
     Some((leader, others.filter(|id| *id != leader).collect()))
 }
 
-/// A leader goes down when it has just promised something, and its successor as soon as it leads.
+/// A leader fails right after an acknowledgement, and its successor as soon as it leads.
 pub async fn one_after_the_other(world: &World) {
     let Some((first, place)) = world.promised().await else {
         return;

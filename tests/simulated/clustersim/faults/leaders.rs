@@ -1,4 +1,4 @@
-//! What befalls leaders, of partitions and of the quorum, when they have just promised something.
+//! Faults that hit the leader of a partition or of the quorum right after an acknowledgement.
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use super::super::{Place, World};
 use super::machines::come_back;
 use super::{DEADLINE, heal_later, paths};
 
-/// How long it is waited for a leader that its followers are ahead of.
+/// How long to wait for a follower to get ahead of its leader's disk.
 const AHEAD: Duration = Duration::from_secs(1);
-/// How long a new leader of the quorum is looked at closely.
+/// How long the monitor uses its short interval after the quorum's leader fails.
 const CLOSELY: Duration = Duration::from_secs(2);
 
-/// A leader is cut off from all others for longer than its session, and now and then its actor ends
-/// meanwhile. What it asked for before and in vain reaches its successor's controller.
+/// Isolates a leader for longer than its session, and sometimes kills its actor meanwhile. Its stale requests reach the
+/// controller after a successor was elected.
 pub async fn cut_off(world: &World) {
     let Some((id, place)) = world.promised().await else {
         return;
@@ -30,7 +30,7 @@ pub async fn cut_off(world: &World) {
     super::heal(world);
 }
 
-/// A leader's actor ends when followers have what it does not have on its own disk.
+/// Kills a leader's actor while a follower has records that the leader has not synced.
 pub async fn ends_unsynced(world: &World) {
     let Some((id, place)) = world.promised().await else {
         return;
@@ -66,7 +66,7 @@ fn others_are_ahead(world: &World, leader: NodeId, place: &Place) -> bool {
     others.any(|id| ends(id).is_some_and(|(_, log_end)| log_end > flushed))
 }
 
-/// The actor of a replica ends where it stands.
+/// Kills the actor of a replica.
 async fn end_replica(world: &World, id: NodeId, place: &Place) {
     let supervisor = world.cluster.with_node(id, |node| node.supervisor().clone());
     let Some(supervisor) = supervisor else {
@@ -83,7 +83,7 @@ async fn end_replica(world: &World, id: NodeId, place: &Place) {
     }
 }
 
-/// The quorum's leader goes down or is cut off when it has just acknowledged a change.
+/// The quorum's leader fails or is isolated right after it has acknowledged a change.
 pub async fn controller(world: &World) {
     let Some(leader) = world.cluster.controller() else {
         return;
@@ -91,7 +91,7 @@ pub async fn controller(world: &World) {
     let running = world.cluster.running();
     let others: Vec<NodeId> = running.into_iter().filter(|id| *id != leader).collect();
     if let Some(slow) = world.pick(&others).filter(|_| world.rng.below(2) == 0) {
-        // It has what the others have, and not yet on its disk.
+        // This node then receives entries long before it has synced them.
         let by = Duration::from_millis(20 + world.rng.below(200));
         world.cluster.slow_disk(*slow, Some(by));
         heal_later(world, 3_000);

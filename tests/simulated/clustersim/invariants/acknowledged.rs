@@ -1,5 +1,5 @@
-//! An acknowledged record is there, where it was said to be; so is what any reader saw. Where the log is
-//! compacted, each key stands for what the newest of them said.
+//! Every record that was acknowledged or read is still at its offset. In a compacted log, each key has the newest of
+//! those values.
 
 use odeon_kernel::Clock;
 
@@ -80,7 +80,7 @@ fn is_older_than_retention(world: &World, place: &Place, start: i64) -> bool {
     known.faults.contains(&Fault::ClockJump) || removed.all(|(_, at_ms)| *at_ms <= limit_ms)
 }
 
-/// What is known adds nothing to what the log says of any key.
+/// Checks that no known record is newer than its key's value in the log.
 fn check_keys(place: &Place, log: &Entries, known: &Entries) -> Result<(), String> {
     let mut all = log.clone();
     all.extend(known.clone());

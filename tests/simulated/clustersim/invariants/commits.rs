@@ -1,4 +1,4 @@
-//! A committed offset never goes back: who committed one finds it, or one that it tried later.
+//! A committed offset never decreases: the committer reads its last acknowledged offset, or one that it sent later.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use odeon_kernel::Clock;
 use crate::clustersim::known::{Commit, Known};
 use crate::clustersim::{Place, World};
 
-/// How long a coordinator may take to answer.
+/// How long a coordinator may take to respond.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Nothing is committed that nobody tried. Less may be where `is_it` is false: a coordinator that is
-/// cut off does not know that it has a successor, in Kafka neither.
+/// Like [`check`], but allows an older offset from a coordinator that may have been replaced. As in Kafka, an isolated
+/// coordinator does not know of its successor.
 pub fn check_now(
     known: &mut Known,
     key: &(String, Place),
@@ -27,7 +27,7 @@ pub fn check_now(
     check(known, key, commit, found);
 }
 
-/// Compares what a coordinator says with what its only committer knows.
+/// Compares a fetched offset with those that the partition's only committer has sent.
 fn check(known: &mut Known, key: &(String, Place), commit: Commit, found: i64) {
     let least = commit.acknowledged.unwrap_or(-1);
     if found < least || found > commit.tried.max(least) {

@@ -1,5 +1,5 @@
-//! Within a generation or epoch of a group no partition has two owners, and nobody is given what another
-//! still works on. Once nobody leaves any more, the members share all partitions out.
+//! No partition has two owners in one generation or epoch of a group, and none is assigned while another member still
+//! owns it. Once members stop leaving, all partitions are assigned.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,11 +10,10 @@ use crate::clustersim::World;
 use crate::clustersim::known::Known;
 use crate::clustersim::load::{GROUPS, MEMBERS};
 
-/// How long members may take to share the partitions out.
+/// How long a group may take to assign all partitions.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A member was told in which generation or epoch of its group it is, and what it owns: numbers of
-/// partitions.
+/// Records a member's assignment in a generation or epoch. `owns` has the indexes of its partitions.
 pub fn owned(known: &mut Known, group: &'static str, (epoch, member): (i32, &str), owns: &[usize]) {
     for place in owns {
         let owner = known.owners.entry((group, epoch, *place));
@@ -26,7 +25,7 @@ pub fn owned(known: &mut Known, group: &'static str, (epoch, member): (i32, &str
     }
 }
 
-/// The coordinator has heard what a member works on, each partition since some time, and agrees.
+/// After a successful heartbeat, checks that no other member got one of these partitions since this member did.
 pub fn works_on(known: &mut Known, member: &str, places: &BTreeMap<usize, Duration>) {
     for (place, since) in places {
         let given = known.given.get(place);
@@ -38,7 +37,7 @@ pub fn works_on(known: &mut Known, member: &str, places: &BTreeMap<usize, Durati
     }
 }
 
-/// Waits until the members of each group are in one generation or epoch, and each partition is one's.
+/// Waits until each group's members are in the same generation or epoch, and each partition has one owner.
 pub async fn check(world: &World) -> Result<(), String> {
     let until = world.clock.monotonic() + PATIENCE;
     let partitions = world.group_places().len();

@@ -1,4 +1,4 @@
-//! Who is in sync has on its disk all that was acknowledged.
+//! Every in-sync replica has all acknowledged records on its disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::clustersim::monitor::Seen;
 use crate::clustersim::topics::PAGE_CACHE;
 use crate::clustersim::{Place, World};
 
-/// How long it may look otherwise: nodes are looked at one after the other.
+/// How long a replica may appear to lack records, because the nodes are sampled one after another.
 const BLINK: Duration = Duration::from_millis(50);
 
-/// Up to where a member of an ISR lacks something, and since when.
+/// The offset that an ISR member has not reached, and since when.
 pub type Lacking = BTreeMap<(Place, NodeId), (i64, Duration)>;
 
 pub fn check(world: &World, seen: &mut Seen) {
@@ -55,7 +55,7 @@ pub fn check(world: &World, seen: &mut Seen) {
     }
 }
 
-/// What the quorum's leader knows, if one leads in the newest term.
+/// The metadata of the quorum's leader, if the newest term has one.
 fn newest(world: &World, term: u64) -> Option<Arc<MetadataImage>> {
     let running = world.cluster.running().into_iter();
     let mut images = running.filter_map(|id| {

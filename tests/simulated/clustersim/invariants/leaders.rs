@@ -1,18 +1,17 @@
-//! In one epoch of a partition one life of one node leads, no other acts as if it did, and its log only
-//! grows.
+//! In each leader epoch, only one incarnation of one node acts as a partition's leader, and its log only grows.
 
 use odeon_model::{NodeId, Uuid};
 
 use crate::clustersim::known::Known;
 use crate::clustersim::monitor::Seen;
 
-/// A partition that a node leads by its own account: topic, partition and epoch.
+/// A partition that a node claims to lead: the topic id, the partition and the leader epoch.
 pub type Led = (Uuid, i32, i32);
 
-/// A life of a node.
+/// A node's id and its incarnation id.
 pub type Life = (NodeId, Uuid);
 
-/// `led` is what a node leads, and where each log ends.
+/// `led` has the partitions that the node leads, with their log end offsets.
 pub fn check(known: &mut Known, seen: &mut Seen, life: Life, led: Vec<(Led, i64)>) {
     for (key, log_end) in led {
         let before = seen.leaders.get(&key).copied();

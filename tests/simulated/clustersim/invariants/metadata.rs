@@ -1,5 +1,5 @@
-//! Nodes that have applied as much of the metadata log show the same, and what they show is sound: a
-//! leader is in sync, and who is in sync is a replica.
+//! Nodes at the same position of the metadata log have equal images. In each image, a leader is in its ISR, and the ISR
+//! is a subset of the replicas.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! Members of a group under the consumer protocol (KIP-848): they say what they work on and go where their
-//! coordinator tells them, commit offsets of what is theirs, and now and then leave, or die without a word.
+//! Members of a group with the consumer protocol (KIP-848). They report their partitions, follow the coordinator's
+//! assignments and commit offsets. Occasionally one leaves, or crashes without leaving.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,23 +17,23 @@ use crate::clustersim::invariants::groups;
 
 /// The group of all members.
 pub(super) const GROUP: &str = "fleet";
-/// How long a member may take to let go of partitions, in ms.
+/// How long a member may take to revoke partitions, in ms.
 const REBALANCE_TIMEOUT_MS: i32 = 3_000;
 
-/// What a member says instead of its epoch when it joins, and when it leaves.
+/// The member epochs with which a member joins and leaves.
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
 
-/// A member, as far as its last answer tells.
+/// A member's state, from its last heartbeat response.
 #[derive(Debug, Default)]
 struct Member {
     id: String,
     epoch: i32,
-    /// The numbers of its partitions, each with when it got it.
+    /// The indexes of its partitions, with the time of each assignment.
     works_on: BTreeMap<usize, Duration>,
 }
 
-/// Lives as one member of the group after the other.
+/// Runs one member after another, each with a new id.
 pub(super) async fn take_part(world: World, number: usize) {
     let name = format!("ship-{number}");
     world.known().progresses(&name);
@@ -69,7 +69,7 @@ pub(super) async fn take_part(world: World, number: usize) {
 }
 
 impl Member {
-    /// Says what it works on, and takes over what it is told; the coordinator that told it.
+    /// Sends a heartbeat and applies the response. Returns the coordinator on success.
     async fn beat(&mut self, world: &World, client: &mut ClusterClient) -> Option<NodeId> {
         let via = any_node(world)?;
         world.known().counts.operations += 2;
@@ -80,7 +80,7 @@ impl Member {
         let home: Place = (OFFSETS_TOPIC.to_owned(), home);
         let epoch = world.leads(coordinator, &home);
         let answer = client.call(coordinator, 1, &request).await.ok()?;
-        // One that is cut off does not know that it has a successor.
+        // An isolated coordinator does not know of its successor.
         let is_it = epoch.is_some() && world.leads(coordinator, &home) == epoch;
         super::limits::check_admitted(world, GROUP, answer.error_code);
         match ErrorCode::from_code(answer.error_code) {
@@ -106,7 +106,7 @@ impl Member {
         }
     }
 
-    /// Everything there is to say, whether it was said before or not: the answer names all partitions.
+    /// A heartbeat with all fields set, so that the response has the whole assignment.
     fn full_request(&self, topics: &[(TopicId, Place)]) -> ConsumerGroupHeartbeatRequest {
         let mut owned: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
         for (id, (_, partition)) in self.works_on.keys().filter_map(|place| topics.get(*place)) {
@@ -127,7 +127,7 @@ impl Member {
         }
     }
 
-    /// Does what an answer says.
+    /// Applies a heartbeat response.
     fn follow(
         &mut self,
         world: &World,

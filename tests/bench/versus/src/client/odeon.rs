@@ -1,5 +1,4 @@
-//! The same for the project's own client, as its users have it: on a runtime with a thread for each
-//! processor.
+//! The loads' interface for Odeon's client, on Tokio's default runtime with a thread for each CPU.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -24,7 +23,7 @@ static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Runtime::new().expect("threads can be started"));
 
 thread_local! {
-    /// Has the thread know the runtime, for good.
+    /// Enters the runtime permanently on this thread.
     static INSIDE: () = std::mem::forget(RUNTIME.enter());
 }
 
@@ -33,7 +32,7 @@ pub(crate) struct Producer {
     client: Client,
     producer: odeon_client::Producer,
     topic: Arc<str>,
-    /// In the order of sending, with when they were due.
+    /// The records in flight, in the order of sending, with their due times.
     waiting: VecDeque<(Delivery, Option<Instant>)>,
     acks: Acks,
 }
@@ -78,7 +77,7 @@ impl super::Producer for Producer {
         INSIDE.with(|()| ());
         let mut record = Record::to(Arc::clone(&self.topic)).value(Bytes::copy_from_slice(payload));
         record.partition = partition;
-        // Whoever is not taken in at once is told to come back, as by librdkafka.
+        // A record that is not accepted immediately counts as a full queue, as with librdkafka.
         let mut context = Context::from_waker(Waker::noop());
         match pin!(self.producer.enqueue(record)).poll(&mut context) {
             Poll::Ready(delivery) => self.waiting.push_back((delivery?, stamp)),
@@ -109,7 +108,7 @@ impl super::Producer for Producer {
 }
 
 impl Producer {
-    /// Counts what is known of the first ones; returns how many.
+    /// Counts and removes the completed records at the front of the queue. Returns their number.
     fn hear(&mut self) -> usize {
         let before = self.waiting.len();
         while let Some((first, due)) = self.waiting.front()
@@ -133,7 +132,7 @@ impl Producer {
     }
 }
 
-/// What the comparisons set, by librdkafka's names.
+/// Applies a setting that is given by its name in librdkafka.
 fn set(config: &mut ProducerConfig, key: &str, value: &str) -> Result<()> {
     match key {
         "acks" => {
@@ -145,7 +144,7 @@ fn set(config: &mut ProducerConfig, key: &str, value: &str) -> Result<()> {
         }
         "linger.ms" => config.linger = Duration::from_millis(value.parse()?),
         "batch.size" => config.batch_bytes = value.parse()?,
-        // Its own bound is enough not to stand idle.
+        // The client's default buffer is large enough to keep it busy.
         "queue.buffering.max.kbytes" | "queue.buffering.max.messages" => {}
         _ => return Err(format!("{key}: not a setting of this comparison").into()),
     }
@@ -155,12 +154,12 @@ fn set(config: &mut ProducerConfig, key: &str, value: &str) -> Result<()> {
 #[derive(Debug)]
 pub(crate) struct Consumer {
     consumer: odeon_client::Consumer,
-    /// Where the partitions end that were not read to their ends yet.
+    /// The end offsets of the partitions that are not fully read yet.
     ends: BTreeMap<TopicPartition, i64>,
 }
 
 impl super::Consumer for Consumer {
-    /// It is greedy by itself: the defaults are librdkafka's.
+    /// Ignores the settings, which are for librdkafka. This client fetches ahead without them.
     fn new(target: &Target, _: &Settings<'_>, start: Start) -> Result<Self> {
         RUNTIME.block_on(async {
             let client = Client::connect(&target.bootstrap).await?;

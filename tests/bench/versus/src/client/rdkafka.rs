@@ -117,7 +117,7 @@ unsafe extern "C" fn delivered(
     message: *const rd::rd_kafka_message_t,
     opaque: *mut c_void,
 ) {
-    // SAFETY: `opaque` is the producer's `acks`, which nobody else touches during a callback.
+    // SAFETY: `opaque` is the producer's `acks`, which nothing else accesses during a callback.
     let (message, acks) = unsafe { (&*message, &mut *opaque.cast::<Acks>()) };
     if message.err != Code::RD_KAFKA_RESP_ERR_NO_ERROR {
         acks.failed += 1;
@@ -145,7 +145,7 @@ pub(crate) struct Consumer {
 // SAFETY: librdkafka's handles may be used from any thread.
 unsafe impl Send for Consumer {}
 
-/// How much one `poll` takes at most.
+/// The limit for the messages of one `poll`.
 const POLL_LIMIT: usize = 10_000;
 
 impl super::Consumer for Consumer {
@@ -182,7 +182,7 @@ impl super::Consumer for Consumer {
     }
 
     fn poll(&mut self, timeout: Duration, mut each: impl FnMut(Event<'_>)) {
-        // SAFETY: the buffer has room for as many as it says.
+        // SAFETY: the length that is passed is the buffer's.
         let count = unsafe {
             rd::rd_kafka_consume_batch_queue(
                 self.queue,
@@ -192,7 +192,7 @@ impl super::Consumer for Consumer {
             )
         };
         for message in &self.messages[..usize::try_from(count).unwrap_or(0)] {
-            // SAFETY: librdkafka filled in so many messages, and they are ours until destroyed.
+            // SAFETY: librdkafka filled in `count` messages, which we own until we destroy them.
             unsafe { hand_over(*message, &mut each) };
         }
     }
@@ -209,7 +209,7 @@ impl super::Consumer for Consumer {
 }
 
 /// # Safety
-/// The message is valid, and nobody uses it afterwards.
+/// The message must be valid, and must not be used afterwards.
 unsafe fn hand_over(message: *mut rd::rd_kafka_message_t, each: &mut impl FnMut(Event<'_>)) {
     // SAFETY: as above; librdkafka gives the length of the payload.
     unsafe {
@@ -243,17 +243,17 @@ impl Drop for Consumer {
 
 /// The target's settings; later ones win.
 fn config(target: &Target, defaults: &Settings<'_>) -> Result<*mut rd::rd_kafka_conf_t> {
-    // SAFETY: makes a new one, which `open` takes over.
+    // SAFETY: creates a configuration, whose ownership passes to `open`.
     let config = unsafe { rd::rd_kafka_conf_new() };
     let own = target.settings.iter();
     let own = own.map(|(key, value)| (key.as_str(), value.as_str()));
     let bootstrap = ("bootstrap.servers", target.bootstrap.as_str());
-    // Each client would tell of the id that it is given for its metrics.
+    // At the default level, each client logs its telemetry id.
     let always = [bootstrap, ("log_level", "5")];
     for (key, value) in always.iter().chain(defaults).copied().chain(own) {
         let (name, text) = (CString::new(key)?, CString::new(value)?);
         let mut error = Error::new();
-        // SAFETY: all are strings that end, and the error has room for what is said.
+        // SAFETY: the strings are NUL-terminated, and the error buffer has the given length.
         let result = unsafe {
             let (at, room) = error.room();
             rd::rd_kafka_conf_set(config, name.as_ptr(), text.as_ptr(), at, room)
@@ -297,13 +297,13 @@ fn partitions(
     timeout: Duration,
 ) -> Result<i32> {
     let mut metadata = std::ptr::null();
-    // SAFETY: handle and topic are valid; the answer is destroyed below.
+    // SAFETY: the handle and the topic are valid. The metadata is destroyed below.
     let code =
         unsafe { rd::rd_kafka_metadata(handle, 0, topic, &raw mut metadata, millis(timeout)) };
     if code != Code::RD_KAFKA_RESP_ERR_NO_ERROR {
         return Err(text(code).into());
     }
-    // SAFETY: an answer without an error is valid, and has as many topics as it says.
+    // SAFETY: after a successful call the metadata is valid, and has `topic_cnt` topics.
     let found = unsafe {
         let answer: &rd::rd_kafka_metadata = &*metadata;
         let found = (answer.topic_cnt == 1).then(|| {
@@ -321,7 +321,7 @@ fn partitions(
 }
 
 fn text(code: Code) -> String {
-    // SAFETY: the answer is a static string.
+    // SAFETY: the result is a static string.
     let text = unsafe { CStr::from_ptr(rd::rd_kafka_err2str(code)) };
     text.to_string_lossy().into_owned()
 }
@@ -330,7 +330,7 @@ fn millis(timeout: Duration) -> i32 {
     i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)
 }
 
-/// Where librdkafka writes what is wrong.
+/// A buffer for librdkafka's error messages.
 struct Error {
     bytes: [c_char; 512],
 }
