@@ -551,17 +551,9 @@ impl TestCluster {
     /// # Panics
     /// It takes too long.
     pub async fn until(&self, what: &str, mut condition: impl FnMut(&MetadataImage) -> bool) {
-        let clock = self.clock();
-        let until = clock.monotonic() + TIMEOUT;
-        loop {
-            for id in self.running() {
-                if self.image(id).is_some_and(|image| condition(&image)) {
-                    return;
-                }
-            }
-            assert!(clock.monotonic() < until, "in vain: {what}");
-            clock.sleep(Duration::from_millis(5)).await;
-        }
+        let holds = || self.ids().any(|id| self.image(id).is_some_and(|image| condition(&image)));
+        let held = crate::poll_every(&self.clock(), Duration::from_millis(5), TIMEOUT, holds).await;
+        assert!(held, "in vain: {what}");
     }
 
     /// The leader of the metadata quorum, according to the running node with the highest term.

@@ -16,6 +16,6 @@ pub mod requests;
 
 pub use cluster::{ClusterBuilder, ClusterClient, TestCluster};
 pub use node::{NodeBuilder, TestNode};
-pub use polling::{poll, poll_until};
+pub use polling::{poll, poll_every, poll_until};
 pub use proxy::UnreliableProxy;
 pub use raw::{RawConnection, frame_of};

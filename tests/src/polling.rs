@@ -1,9 +1,11 @@
-//! Waits in real time for a state that no event announces.
+//! Waits for a state that no event announces.
 
 use std::fmt::Debug;
 use std::time::Duration;
 
-/// Calls `check` until it succeeds.
+use odeon_kernel::SharedClock;
+
+/// Calls `check` until it succeeds, in real time.
 ///
 /// # Panics
 /// After `limit`, even during a call of `check`. The message has `what` and the last error.
@@ -32,4 +34,21 @@ pub async fn poll<T, E: Debug>(
 /// As [`poll`].
 pub async fn poll_until(what: &str, limit: Duration, mut condition: impl AsyncFnMut() -> bool) {
     poll(what, limit, async || condition().await.then_some(()).ok_or(false)).await;
+}
+
+/// Checks `condition` at a fixed interval of `clock`, which may be simulated. Returns whether it held within `limit`.
+pub async fn poll_every(
+    clock: &SharedClock,
+    interval: Duration,
+    limit: Duration,
+    mut condition: impl FnMut() -> bool,
+) -> bool {
+    let deadline = clock.monotonic() + limit;
+    while !condition() {
+        if clock.monotonic() >= deadline {
+            return false;
+        }
+        clock.sleep(interval).await;
+    }
+    true
 }

@@ -43,3 +43,19 @@ pub fn poll_until(what: &str, timeout: Duration, mut condition: impl FnMut() -> 
     let result = poll(timeout, || condition().then_some(()).ok_or(()));
     assert!(result.is_ok(), "timed out after {timeout:?} waiting for {what:?}");
 }
+
+/// Checks `condition` at a fixed interval. Returns whether it held within `timeout`.
+pub fn poll_every(
+    interval: Duration,
+    timeout: Duration,
+    mut condition: impl FnMut() -> bool,
+) -> bool {
+    let start = Instant::now();
+    while !condition() {
+        if start.elapsed() >= timeout {
+            return false;
+        }
+        std::thread::sleep(interval);
+    }
+    true
+}
