@@ -1,15 +1,14 @@
 //! `cargo xtask release`: checks the licences and advisories of dependencies, and that the public API still has
 //! everything that was released.
 
+mod api;
+
 use std::path::PathBuf;
 use std::process::Command;
 
 use crate::sh::{self, Result};
 use crate::{cargo, released};
 
-/// The crates with a public API. Release 0.1.0-alpha had the first three, and 0.1.0 the first five.
-const LIBRARIES: [&str; 6] =
-    ["odeon", "odeon-client", "odeon-testing", "odeon-connect", "odeon-streams", "odeon-serdes"];
 /// Built once, below the target directory.
 const DENY: (&str, &str) = ("cargo-deny", "0.22.2");
 const SEMVER: (&str, &str) = ("cargo-semver-checks", "0.51.0");
@@ -30,10 +29,11 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let compare_all = || match &arguments.since {
-        Some(since) => compare(since),
-        None => released::commits().try_for_each(compare),
+    let revisions = match &arguments.since {
+        Some(since) => vec![since.as_str()],
+        None => released::commits().collect::<Vec<&'static str>>(),
     };
+    let compare_all = || api::compare(&tool(SEMVER)?, &revisions);
     if arguments.api {
         return compare_all();
     }
@@ -49,23 +49,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         return Ok(());
     }
     compare_all()
-}
-
-/// Fails if the libraries' public API has a breaking change, whatever their version number is.
-fn compare(since: &str) -> Result<()> {
-    let mut check = Command::new(tool(SEMVER)?);
-    check.args(["semver-checks", "--release-type", "minor", "--baseline-rev", since]);
-    // Otherwise each library and each revision compiles the dependencies in a directory of its own.
-    check.env("CARGO_TARGET_DIR", std::path::absolute(sh::target().join("semver"))?);
-    let count = match released::COMMITS.iter().position(|commit| *commit == since) {
-        Some(0) => 3,
-        Some(1) => 5,
-        _ => LIBRARIES.len(),
-    };
-    for library in &LIBRARIES[..count] {
-        check.args(["--package", library]);
-    }
-    sh::run(check.current_dir(sh::root()))
 }
 
 /// Returns a program on the `PATH`, or builds this version of it from Cargo's registry.
