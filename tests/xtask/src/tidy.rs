@@ -9,7 +9,7 @@
 //! | libraries | some libraries, such as the Raft library, are used in one directory only |
 //! | biased | every `select!` in a node is `biased`, so that a simulation repeats from its seed |
 //! | handlers | a handler `NN_api.rs` starts with its table of versions |
-//! | sizes | limits on lines and columns |
+//! | sizes | outside tests and generated code: 900 lines in a file, 100 in a function, 120 columns |
 //! | guide | a page of the manual's guide has at most 1,200 words |
 //! | paths | no file contains a path of a developer's machine |
 
@@ -211,7 +211,8 @@ const TOP: &[&str] = &[
 const MACHINE_WORDS: &[&str] = &["/work/", "../shared", ".library", "/root/"];
 
 const THIS_FILE: &str = "tests/xtask/src/tidy.rs";
-const LINES_MAX: usize = 450;
+const LINES_MAX: usize = 900;
+const FUNCTION_LINES_MAX: usize = 100;
 const COLUMNS_MAX: usize = 120;
 const GUIDE_WORDS_MAX: usize = 1_200;
 
@@ -416,7 +417,11 @@ fn sizes(name: &str, text: &str, faults: &mut Vec<String>) {
     let generated = text.starts_with("//! Generated") || text.starts_with("// Generated");
     let table = name.contains("/config/") || name.ends_with("error_code.rs");
     let test = name.contains("/tests") || name.starts_with("tests/");
-    if generated || table || test {
+    if generated || test {
+        return;
+    }
+    function_sizes(name, text, faults);
+    if table {
         return;
     }
     let lines = text.lines().count();
@@ -428,9 +433,62 @@ fn sizes(name: &str, text: &str, faults: &mut Vec<String>) {
     }
 }
 
+/// Relies on rustfmt, which indents an item's closing brace like its first line.
+fn function_sizes(name: &str, text: &str, faults: &mut Vec<String>) {
+    let lines: Vec<_> = text.lines().collect();
+    let mut test_end = 0;
+    for (index, line) in lines.iter().enumerate() {
+        let is_qualifier =
+            |word: &str| word.starts_with("pub") || matches!(word, "const" | "async" | "unsafe");
+        // The second word of `pub(in PATH)` ends with a parenthesis.
+        let keyword =
+            line.split_whitespace().find(|word| !is_qualifier(word) && !word.ends_with(')'));
+        if matches!(line.trim(), "#[cfg(test)]" | "#[test]") {
+            test_end = test_end.max(index + item_lines(&lines[index..]));
+        } else if index >= test_end && keyword == Some("fn") {
+            let count = item_lines(&lines[index..]);
+            if count > FUNCTION_LINES_MAX {
+                faults.push(format!(
+                    "{name}:{}: function has {count} lines; the limit is {FUNCTION_LINES_MAX}",
+                    index + 1
+                ));
+            }
+        }
+    }
+}
+
+/// Returns the length of the item that starts at the first of `lines`.
+fn item_lines(lines: &[&str]) -> usize {
+    let indent = |line: &str| line.len() - line.trim_start().len();
+    let is_last = |line: &&str| indent(line) == indent(lines[0]) && line.ends_with(['}', ';', ',']);
+    lines.iter().position(is_last).map_or(1, |last| last + 1)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn functions_and_files_are_limited_outside_tests() {
+        let method = |lines: usize| {
+            let body = "        if a {}\n".repeat(lines - 4);
+            format!("    pub(in crate::a) async fn f(\n        a: bool,\n    ) {{\n{body}    }}\n")
+        };
+        for (name, text, expected) in [
+            ("a.rs", format!("    fn declared();\n{}", method(100)), 0),
+            ("a.rs", method(101), 1),
+            ("a.rs", format!("#[cfg(test)]\nmod tests;\nimpl A {{\n{}}}", method(101)), 1),
+            ("a.rs", format!("#[cfg(test)]\nmod tests {{\n{}}}", method(101)), 0),
+            ("a.rs", format!("// Generated\n{}", method(101)), 0),
+            ("a/tests.rs", method(101), 0),
+            ("a.rs", "\n".repeat(900), 0),
+            ("a.rs", "\n".repeat(901), 1),
+        ] {
+            let mut faults = Vec::new();
+            sizes(name, &text, &mut faults);
+            assert_eq!(faults.len(), expected, "{name}: {text}: {faults:?}");
+        }
+    }
 
     #[test]
     fn unknown_crates_and_upward_dependencies_are_reported() {
