@@ -525,7 +525,7 @@ mod tests {
             ("misc.rs", "", 1),
             ("/src/tiering/read.rs", "use crate::partition::Route;", 0),
             ("/src/tiering/read.rs", "use crate::node::NodeHandle;", 1),
-            ("/group/src/group.rs", "use crate::transaction::child;", 1),
+            ("/coordinators/src/group.rs", "use crate::transaction::child;", 1),
         ] {
             let mut faults = Vec::new();
             let root = if file.starts_with('/') { "" } else { "/log/src/" };
