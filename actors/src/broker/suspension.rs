@@ -24,8 +24,10 @@ use crate::settings::liveness;
 
 /// A mesh service. If the caller is fenced or unregistered, it returns the index of the metadata that shows this.
 const FENCED_AT: &str = "fenced-at";
-/// How often a broker without a session asks the other brokers.
+/// The shortest pause before a broker without a session asks the other brokers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of brokers that are asked even if they share no partition with this one.
+const WITNESSES: usize = 4;
 
 /// For each running replica that is now suspended, the action that starts it again.
 pub(super) fn actions(own: NodeId, routing: &RoutingTable, image: &MetadataImage) -> Vec<Action> {
@@ -51,6 +53,7 @@ pub(super) async fn monitor(arguments: BrokerArguments, on_change: impl Fn()) {
     serve(&arguments);
     let mut statuses = arguments.status.watch();
     let (mut links, mut exited) = (arguments.mesh.links(), BTreeSet::new());
+    let mut asked = 0;
     loop {
         while let Ok(event) = links.try_recv() {
             note_link(&mut exited, event);
@@ -59,8 +62,11 @@ pub(super) async fn monitor(arguments: BrokerArguments, on_change: impl Fn()) {
         let mut suspension = status.disk_hung.then_some(Suspension::DiskHung);
         if !status.unfenced {
             let check = async {
-                arguments.clock.sleep(CHECK_INTERVAL).await;
-                ask_brokers(&arguments, &exited).await
+                arguments.clock.sleep(pause_after(asked)).await;
+                let image = arguments.image.get();
+                let others = brokers_to_ask(&arguments, &image, &exited);
+                asked = others.len();
+                ask_brokers(&arguments, &image, others, &exited).await
             };
             tokio::select! {
                 biased;
@@ -79,6 +85,7 @@ pub(super) async fn monitor(arguments: BrokerArguments, on_change: impl Fn()) {
             on_change();
         }
         if status.unfenced {
+            asked = 0;
             tokio::select! {
                 biased;
                 _ = statuses.changed() => {}
@@ -107,16 +114,50 @@ fn serve(arguments: &BrokerArguments) {
     arguments.mesh.register(FENCED_AT, respond);
 }
 
-async fn ask_brokers(arguments: &BrokerArguments, exited: &BTreeSet<NodeId>) -> Option<Suspension> {
-    let image = arguments.image.get();
-    let own = image.broker(arguments.node_id)?;
-    if own.fenced || own.incarnation_id != arguments.incarnation_id {
+/// Without a controller, all brokers ask at the same time. If each asked all others twice a second, that load could
+/// keep a large cluster from electing one.
+fn pause_after(asked: usize) -> Duration {
+    CHECK_INTERVAL * (1 + asked.saturating_sub(WITNESSES)).min(20) as u32
+}
+
+/// Selects the brokers that share a partition with `own`, and the [`WITNESSES`] that follow it by id among `running`.
+/// The metadata may be stale, but any broker that reaches the controller can report that `own` is fenced.
+fn select_peers<'a>(
+    own: NodeId,
+    running: &'a BTreeSet<NodeId>,
+    assignments: impl Iterator<Item = &'a [NodeId]>,
+) -> BTreeSet<NodeId> {
+    let witnesses = running.range(own..).skip(1).chain(running.range(..own)).take(WITNESSES);
+    let peers = assignments.filter(|replicas| replicas.contains(&own)).flatten().chain(witnesses);
+    peers.copied().filter(|id| *id != own).collect()
+}
+
+fn brokers_to_ask(
+    arguments: &BrokerArguments,
+    image: &MetadataImage,
+    exited: &BTreeSet<NodeId>,
+) -> BTreeSet<NodeId> {
+    let own = image.broker(arguments.node_id);
+    if own.is_none_or(|own| own.fenced || own.incarnation_id != arguments.incarnation_id) {
         // This metadata gives the process no leaderships.
-        return None;
+        return BTreeSet::new();
     }
+    let running = image.brokers().filter(|broker| !broker.fenced && !exited.contains(&broker.id));
+    let running = running.map(|broker| broker.id).collect();
+    let partitions = image.topics().flat_map(|topic| topic.partitions.values());
+    let assignments = partitions.map(|partition| &partition.replicas[..]);
+    let mut peers = select_peers(arguments.node_id, &running, assignments);
+    peers.retain(|id| image.broker(*id).is_some());
+    peers
+}
+
+async fn ask_brokers(
+    arguments: &BrokerArguments,
+    image: &MetadataImage,
+    others: BTreeSet<NodeId>,
+    exited: &BTreeSet<NodeId>,
+) -> Option<Suspension> {
     let deadline = liveness(&arguments.properties).session_timeout;
-    let others: Vec<_> =
-        image.brokers().map(|broker| broker.id).filter(|id| *id != own.id).collect();
     let ask = |id| arguments.mesh.call(id, FENCED_AT, Bytes::new(), deadline);
     let responses = join_all(others.iter().copied().map(ask)).await;
     let mut unreachable = BTreeSet::new();
@@ -132,4 +173,24 @@ async fn ask_brokers(arguments: &BrokerArguments, exited: &BTreeSet<NodeId>) -> 
         }
     }
     (!unreachable.is_empty()).then_some(Suspension::Unreachable(unreachable))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_asks_those_that_share_a_partition_and_four_witnesses() {
+        let assignments = [&[58, 10, 20][..], &[30, 58, 99], &[40, 41, 42]];
+        let peers = select_peers(58, &(1..=60).collect(), assignments.into_iter());
+        assert_eq!(Vec::from_iter(peers), [1, 2, 10, 20, 30, 59, 60, 99]);
+        let peers = select_peers(2, &(1..=3).collect(), std::iter::empty());
+        assert_eq!(Vec::from_iter(peers), [1, 3]);
+    }
+
+    #[test]
+    fn the_pause_grows_with_the_brokers_that_were_asked() {
+        let pauses = [0, 4, 5, 13, 299].map(|asked| pause_after(asked).as_millis());
+        assert_eq!(pauses, [500, 500, 1_000, 5_000, 10_000]);
+    }
 }
