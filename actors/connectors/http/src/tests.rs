@@ -318,3 +318,12 @@ proptest! {
         }
     }
 }
+
+/// The lockfile selects the library that maps such names.
+#[test]
+fn a_host_name_beyond_ascii_is_checked_in_its_ascii_form() {
+    let access =
+        Access::default().with_http_hosts(&["xn--bcher-kva.example:80".to_owned()]).unwrap();
+    let url = crate::target::allowed_url("url", "http://BÜCHER.example/", &access).unwrap();
+    assert_eq!(url.host_str(), Some("xn--bcher-kva.example"));
+}
