@@ -131,6 +131,25 @@ async fn a_purge_beyond_the_end_leaves_an_empty_log_that_continues_there() {
 }
 
 #[tokio::test]
+async fn a_log_is_truncated_to_its_last_purged_entry_within_a_segment() {
+    for restarts in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = open_at(Arc::new(RealDisk), dir.path(), 1 << 20).unwrap();
+        append(&mut store, 0..10, 1).await;
+        store.purge(log_id(1, 4)).await.unwrap();
+        store.truncate_after(Some(log_id(1, 4))).await.unwrap();
+        if restarts {
+            drop(store);
+            store = open(dir.path());
+        }
+        assert_eq!(store.last(), Some(log_id(1, 4)));
+        append(&mut store, 5..7, 2).await;
+        drop(store);
+        assert_eq!(held(&mut open(dir.path())).await, expected(5..7, 2));
+    }
+}
+
+#[tokio::test]
 async fn a_tail_torn_at_any_byte_is_truncated() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = open_at(Arc::new(RealDisk), dir.path(), 1 << 20).unwrap();

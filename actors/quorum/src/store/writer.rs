@@ -299,10 +299,10 @@ impl Writer {
     }
 }
 
-/// Returns the position after an entry in its segment.
+/// Returns the position after an entry that is not the last of its segment. That is taken from the next entry, because
+/// this one may be purged and no longer in the index.
 fn end_of(index: &Mutex<Index>, entry: u64) -> Option<u64> {
-    let location = lock(index).location(entry)?;
-    Some(location.position + u64::from(location.len))
+    lock(index).location(entry + 1).map(|next| next.position)
 }
 
 /// A handle to the writer, which runs on its own thread, as a simulated task, or on the caller's thread.
